@@ -2,7 +2,7 @@
 
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate
 from vastskyd.dbus.interfaces import INTERFACES, JOB, OF_KIND
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef, ref_of
 from vastskyd.model.api import requests

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate, simulated
 from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests
 from vastskyd.model.id_numbers import numbered
@@ -40,20 +40,20 @@ def drawn(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 @pytest.mark.parametrize("second", ["create", "clone", "create after a restart"])
-def test_volume_id_is_drawn_again_if_its_number_is_taken(second: str, drawn: list[str]) -> None:
-    async def body(cluster: SimCluster) -> None:
-        drawn.extend(colliding(VOLUME_ID_DIGITS))
-        await cluster.create(size_bytes=8 * MIB)
-        if "restart" in second:
-            cluster.world.kill_daemon("h1")
-        if second == "clone":
-            await cluster.do(requests.CloneVolume(volume="v", name="w"))
-        else:
-            await cluster.create("w", size_bytes=8 * MIB)
-        assert not drawn
-        assert len({numbered([each])[each] for each in cluster.state().volumes}) == 2
-
-    simulate(body, lambda: SimCluster(1))
+@simulated(lambda: SimCluster(1))
+async def test_volume_id_is_drawn_again_if_its_number_is_taken(
+    cluster: SimCluster, second: str, drawn: list[str]
+) -> None:
+    drawn.extend(colliding(VOLUME_ID_DIGITS))
+    await cluster.create(size_bytes=8 * MIB)
+    if "restart" in second:
+        cluster.world.kill_daemon("h1")
+    if second == "clone":
+        await cluster.do(requests.CloneVolume(volume="v", name="w"))
+    else:
+        await cluster.create("w", size_bytes=8 * MIB)
+    assert not drawn
+    assert len({numbered([each])[each] for each in cluster.state().volumes}) == 2
 
 
 def test_disk_id_is_drawn_again_if_its_number_is_taken(drawn: list[str]) -> None:

@@ -21,7 +21,8 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import skip
 from tests.sim.fixtures.legs import flip, scrub
 from tests.sim.fixtures.recovery import lose
-from tests.sim.fixtures.volumes import attached, legs_on, simulate
+from tests.sim.fixtures.volumes import attached, legs_on
+from tests.sim.shapes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from tests.sim import full_pass, shapes
+from tests.sim import runs, shapes
 from tests.sim.cluster import SimCluster
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -26,8 +26,10 @@ def simulate(
         await body(cluster)
         await cluster.until("nothing of a job is left", 120, lambda: not leftovers(cluster))
 
-    with full_pass.compared():
-        shapes.simulate(checked, build)
+    shapes.simulate(checked, build)
+
+
+simulated = runs.decorator(simulate)
 
 
 async def add_target(cluster: SimCluster, name: str = "nas", url: str = URL) -> FakeTarget:

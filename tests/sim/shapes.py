@@ -104,3 +104,6 @@ def simulate(
         cluster.world.check()
 
     runs.run(main(), limit_s)
+
+
+simulated = runs.decorator(simulate)

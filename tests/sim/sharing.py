@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 
 from msgspec.structs import replace
 
-from tests.sim import full_pass
+from tests.sim import runs
 from tests.sim.cluster import POLICY, SimCluster
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.device_names import volume_dm_name
@@ -195,5 +195,7 @@ def run(
     body: Callable[[Rig], Awaitable[None]], shape: Shape = HEADS, seed: int = 1, **options: object
 ) -> None:
     options = {"disk_bytes": 512 * MIB} | options
-    with full_pass.compared():
-        simulate(lambda cluster: body(Rig(cluster)), lambda: SimCluster(seed, shape, **options))
+    simulate(lambda cluster: body(Rig(cluster)), lambda: SimCluster(seed, shape, **options))
+
+
+simulated = runs.decorator(run)

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from tests.sim import full_pass, shapes
+from tests.sim import runs, shapes
 from tests.sim.cluster import SimCluster
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.object_services import ObjectService
@@ -20,8 +20,10 @@ def simulate(
 ) -> None:
     """Runs the body on hosts with all roles, and checks the invariants of scaling."""
     defaults = {"disks": 1, "disk_bytes": GIB, "hardware": shapes.INSTANT}
-    with full_pass.compared():
-        shapes.simulate(body, lambda: shapes.converged(seed, hosts, **defaults | options))
+    shapes.simulate(body, lambda: shapes.converged(seed, hosts, **defaults | options))
+
+
+simulated = runs.decorator(simulate)
 
 
 def new_store(name: str = "media", **changes: Any) -> requests.CreateStore:

@@ -16,7 +16,8 @@ from tests.sim.fixtures.legs import host_of
 from tests.sim.fixtures.pools import attach_idle, overwrite
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
 from tests.sim.fixtures.snapshots import HEAD, fail_steps, make, take
-from tests.sim.fixtures.volumes import SMALL, simulate
+from tests.sim.fixtures.volumes import SMALL
+from tests.sim.shapes import simulate, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.errors import BusyError, NotFoundError
@@ -307,51 +308,49 @@ def history(cluster: SimCluster) -> list[int]:
 
 @pytest.mark.default_cases("-259200-1")
 @pytest.mark.parametrize(("step_s", "extra"), [(-300, 0), (-3 * DAY_S, 1), (30 * DAY_S, 1)])
-def test_clock_step_costs_at_most_one_scheduled_snapshot(step_s: int, extra: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_history(cluster)
-        await skip(cluster, DAY_S)
-        before = history(cluster)
-        assert len(before) == 4
-        await skip(cluster, step_s)
-        assert history(cluster)[: 4 - extra] == before[extra:]
-        last = history(cluster)[-1]
-        await skip(cluster, DAY_S + 300)
-        assert history(cluster)[-2] == last
-
-    simulate(body, five_stores)
+@simulated(five_stores)
+async def test_clock_step_costs_at_most_one_scheduled_snapshot(
+    cluster: SimCluster, step_s: int, extra: int
+) -> None:
+    await with_history(cluster)
+    await skip(cluster, DAY_S)
+    before = history(cluster)
+    assert len(before) == 4
+    await skip(cluster, step_s)
+    assert history(cluster)[: 4 - extra] == before[extra:]
+    last = history(cluster)[-1]
+    await skip(cluster, DAY_S + 300)
+    assert history(cluster)[-2] == last
 
 
 @pytest.mark.long
-def test_stale_schedule_expires_no_snapshots() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_history(cluster)
-        lagging, partner = (leg.node for leg in (await cluster.volume("v")).segments[0].legs)
-        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=DAY_S, keep=1))
-        await asyncio.sleep(RECORDED_S)
-        cluster.world.power_cut(lagging)
-        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=DAY_S, keep=9))
-        await cluster.detach()
-        cluster.world.power_cut(partner)
-        await lose(cluster)
-        cluster.power_on(lagging)
-        assert "now keeps all its 4 snapshots" in str(await recover(cluster, without=(partner,)))
-        assert cluster.state_of("v").schedule.keep == 4
-
-    simulate(body, five_stores)
+@simulated(five_stores)
+async def test_stale_schedule_expires_no_snapshots(cluster: SimCluster) -> None:
+    await with_history(cluster)
+    lagging, partner = (leg.node for leg in (await cluster.volume("v")).segments[0].legs)
+    await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=DAY_S, keep=1))
+    await asyncio.sleep(RECORDED_S)
+    cluster.world.power_cut(lagging)
+    await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=DAY_S, keep=9))
+    await cluster.detach()
+    cluster.world.power_cut(partner)
+    await lose(cluster)
+    cluster.power_on(lagging)
+    assert "now keeps all its 4 snapshots" in str(await recover(cluster, without=(partner,)))
+    assert cluster.state_of("v").schedule.keep == 4
 
 
-def test_last_scheduled_snapshot_remains_until_its_successor_exists() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=DAY_S, keep=1))
-        await skip(cluster, 0)
-        (first,) = history(cluster)
-        fail_steps(cluster, 10_000)
-        await skip(cluster, DAY_S)
-        assert first in history(cluster)
-        fail_steps(cluster, 0)
-        await cluster.until("it is replaced", 60, lambda: first not in history(cluster))
-        assert len(history(cluster)) == 1
-
-    simulate(body, five_stores)
+@simulated(five_stores)
+async def test_last_scheduled_snapshot_remains_until_its_successor_exists(
+    cluster: SimCluster,
+) -> None:
+    await attached(cluster)
+    await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=DAY_S, keep=1))
+    await skip(cluster, 0)
+    (first,) = history(cluster)
+    fail_steps(cluster, 10_000)
+    await skip(cluster, DAY_S)
+    assert first in history(cluster)
+    fail_steps(cluster, 0)
+    await cluster.until("it is replaced", 60, lambda: first not in history(cluster))
+    assert len(history(cluster)) == 1

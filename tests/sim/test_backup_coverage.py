@@ -15,7 +15,7 @@ from tests.sim.backups import (
     prepare,
     problems,
     shown,
-    simulate,
+    simulated,
     start_copying,
     status_of,
     succeeds,
@@ -72,63 +72,57 @@ async def assert_status_matches_list(cluster: SimCluster) -> None:
 
 
 @pytest.mark.parametrize("history", HISTORIES)
-def test_listed_backups_are_verified_and_shown(history: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await add_target(cluster)
-        await perform(cluster, NEW, BACK_UP, BACK_UP, *HISTORIES[history])
+@simulated()
+async def test_listed_backups_are_verified_and_shown(cluster: SimCluster, history: str) -> None:
+    target = await add_target(cluster)
+    await perform(cluster, NEW, BACK_UP, BACK_UP, *HISTORIES[history])
+    await assert_status_matches_list(cluster)
+    target.damaged.add(target.backups[0].volume.id)
+    await fails(cluster, VERIFY, "Damaged")
+    assert await problems(cluster) == ["backup-damaged"]
+    await cluster.do(requests.VerifyBackups(volume="v", target="nas", repair=True))
+    assert await problems(cluster) == []
+    await cluster.do(VERIFY)
+    for each in reversed(await listed(cluster, target="nas")):
+        assert each.verified_s
+        name = f"{each.volume_id}@{each.name.partition('@')[2]}"
+        await cluster.do(requests.DeleteBackup(backup=name, target="nas"))
         await assert_status_matches_list(cluster)
-        target.damaged.add(target.backups[0].volume.id)
-        await fails(cluster, VERIFY, "Damaged")
-        assert await problems(cluster) == ["backup-damaged"]
-        await cluster.do(requests.VerifyBackups(volume="v", target="nas", repair=True))
-        assert await problems(cluster) == []
-        await cluster.do(VERIFY)
-        for each in reversed(await listed(cluster, target="nas")):
-            assert each.verified_s
-            name = f"{each.volume_id}@{each.name.partition('@')[2]}"
-            await cluster.do(requests.DeleteBackup(backup=name, target="nas"))
-            await assert_status_matches_list(cluster)
-
-    simulate(body)
 
 
 @pytest.mark.parametrize("left", [0, 1])
-def test_backup_that_has_disappeared_fails_the_verification(left: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await add_target(cluster)
-        await perform(cluster, NEW, BACK_UP, BACK_UP)
-        del target.backups[left:]
-        assert "is missing" in (await fails(cluster, VERIFY, "Damaged")).message
-        assert await problems(cluster) == ["backup-damaged"]
-        await perform(cluster, BACK_UP, VERIFY)
-        assert await problems(cluster) == []
-
-    simulate(body)
-
-
-def test_running_backup_follows_its_target() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        await perform(cluster, BACK_UP, VERIFY)
-        job = await start_copying(cluster, requests.CreateBackup(volume="v", full=True))
-        await cluster.do(located("/mnt/new"))
-        await succeeds(cluster, job)
-        await assert_status_matches_list(cluster)
-        assert not (await status_of(cluster)).verified_s
-
-    simulate(body)
+@simulated()
+async def test_backup_that_has_disappeared_fails_the_verification(
+    cluster: SimCluster, left: int
+) -> None:
+    target = await add_target(cluster)
+    await perform(cluster, NEW, BACK_UP, BACK_UP)
+    del target.backups[left:]
+    assert "is missing" in (await fails(cluster, VERIFY, "Damaged")).message
+    assert await problems(cluster) == ["backup-damaged"]
+    await perform(cluster, BACK_UP, VERIFY)
+    assert await problems(cluster) == []
 
 
-def test_verification_of_a_former_name_waits_for_its_repository() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        await perform(cluster, BACK_UP, RENAME, NEW)
-        await start_copying(cluster, requests.CreateBackup(volume="w", full=True))
-        job = await cluster.start_job(VERIFY)
-        await asyncio.sleep(2)
-        assert "queued" in (await shown(cluster, job)).message
+@simulated()
+async def test_running_backup_follows_its_target(cluster: SimCluster) -> None:
+    await prepare(cluster)
+    await perform(cluster, BACK_UP, VERIFY)
+    job = await start_copying(cluster, requests.CreateBackup(volume="v", full=True))
+    await cluster.do(located("/mnt/new"))
+    await succeeds(cluster, job)
+    await assert_status_matches_list(cluster)
+    assert not (await status_of(cluster)).verified_s
 
-    simulate(body)
+
+@simulated()
+async def test_verification_of_a_former_name_waits_for_its_repository(cluster: SimCluster) -> None:
+    await prepare(cluster)
+    await perform(cluster, BACK_UP, RENAME, NEW)
+    await start_copying(cluster, requests.CreateBackup(volume="w", full=True))
+    job = await cluster.start_job(VERIFY)
+    await asyncio.sleep(2)
+    assert "queued" in (await shown(cluster, job)).message
 
 
 @pytest.mark.parametrize(
@@ -136,52 +130,48 @@ def test_verification_of_a_former_name_waits_for_its_repository() -> None:
     [BACK_UP, requests.SetBackupSchedule(volume="w", every_s=DAY_S, keep_last=1)],
     ids=["backup", "schedule"],
 )
-def test_replaced_volume_keeps_its_backups(remedy: requests.ChangeRequest) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await prepare(cluster)
-        await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=DAY_S, keep_last=1))
-        await skip(cluster, 0)
-        (good,) = target.backups
-        job = await cluster.do(requests.RestoreBackup(backup="v", name="r"))
-        assert "does not inherit the backup schedule" in job.message
-        await perform(cluster, RENAME, requests.RenameVolume(volume="r", name="v"))
-        for _ in range(2):
-            await skip(cluster, DAY_S)
-        assert len(target.backups) == 3
-        assert await problems(cluster) == ["backup-volume-replaced"]
-        await perform(cluster, remedy)
+@shapes.simulated(lambda: shapes.converged(1, 2))
+async def test_replaced_volume_keeps_its_backups(
+    cluster: SimCluster, remedy: requests.ChangeRequest
+) -> None:
+    target = await prepare(cluster)
+    await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=DAY_S, keep_last=1))
+    await skip(cluster, 0)
+    (good,) = target.backups
+    job = await cluster.do(requests.RestoreBackup(backup="v", name="r"))
+    assert "does not inherit the backup schedule" in job.message
+    await perform(cluster, RENAME, requests.RenameVolume(volume="r", name="v"))
+    for _ in range(2):
         await skip(cluster, DAY_S)
-        assert good not in target.backups
-        assert await problems(cluster) == []
-
-    shapes.simulate(body, lambda: shapes.converged(1, 2))
-
-
-def test_retention_keeps_matching_backups_of_a_store() -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await add_target(cluster)
-        await cluster.do(stores.new_store(), 300)
-        await skip(cluster, (DAY_S - 900 - (await cluster.status()).time_s) % DAY_S)
-        for name, at in (("media-index", "23:55"), ("media-set-1", "00:05")):
-            await cluster.ask(
-                requests.SetBackupSchedule(volume=name, every_s=DAY_S, at=at, keep_weekly=2)
-            )
-        for _ in range(8):
-            for time_s in (DAY_S - 300, 300):
-                await skip(cluster, (time_s - (await cluster.status()).time_s) % DAY_S)
-        times_s = [each.found.made_s for each in target.backups]
-        assert len(times_s) == 4
-        assert 0 < times_s[1] - times_s[0] < 3600
-
-    stores.simulate(body)
+    assert len(target.backups) == 3
+    assert await problems(cluster) == ["backup-volume-replaced"]
+    await perform(cluster, remedy)
+    await skip(cluster, DAY_S)
+    assert good not in target.backups
+    assert await problems(cluster) == []
 
 
-def test_removed_head_of_a_folder_is_reported() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await perform(cluster, located(URL, head="h2"), requests.RemoveNode(node="h2"))
-        assert (await nas(cluster)).head == ""
-        assert any("mount its folder" in note for note in (await cluster.status()).notes)
-        await cluster.do(located(URL, head="h1"))
-        assert not any("mount its folder" in note for note in (await cluster.status()).notes)
+@stores.simulated()
+async def test_retention_keeps_matching_backups_of_a_store(cluster: SimCluster) -> None:
+    target = await add_target(cluster)
+    await cluster.do(stores.new_store(), 300)
+    await skip(cluster, (DAY_S - 900 - (await cluster.status()).time_s) % DAY_S)
+    for name, at in (("media-index", "23:55"), ("media-set-1", "00:05")):
+        await cluster.ask(
+            requests.SetBackupSchedule(volume=name, every_s=DAY_S, at=at, keep_weekly=2)
+        )
+    for _ in range(8):
+        for time_s in (DAY_S - 300, 300):
+            await skip(cluster, (time_s - (await cluster.status()).time_s) % DAY_S)
+    times_s = [each.found.made_s for each in target.backups]
+    assert len(times_s) == 4
+    assert 0 < times_s[1] - times_s[0] < 3600
 
-    shapes.simulate(body, lambda: SimCluster(1))
+
+@shapes.simulated(lambda: SimCluster(1))
+async def test_removed_head_of_a_folder_is_reported(cluster: SimCluster) -> None:
+    await perform(cluster, located(URL, head="h2"), requests.RemoveNode(node="h2"))
+    assert (await nas(cluster)).head == ""
+    assert any("mount its folder" in note for note in (await cluster.status()).notes)
+    await cluster.do(located(URL, head="h1"))
+    assert not any("mount its folder" in note for note in (await cluster.status()).notes)

@@ -22,6 +22,7 @@ from tests.sim.backups import (
     problems,
     shown,
     simulate,
+    simulated,
     start_copying,
     status_of,
     succeeds,
@@ -79,25 +80,25 @@ def three(seed: int = 1) -> SimCluster:
 
 
 @pytest.mark.parametrize("fault", long_except(FAULTS, "detach"))
-def test_backup_completes_with_the_contents_of_its_start(fault: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await prepare(cluster)
-        expected = contents(cluster)
-        job = await start_copying(cluster)
-        await write(cluster, GRAINS - 1)
-        await FAULTS[fault][0](cluster)
-        runs = []
+@simulated()
+async def test_backup_completes_with_the_contents_of_its_start(
+    cluster: SimCluster, fault: str
+) -> None:
+    target = await prepare(cluster)
+    expected = contents(cluster)
+    job = await start_copying(cluster)
+    await write(cluster, GRAINS - 1)
+    await FAULTS[fault][0](cluster)
+    runs = []
 
-        def has_ended() -> bool:
-            runs.extend(task.runs for task in cluster.state().backup_tasks.values())
-            return not cluster.state().backup_tasks
+    def has_ended() -> bool:
+        runs.extend(task.runs for task in cluster.state().backup_tasks.values())
+        return not cluster.state().backup_tasks
 
-        await cluster.until("the backup ends", 600, has_ended)
-        await succeeds(cluster, job)
-        assert [each.grains for each in target.backups] == [expected]
-        assert max(runs) == FAULTS[fault][1]
-
-    simulate(body)
+    await cluster.until("the backup ends", 600, has_ended)
+    await succeeds(cluster, job)
+    assert [each.grains for each in target.backups] == [expected]
+    assert max(runs) == FAULTS[fault][1]
 
 
 @pytest.mark.long
@@ -149,97 +150,91 @@ def test_fault_at_any_moment_of_a_restore(seed: int) -> None:
 
 
 @pytest.mark.long
-def test_restore_whose_head_dies_leaves_no_volume() -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await prepare(cluster, "n1")
-        await cluster.do(BACK_UP)
-        job = await start_copying(cluster, RESTORE)
-        cluster.world.power_cut("n2")
-        await fails(cluster, job, "Unreachable")
-        await cluster.until("it is deleted", 60, lambda: len(cluster.state().volumes) == 1)
-        target.grain_s = 0
-        await assert_restores(cluster, contents(cluster))
-
-    simulate(body, lambda: shapes.converged(1, 3))
+@simulated(lambda: shapes.converged(1, 3))
+async def test_restore_whose_head_dies_leaves_no_volume(cluster: SimCluster) -> None:
+    target = await prepare(cluster, "n1")
+    await cluster.do(BACK_UP)
+    job = await start_copying(cluster, RESTORE)
+    cluster.world.power_cut("n2")
+    await fails(cluster, job, "Unreachable")
+    await cluster.until("it is deleted", 60, lambda: len(cluster.state().volumes) == 1)
+    target.grain_s = 0
+    await assert_restores(cluster, contents(cluster))
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("request_", [BACK_UP, RESTORE], ids=["backup", "restore"])
 @pytest.mark.parametrize("cause", ["target", "killed"])
-def test_failure_while_copying_leaves_the_last_backup_and_nothing_else(
-    request_: requests.ChangeRequest, cause: str
+@simulated()
+async def test_failure_while_copying_leaves_the_last_backup_and_nothing_else(
+    cluster: SimCluster, request_: requests.ChangeRequest, cause: str
 ) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await prepare(cluster)
-        await cluster.do(BACK_UP)
-        await write(cluster, *range(6))
-        job = await start_copying(cluster, request_)
-        if cause == "target":
-            target.error = UnreachableError("the target does not answer")
-        else:
-            (run,) = cluster.world.hosts["n2"].backup_runs.values()
-            run.kill()
-        await fails(cluster, job, "Unreachable" if cause == "target" else "Device")
-        await cluster.until("nothing is left", 60, lambda: not leftovers(cluster))
-        target.error = None
-        assert len(await listed(cluster)) == len(cluster.state().volumes) == 1
-        assert await problems(cluster) == (["backup-failed"] if request_ is BACK_UP else [])
-        await cluster.do(BACK_UP)
-        assert target.backups[-1].read_grains == 6
-
-    simulate(body)
+    target = await prepare(cluster)
+    await cluster.do(BACK_UP)
+    await write(cluster, *range(6))
+    job = await start_copying(cluster, request_)
+    if cause == "target":
+        target.error = UnreachableError("the target does not answer")
+    else:
+        (run,) = cluster.world.hosts["n2"].backup_runs.values()
+        run.kill()
+    await fails(cluster, job, "Unreachable" if cause == "target" else "Device")
+    await cluster.until("nothing is left", 60, lambda: not leftovers(cluster))
+    target.error = None
+    assert len(await listed(cluster)) == len(cluster.state().volumes) == 1
+    assert await problems(cluster) == (["backup-failed"] if request_ is BACK_UP else [])
+    await cluster.do(BACK_UP)
+    assert target.backups[-1].read_grains == 6
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("head", ["n1", "n2"])
-def test_attach_has_priority_over_the_backup_of_a_detached_volume(head: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await prepare(cluster)
-        await cluster.detach()
-        expected = contents(cluster)
-        job = await start_copying(cluster)
-        with pytest.raises(BusyError, match="is being backed up"):
-            await cluster.ask(requests.DeleteVolume(volume="v"))
-        await cluster.do(requests.AttachVolume(volume="v", head=NodeId(head)), 8)
-        await write(cluster, GRAINS - 1)
-        await succeeds(cluster, job)
-        assert target.backups[0].grains == expected
-
-    simulate(body)
+@simulated()
+async def test_attach_has_priority_over_the_backup_of_a_detached_volume(
+    cluster: SimCluster, head: str
+) -> None:
+    target = await prepare(cluster)
+    await cluster.detach()
+    expected = contents(cluster)
+    job = await start_copying(cluster)
+    with pytest.raises(BusyError, match="is being backed up"):
+        await cluster.ask(requests.DeleteVolume(volume="v"))
+    await cluster.do(requests.AttachVolume(volume="v", head=NodeId(head)), 8)
+    await write(cluster, GRAINS - 1)
+    await succeeds(cluster, job)
+    assert target.backups[0].grains == expected
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("attached", [True, False])
-def test_backup_and_restore_with_one_of_two_hosts_down(attached: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster, "n1")
-        if not attached:
-            await cluster.detach()
-        cluster.world.power_cut("n2")
-        await asyncio.sleep(60)
-        await cluster.do(BACK_UP, 600)
-        job = await fails(cluster, requests.RestoreBackup(backup="v", name="r"), "NoSpace")
-        assert "--copies" in job.hint
-        await cluster.do(requests.RestoreBackup(backup="v", name="r", copies=1))
-        await assert_contents(cluster, "r", contents(cluster))
-
-    simulate(body)
+@simulated()
+async def test_backup_and_restore_with_one_of_two_hosts_down(
+    cluster: SimCluster, attached: bool
+) -> None:
+    await prepare(cluster, "n1")
+    if not attached:
+        await cluster.detach()
+    cluster.world.power_cut("n2")
+    await asyncio.sleep(60)
+    await cluster.do(BACK_UP, 600)
+    job = await fails(cluster, requests.RestoreBackup(backup="v", name="r"), "NoSpace")
+    assert "--copies" in job.hint
+    await cluster.do(requests.RestoreBackup(backup="v", name="r", copies=1))
+    await assert_contents(cluster, "r", contents(cluster))
 
 
 @pytest.mark.long
-def test_base_is_given_up_before_writes_block() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=64 * MIB)
-        await cluster.attach(head="n1")
-        await add_target(cluster)
-        await cluster.do(BACK_UP)
-        async with asyncio.timeout(120):
-            await write(cluster, *range(64))
-        assert not (await status_of(cluster)).incremental
-        events = (await cluster.ask(requests.ListEvents())).events
-        assert "backup-base-deleted" in [each.kind for each in events]
-
-    simulate(body, lambda: shapes.converged(1, 2, disks=1, disk_bytes=176 * MIB))
+@simulated(lambda: shapes.converged(1, 2, disks=1, disk_bytes=176 * MIB))
+async def test_base_is_given_up_before_writes_block(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=64 * MIB)
+    await cluster.attach(head="n1")
+    await add_target(cluster)
+    await cluster.do(BACK_UP)
+    async with asyncio.timeout(120):
+        await write(cluster, *range(64))
+    assert not (await status_of(cluster)).incremental
+    events = (await cluster.ask(requests.ListEvents())).events
+    assert "backup-base-deleted" in [each.kind for each in events]
 
 
 @pytest.mark.long
@@ -266,21 +261,21 @@ def test_hosts_of_an_older_release_get_no_backup_work(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.long
-def test_rebuild_of_the_records_keeps_schedules_and_bases_and_ends_a_backup() -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await prepare(cluster)
-        await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=86400, at="03:00"))
-        await cluster.do(BACK_UP)
-        await write(cluster, *range(6))
-        await start_copying(cluster)
-        await cluster.ask(requests.BeginRecovery())
-        await asyncio.sleep(2)
-        await cluster.ask(requests.FinishRecovery())
-        await cluster.until("nothing is left", 60, lambda: not leftovers(cluster))
-        assert (await status_of(cluster)).at == "03:00"
-        await cluster.do(requests.VerifyBackups(volume="v", compare=True))
-        await cluster.do(BACK_UP)
-        assert target.backups[-1].grains == contents(cluster)
-        assert target.backups[-1].read_grains == GRAINS  # the old records may have missed a repair
-
-    simulate(body)
+@simulated()
+async def test_rebuild_of_the_records_keeps_schedules_and_bases_and_ends_a_backup(
+    cluster: SimCluster,
+) -> None:
+    target = await prepare(cluster)
+    await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=86400, at="03:00"))
+    await cluster.do(BACK_UP)
+    await write(cluster, *range(6))
+    await start_copying(cluster)
+    await cluster.ask(requests.BeginRecovery())
+    await asyncio.sleep(2)
+    await cluster.ask(requests.FinishRecovery())
+    await cluster.until("nothing is left", 60, lambda: not leftovers(cluster))
+    assert (await status_of(cluster)).at == "03:00"
+    await cluster.do(requests.VerifyBackups(volume="v", compare=True))
+    await cluster.do(BACK_UP)
+    assert target.backups[-1].grains == contents(cluster)
+    assert target.backups[-1].read_grains == GRAINS  # the old records may have missed a repair

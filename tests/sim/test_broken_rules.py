@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate
 from vastskyd.manager import service
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension, Phase

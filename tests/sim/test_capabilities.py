@@ -4,7 +4,7 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.releases import run_older
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import MIB

@@ -26,7 +26,8 @@ from tests.sim.fixtures.fault_scenarios import (  # noqa: F401 - pytest collects
     test_head_reassembles_its_volume_after_a_power_cut,
     test_the_disk_of_the_last_leg_comes_back,
 )
-from tests.sim.fixtures.volumes import at_the_end, simulate
+from tests.sim.fixtures.volumes import at_the_end
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, NotFoundError
@@ -78,50 +79,47 @@ def test_bad_block_of_a_single_copy_reaches_the_application(shape: Shape) -> Non
     simulate(body, lambda: SimCluster(14, shape))
 
 
-def test_a_volume_stays_when_its_user_leaves_right_after_a_refused_detach() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.attach()
-        host = cluster.world.hosts["h1"]
-        host.mount("v", "/srv/data")
-        stack = dict(host.kernel.blocks)
-        # The head still looks for users again while the refusal is on its way.
-        late = Fault(FaultKind.DELAY, 0.5)
-        cluster.world.plan = ScriptedFaults({("h1", "dm.holders", n): late for n in range(2, 9)})
-        job = await cluster.job(await cluster.start_job(requests.DetachVolume(volume="v")))
-        assert job.error_code == "Busy"
-        assert "mounted on /srv/data" in job.message
-        host.unmount("v", "/srv/data")
-        await asyncio.sleep(2)
-        assert host.kernel.blocks == stack
-        await cluster.detach()
-        await cluster.delete()
+@simulated(lambda: SimCluster(12))
+async def test_a_volume_stays_when_its_user_leaves_right_after_a_refused_detach(
+    cluster: SimCluster,
+) -> None:
+    await cluster.create()
+    await cluster.attach()
+    host = cluster.world.hosts["h1"]
+    host.mount("v", "/srv/data")
+    stack = dict(host.kernel.blocks)
+    # The head still looks for users again while the refusal is on its way.
+    late = Fault(FaultKind.DELAY, 0.5)
+    cluster.world.plan = ScriptedFaults({("h1", "dm.holders", n): late for n in range(2, 9)})
+    job = await cluster.job(await cluster.start_job(requests.DetachVolume(volume="v")))
+    assert job.error_code == "Busy"
+    assert "mounted on /srv/data" in job.message
+    host.unmount("v", "/srv/data")
+    await asyncio.sleep(2)
+    assert host.kernel.blocks == stack
+    await cluster.detach()
+    await cluster.delete()
 
-    simulate(body, lambda: SimCluster(12))
 
-
-def test_only_wiped_ranges_count_as_zeroed() -> None:
+@simulated(lambda: SimCluster(14))
+async def test_only_wiped_ranges_count_as_zeroed(cluster: SimCluster) -> None:
     """Released before its host had heard of it."""
-
-    async def body(cluster: SimCluster) -> None:
-        for host in cluster.world.hosts.values():
-            for media in host.media:
-                media.data |= dict.fromkeys(range(2, 100), 99)
-        for name in ("s1", "s2", "s3"):
-            cluster.world.network.partition((name,))
-        await cluster.start_job(requests.CreateVolume(name="v", size_bytes=40 * MIB))
-        await cluster.delete()
-        cluster.world.heal()
-        await cluster.nothing_left()
-        await cluster.create()
-        await cluster.attach()
-        for number in range(40):
-            assert await cluster.checker.read("h1", "v", number)
-        await cluster.detach()
-        await cluster.delete()
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(14))
+    for host in cluster.world.hosts.values():
+        for media in host.media:
+            media.data |= dict.fromkeys(range(2, 100), 99)
+    for name in ("s1", "s2", "s3"):
+        cluster.world.network.partition((name,))
+    await cluster.start_job(requests.CreateVolume(name="v", size_bytes=40 * MIB))
+    await cluster.delete()
+    cluster.world.heal()
+    await cluster.nothing_left()
+    await cluster.create()
+    await cluster.attach()
+    for number in range(40):
+        assert await cluster.checker.read("h1", "v", number)
+    await cluster.detach()
+    await cluster.delete()
+    await cluster.nothing_left()
 
 
 def test_a_retired_disk_can_be_enrolled_again() -> None:

@@ -4,7 +4,8 @@ import pytest
 
 from tests.sim import runs
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.fixtures.volumes import attached
+from tests.sim.shapes import simulate, simulated
 from vastskyd.manager.commands import dispatch
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -15,76 +16,66 @@ from vastskyd.model.units import MIB
 CREATE = requests.CreateVolume(name="v", size_bytes=24 * MIB, asked_by="root on h1")
 
 
-def test_jobs_record_their_requester_including_the_cluster() -> None:
-    async def body(cluster: SimCluster) -> None:
-        job = await cluster.do(CREATE)
-        assert job.started_by == "root on h1"
-        await cluster.attach(head="h1")
-        assert (await _jobs(cluster, JobKind.ATTACH))[-1].started_by == ""
-
-    simulate(body, lambda: SimCluster(1))
+@simulated(lambda: SimCluster(1))
+async def test_jobs_record_their_requester_including_the_cluster(cluster: SimCluster) -> None:
+    job = await cluster.do(CREATE)
+    assert job.started_by == "root on h1"
+    await cluster.attach(head="h1")
+    assert (await _jobs(cluster, JobKind.ATTACH))[-1].started_by == ""
 
 
-def test_a_dry_run_checks_and_changes_nothing() -> None:
-    async def body(cluster: SimCluster) -> None:
-        commits = cluster.world.stores["h1"].commits
-        tried = requests.CreateVolume(
-            name="v", size_bytes=24 * MIB, dry_run=True, idempotency_key="k"
-        )
-        answer: requests.JobStarted = await cluster.ask(tried)
-        assert (answer.job.id, answer.job.about) == ("", "v")
-        with pytest.raises(NoSpaceError):
-            await cluster.ask(requests.CreateVolume(name="v", size_bytes=2**40, dry_run=True))
-        assert cluster.world.stores["h1"].commits == commits
-        await cluster.do(CREATE)
-        with pytest.raises(ExistsError):
-            await cluster.ask(tried)
-        await cluster.ask(requests.DeleteVolume(volume="v", dry_run=True))
-        assert cluster.available("v")
+@simulated(lambda: SimCluster(2))
+async def test_a_dry_run_checks_and_changes_nothing(cluster: SimCluster) -> None:
+    commits = cluster.world.stores["h1"].commits
+    tried = requests.CreateVolume(name="v", size_bytes=24 * MIB, dry_run=True, idempotency_key="k")
+    answer: requests.JobStarted = await cluster.ask(tried)
+    assert (answer.job.id, answer.job.about) == ("", "v")
+    with pytest.raises(NoSpaceError):
+        await cluster.ask(requests.CreateVolume(name="v", size_bytes=2**40, dry_run=True))
+    assert cluster.world.stores["h1"].commits == commits
+    await cluster.do(CREATE)
+    with pytest.raises(ExistsError):
+        await cluster.ask(tried)
+    await cluster.ask(requests.DeleteVolume(volume="v", dry_run=True))
+    assert cluster.available("v")
+    await cluster.ask(requests.DeleteVolume(volume="v", idempotency_key="k"))  # "k" is still new
+
+
+@simulated(lambda: SimCluster(3))
+async def test_the_same_key_twice_is_done_once_also_by_the_next_manager(
+    cluster: SimCluster,
+) -> None:
+    keyed = requests.CreateVolume(name="v", size_bytes=24 * MIB, idempotency_key="k1")
+    first = await cluster.start_job(keyed)
+    assert [each.job for each in cluster.state().remembered.values()] == [first.id]
+    assert (await cluster.start_job(keyed)).id == first.id
+    cluster.world.kill_daemon("h1")
+    assert (await cluster.start_job(keyed)).id == first.id
+    assert (await cluster.job(first)).state is JobState.DONE
+    await cluster.delete()
+    assert (await cluster.start_job(keyed)).id == first.id  # done once, though it is gone
+    with pytest.raises(ConflictError, match="another request"):
         await cluster.ask(
-            requests.DeleteVolume(volume="v", idempotency_key="k")
-        )  # "k" is still new
-
-    simulate(body, lambda: SimCluster(2))
-
-
-def test_the_same_key_twice_is_done_once_also_by_the_next_manager() -> None:
-    async def body(cluster: SimCluster) -> None:
-        keyed = requests.CreateVolume(name="v", size_bytes=24 * MIB, idempotency_key="k1")
-        first = await cluster.start_job(keyed)
-        assert [each.job for each in cluster.state().remembered.values()] == [first.id]
-        assert (await cluster.start_job(keyed)).id == first.id
-        cluster.world.kill_daemon("h1")
-        assert (await cluster.start_job(keyed)).id == first.id
-        assert (await cluster.job(first)).state is JobState.DONE
-        await cluster.delete()
-        assert (await cluster.start_job(keyed)).id == first.id  # done once, though it is gone
-        with pytest.raises(ConflictError, match="another request"):
-            await cluster.ask(
-                requests.CreateVolume(name="w", size_bytes=24 * MIB, idempotency_key="k1")
-            )
-        with pytest.raises(InvalidError, match="takes no idempotency key"):
-            await cluster.ask(requests.CreateToken(roles=(), idempotency_key="k1"))
-        with pytest.raises(InvalidError, match="printable"):
-            await cluster.ask(requests.RemoveNode(node=NodeId("h2"), idempotency_key="x" * 129))
-        removed = requests.RemoveNode(node=NodeId("h2"), idempotency_key="k2")
-        assert [(await cluster.ask(removed)).changed for _ in range(2)] == [True, False]
-
-    simulate(body, lambda: SimCluster(3))
+            requests.CreateVolume(name="w", size_bytes=24 * MIB, idempotency_key="k1")
+        )
+    with pytest.raises(InvalidError, match="takes no idempotency key"):
+        await cluster.ask(requests.CreateToken(roles=(), idempotency_key="k1"))
+    with pytest.raises(InvalidError, match="printable"):
+        await cluster.ask(requests.RemoveNode(node=NodeId("h2"), idempotency_key="x" * 129))
+    removed = requests.RemoveNode(node=NodeId("h2"), idempotency_key="k2")
+    assert [(await cluster.ask(removed)).changed for _ in range(2)] == [True, False]
 
 
-def test_the_only_manager_can_be_removed_as_its_hint_says() -> None:
-    async def body(cluster: SimCluster) -> None:
-        removal = requests.RemoveNode(node=NodeId("h1"))
-        with pytest.raises(ConflictError) as refused:
-            await cluster.ask(removal)
-        assert "cluster set --manager" in refused.value.hint
-        for managers in (("h1", "h2", "s1"), ("h2",)):
-            await cluster.do(requests.SetManagers(managers=managers))
+@simulated(lambda: SimCluster(3))
+async def test_the_only_manager_can_be_removed_as_its_hint_says(cluster: SimCluster) -> None:
+    removal = requests.RemoveNode(node=NodeId("h1"))
+    with pytest.raises(ConflictError) as refused:
         await cluster.ask(removal)
-        assert "h1" not in cluster.state().nodes
-
-    simulate(body, lambda: SimCluster(3))
+    assert "cluster set --manager" in refused.value.hint
+    for managers in (("h1", "h2", "s1"), ("h2",)):
+        await cluster.do(requests.SetManagers(managers=managers))
+    await cluster.ask(removal)
+    assert "h1" not in cluster.state().nodes
 
 
 def test_latest_job_and_key_remain_after_the_clock_was_set_back(monkeypatch) -> None:
@@ -122,78 +113,66 @@ def test_remembered_keys_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     simulate(body, lambda: SimCluster(4))
 
 
-def test_creating_can_be_cancelled() -> None:
-    async def body(cluster: SimCluster) -> None:
-        cluster.world.power_cut("s1")  # so that it cannot come to its end
-        job = await cluster.start_job(
-            requests.CreateVolume(name="v", size_bytes=24 * MIB, copies=3)
-        )
-        await _cancel(cluster, job)
-        with pytest.raises(ConflictError, match="has ended already"):
-            await cluster.ask(requests.CancelJob(job=job.id))
-        cluster.power_on("s1")
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(5))
+@simulated(lambda: SimCluster(5))
+async def test_creating_can_be_cancelled(cluster: SimCluster) -> None:
+    cluster.world.power_cut("s1")  # so that it cannot come to its end
+    job = await cluster.start_job(requests.CreateVolume(name="v", size_bytes=24 * MIB, copies=3))
+    await _cancel(cluster, job)
+    with pytest.raises(ConflictError, match="has ended already"):
+        await cluster.ask(requests.CancelJob(job=job.id))
+    cluster.power_on("s1")
+    await cluster.nothing_left()
 
 
-def test_attaching_can_be_cancelled() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=3)
-        cluster.world.power_cut("s1")
-        cluster.world.power_cut("s2")
-        job = await cluster.start_job(requests.AttachVolume(volume="v", head=NodeId("h2")))
-        await _cancel(cluster, job)
-        await cluster.until("it is off its head", 30, lambda: not cluster.owner("v"))
-        cluster.power_on("s1", "s2")
-        await cluster.attach(head="h1")
-        await cluster.detach()
-        await cluster.delete()
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(6))
+@simulated(lambda: SimCluster(6))
+async def test_attaching_can_be_cancelled(cluster: SimCluster) -> None:
+    await cluster.create(copies=3)
+    cluster.world.power_cut("s1")
+    cluster.world.power_cut("s2")
+    job = await cluster.start_job(requests.AttachVolume(volume="v", head=NodeId("h2")))
+    await _cancel(cluster, job)
+    await cluster.until("it is off its head", 30, lambda: not cluster.owner("v"))
+    cluster.power_on("s1", "s2")
+    await cluster.attach(head="h1")
+    await cluster.detach()
+    await cluster.delete()
+    await cluster.nothing_left()
 
 
-def test_a_scrub_can_be_cancelled() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="h2")
-        job = await cluster.start_job(requests.ScrubVolume(volume="v"))
-        await _cancel(cluster, job)
-        await cluster.do(requests.ScrubVolume(volume="v"), 600)  # its head is free for the next
-
-    simulate(body, lambda: SimCluster(7))
+@simulated(lambda: SimCluster(7))
+async def test_a_scrub_can_be_cancelled(cluster: SimCluster) -> None:
+    await attached(cluster, head="h2")
+    job = await cluster.start_job(requests.ScrubVolume(volume="v"))
+    await _cancel(cluster, job)
+    await cluster.do(requests.ScrubVolume(volume="v"), 600)  # its head is free for the next
 
 
-def test_jobs_that_would_restart_cannot_be_cancelled() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="h2")
-        (leg,) = cluster.state_of("v").segments[0].legs[:1]
-        disk = cluster.state().disk_of(leg.extent)
-        assert disk is not None
-        cluster.world.power_cut(disk.node)
-        await cluster.until("it is rebuilt", 200, lambda: _running(cluster, JobKind.REBUILD))
-        (job, *_) = await _jobs(cluster, JobKind.REBUILD)
-        with pytest.raises(ConflictError, match="would start again"):
-            await cluster.ask(requests.CancelJob(job=job.id))
-
-    simulate(body, lambda: SimCluster(8))
+@simulated(lambda: SimCluster(8))
+async def test_jobs_that_would_restart_cannot_be_cancelled(cluster: SimCluster) -> None:
+    await attached(cluster, head="h2")
+    (leg,) = cluster.state_of("v").segments[0].legs[:1]
+    disk = cluster.state().disk_of(leg.extent)
+    assert disk is not None
+    cluster.world.power_cut(disk.node)
+    await cluster.until("it is rebuilt", 200, lambda: _running(cluster, JobKind.REBUILD))
+    (job, *_) = await _jobs(cluster, JobKind.REBUILD)
+    with pytest.raises(ConflictError, match="would start again"):
+        await cluster.ask(requests.CancelJob(job=job.id))
 
 
-def test_a_placement_is_explained_disk_by_disk() -> None:
-    async def body(cluster: SimCluster) -> None:
-        asked = requests.ExplainPlacement(size_bytes=32 * MIB, copies=3)
-        fits: views.Placement = await cluster.ask(asked)
-        assert fits.fits
-        assert all(disk.takes_bytes for disk in fits.disks)
-        cluster.world.power_cut("s2")
-        await cluster.until("it is missed", 30, lambda: _explained(cluster, asked, fits=False))
-        why: views.Placement = await cluster.ask(asked)
-        assert "3 copies need 3 storage hosts" in why.reason
-        said = {str(disk.node): disk.reason for disk in why.disks}
-        assert said["s2"] == "its node s2 is unreachable"
-        assert said["s1"].startswith("has space")
-
-    simulate(body, lambda: SimCluster(9))
+@simulated(lambda: SimCluster(9))
+async def test_a_placement_is_explained_disk_by_disk(cluster: SimCluster) -> None:
+    asked = requests.ExplainPlacement(size_bytes=32 * MIB, copies=3)
+    fits: views.Placement = await cluster.ask(asked)
+    assert fits.fits
+    assert all(disk.takes_bytes for disk in fits.disks)
+    cluster.world.power_cut("s2")
+    await cluster.until("it is missed", 30, lambda: _explained(cluster, asked, fits=False))
+    why: views.Placement = await cluster.ask(asked)
+    assert "3 copies need 3 storage hosts" in why.reason
+    said = {str(disk.node): disk.reason for disk in why.disks}
+    assert said["s2"] == "its node s2 is unreachable"
+    assert said["s1"].startswith("has space")
 
 
 def test_lists_come_in_pages() -> None:

@@ -6,7 +6,8 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.legs import host_of, segment
-from tests.sim.fixtures.volumes import at_the_end, attached, simulate
+from tests.sim.fixtures.volumes import at_the_end, attached
+from tests.sim.shapes import simulate
 from tests.tiers import long_except
 from vastskyd.model.errors import ConflictError
 from vastskyd.simulator.faults import Fault, FaultKind

@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim.cluster import OpenIssuer, SimCluster
 from tests.sim.fixtures.managers import NODE, FullStore, with_manager
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulated
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import load
 from vastskyd.manager.state.context import Policy
@@ -78,13 +78,11 @@ def test_revisions_increase_across_manager_restarts() -> None:
     with_manager(body)
 
 
-def test_acknowledged_change_survives_a_manager_crash() -> None:
-    async def body(cluster: SimCluster) -> None:
-        for number in range(3):
-            name = f"v{number}"
-            await cluster.start_job(requests.CreateVolume(name=name, size_bytes=16 * MIB))
-            cluster.world.kill_daemon("h1")
-            await asyncio.sleep(3)
-            assert await cluster.find(name) is not None
-
-    simulate(body, lambda: SimCluster(51))
+@simulated(lambda: SimCluster(51))
+async def test_acknowledged_change_survives_a_manager_crash(cluster: SimCluster) -> None:
+    for number in range(3):
+        name = f"v{number}"
+        await cluster.start_job(requests.CreateVolume(name=name, size_bytes=16 * MIB))
+        cluster.world.kill_daemon("h1")
+        await asyncio.sleep(3)
+        assert await cluster.find(name) is not None

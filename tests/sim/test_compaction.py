@@ -14,7 +14,7 @@ from tests.sim.fixtures.pools import attach_idle, attach_thin, overwrite, spacio
 from tests.sim.fixtures.recovery import PATIENT, lose, reboot_all, recover, settings
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.snapshots import HEAD, OTHER, copied, make
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.model.api import requests
@@ -109,50 +109,48 @@ def test_space_returns_and_settings_remain(thin: bool, monkeypatch: pytest.Monke
 
 @pytest.mark.long
 @pytest.mark.parametrize("code", ["Cancelled", "NoSpace"])
-def test_failed_compaction_leaves_the_volume_unchanged(code: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster, thin=True, grains=36)
-        for number in count() if code == "NoSpace" else ():
-            if not (await cluster.ask(requests.ExplainPlacement(size_bytes=40 * MIB))).fits:
-                break
-            await cluster.create(f"filler{number}", 12 * MIB)
-        before, old = settings(cluster), cluster.state_of("v").id
-        job = await cluster.start_job(COMPACT)
-        if code == "Cancelled":
-            await cluster.ask(requests.CancelJob(job=job.id))
-        await backups.fails(cluster, job, code)
-        assert kept_settings(cluster) == before
-        assert cluster.state_of("v").id == old
-        await use(cluster)
-        await cluster.checker.read_all(OTHER, "v")
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_failed_compaction_leaves_the_volume_unchanged(
+    cluster: SimCluster, code: str
+) -> None:
+    await prepare(cluster, thin=True, grains=36)
+    for number in count() if code == "NoSpace" else ():
+        if not (await cluster.ask(requests.ExplainPlacement(size_bytes=40 * MIB))).fits:
+            break
+        await cluster.create(f"filler{number}", 12 * MIB)
+    before, old = settings(cluster), cluster.state_of("v").id
+    job = await cluster.start_job(COMPACT)
+    if code == "Cancelled":
+        await cluster.ask(requests.CancelJob(job=job.id))
+    await backups.fails(cluster, job, code)
+    assert kept_settings(cluster) == before
+    assert cluster.state_of("v").id == old
+    await use(cluster)
+    await cluster.checker.read_all(OTHER, "v")
 
 
 @pytest.mark.long
-def test_schedules_continue_and_old_backups_remain() -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await backups.prepare(cluster)
-        await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=600))
-        await cluster.until("a backup", 60, lambda: cluster.state_of("v").backups[0].last_backup)
-        old, contents = cluster.state_of("v").id, backups.contents(cluster)
-        await cluster.detach()
-        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600))
-        await cluster.do(COMPACT)
-        await cluster.attach(head="n2")
-        await backups.write(cluster, 1)
-        known = len(target.backups)
-        await cluster.until("the next backup", 700, lambda: len(target.backups) > known)
-        assert (await cluster.volume("v")).snapshots
-        assert not await backups.problems(cluster)
-        await cluster.do(
-            requests.RestoreBackup(backup=f"{old}@{target.backups[0].found.label}", name="old")
-        )
-        await backups.assert_contents(cluster, "old", contents)
-        await cluster.do(requests.RestoreBackup(backup="v", name="new"))
-        await backups.assert_contents(cluster, "new", backups.contents(cluster))
-
-    backups.simulate(body)
+@backups.simulated()
+async def test_schedules_continue_and_old_backups_remain(cluster: SimCluster) -> None:
+    target = await backups.prepare(cluster)
+    await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=600))
+    await cluster.until("a backup", 60, lambda: cluster.state_of("v").backups[0].last_backup)
+    old, contents = cluster.state_of("v").id, backups.contents(cluster)
+    await cluster.detach()
+    await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600))
+    await cluster.do(COMPACT)
+    await cluster.attach(head="n2")
+    await backups.write(cluster, 1)
+    known = len(target.backups)
+    await cluster.until("the next backup", 700, lambda: len(target.backups) > known)
+    assert (await cluster.volume("v")).snapshots
+    assert not await backups.problems(cluster)
+    await cluster.do(
+        requests.RestoreBackup(backup=f"{old}@{target.backups[0].found.label}", name="old")
+    )
+    await backups.assert_contents(cluster, "old", contents)
+    await cluster.do(requests.RestoreBackup(backup="v", name="new"))
+    await backups.assert_contents(cluster, "new", backups.contents(cluster))
 
 
 def test_older_storage_host_prevents_it(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -196,29 +194,29 @@ async def verify(cluster: SimCluster, before: dict[str, object]) -> None:
 @pytest.mark.resumable
 @pytest.mark.parametrize("fault", ["power", "database"])
 @pytest.mark.parametrize(("kind", "step"), [(k, n) for k in STEPS for n in range(STEPS[k] + 1)])
-def test_interruption_loses_nothing(kind: str, fault: str, step: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster, thin=kind == "thin")
-        before = settings(cluster)
-        await cluster.ask(COMPACT)
-        cluster.world.plan = plan = Interruption(step, asyncio.Event())
-        user = cluster.spawn(use(cluster))
-        with suppress(TimeoutError):
-            await asyncio.wait_for(plan.reached.wait(), 60)
-        assert step < STEPS[kind] or not plan.reached.is_set(), "raise STEPS"
-        user.cancel()
-        if fault == "power":
-            await reboot_all(cluster)
-        elif fault == "database":
-            for host in sorted(cluster.world.daemons.keys() - {cluster.manager}):
-                cluster.world.kill_daemon(host)  # so that they forget their desired state
-        cluster.world.plan = NoFaults()
-        if fault == "database":
-            await lose(cluster)
-            assert "v" in [each.name for each in (await recover(cluster)).volumes]
-        await verify(cluster, before)
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_interruption_loses_nothing(
+    cluster: SimCluster, kind: str, fault: str, step: int
+) -> None:
+    await prepare(cluster, thin=kind == "thin")
+    before = settings(cluster)
+    await cluster.ask(COMPACT)
+    cluster.world.plan = plan = Interruption(step, asyncio.Event())
+    user = cluster.spawn(use(cluster))
+    with suppress(TimeoutError):
+        await asyncio.wait_for(plan.reached.wait(), 60)
+    assert step < STEPS[kind] or not plan.reached.is_set(), "raise STEPS"
+    user.cancel()
+    if fault == "power":
+        await reboot_all(cluster)
+    elif fault == "database":
+        for host in sorted(cluster.world.daemons.keys() - {cluster.manager}):
+            cluster.world.kill_daemon(host)  # so that they forget their desired state
+    cluster.world.plan = NoFaults()
+    if fault == "database":
+        await lose(cluster)
+        assert "v" in [each.name for each in (await recover(cluster)).volumes]
+    await verify(cluster, before)
 
 
 @pytest.mark.parametrize("lagging", long_except(["source", "clone"], "source"))
@@ -258,17 +256,17 @@ def test_database_is_lost_while_the_disks_of_one_volume_lag(lagging: str) -> Non
 @pytest.mark.long
 @pytest.mark.parametrize("step", range(0, 60, 6))
 @pytest.mark.parametrize("host", ["s1", "s2", "s3"])
-def test_it_completes_without_a_storage_host(host: str, step: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster, thin=False)
-        job = await cluster.start_job(COMPACT)
-        cluster.world.plan = plan = Interruption(step, asyncio.Event())
-        with suppress(TimeoutError):
-            await asyncio.wait_for(plan.reached.wait(), 60)
-        cluster.world.plan = NoFaults()
-        cluster.world.power_cut(host)
-        await use(cluster)
-        await backups.succeeds(cluster, job)
-        await cluster.checker.read_all(OTHER, "v")
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_it_completes_without_a_storage_host(
+    cluster: SimCluster, host: str, step: int
+) -> None:
+    await prepare(cluster, thin=False)
+    job = await cluster.start_job(COMPACT)
+    cluster.world.plan = plan = Interruption(step, asyncio.Event())
+    with suppress(TimeoutError):
+        await asyncio.wait_for(plan.reached.wait(), 60)
+    cluster.world.plan = NoFaults()
+    cluster.world.power_cut(host)
+    await use(cluster)
+    await backups.succeeds(cluster, job)
+    await cluster.checker.read_all(OTHER, "v")

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Door, Step
 

@@ -6,7 +6,8 @@ import pytest
 
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster
 from tests.sim.fixtures.legs import made_of, released
-from tests.sim.fixtures.volumes import at_the_end, attached, simulate
+from tests.sim.fixtures.volumes import at_the_end, attached
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.disks import ExtentState
@@ -93,80 +94,71 @@ def test_copies_of_an_unwritten_volume_change_at_once(layout: Layout) -> None:
 
 @pytest.mark.parametrize("lost", [0, 1])
 @pytest.mark.parametrize("since_s", [0, 20])
-def test_unwritten_volume_keeps_its_reachable_copy(lost: int, since_s: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=16 * MIB, copies=2)
-        (segment,) = (await cluster.volume("v")).segments
-        cluster.world.power_cut(segment.legs[lost].node)
-        await asyncio.sleep(since_s)
-        await cluster.do(requests.SetCopies(volume="v", copies=1))
-        (after,) = (await cluster.volume("v")).segments
-        assert [leg.node for leg in after.legs] == [segment.legs[1 - lost].node]
-
-    simulate(body, lambda: made_of(Layout.RAID1, 23))
-
-
-def test_later_change_supersedes_the_running_one() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        first = await cluster.start_job(requests.SetCopies(volume="v", copies=3))
-        again = await cluster.start_job(requests.SetCopies(volume="v", copies=3))
-        assert again.id == first.id
-        assert first.total_bytes > 0
-        await cluster.do(requests.SetCopies(volume="v", copies=2))
-        ended = await cluster.job(first)
-        assert ended.state is JobState.FAILED
-        assert ended.message == (
-            "volume v: superseded by a later request for 2 copies of layout raid1"
-        )
-        assert legs(cluster) == {2}
-        there = await cluster.do(requests.SetCopies(volume="v", copies=2))
-        assert there.message == "volume v has 2 copies of layout raid1 already"
-        await at_the_end(cluster)
-
-    simulate(body, lambda: SimCluster(24))
+@simulated(lambda: made_of(Layout.RAID1, 23))
+async def test_unwritten_volume_keeps_its_reachable_copy(
+    cluster: SimCluster, lost: int, since_s: int
+) -> None:
+    await cluster.create(size_bytes=16 * MIB, copies=2)
+    (segment,) = (await cluster.volume("v")).segments
+    cluster.world.power_cut(segment.legs[lost].node)
+    await asyncio.sleep(since_s)
+    await cluster.do(requests.SetCopies(volume="v", copies=1))
+    (after,) = (await cluster.volume("v")).segments
+    assert [leg.node for leg in after.legs] == [segment.legs[1 - lost].node]
 
 
-def test_invalid_changes_are_refused_with_a_hint() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=2)
-        with pytest.raises(NoSpaceError, match="2 other storage hosts are needed") as refused:
-            await cluster.ask(requests.SetCopies(volume="v", copies=4))
-        assert "enrol a disk on another host" in refused.value.hint
-        assert legs(cluster) == {2}
-        assert (await cluster.volume("v")).copies == 2
-        with pytest.raises(InvalidError, match="cannot have 6 copies"):
-            await cluster.ask(requests.SetCopies(volume="v", copies=6))
+@simulated(lambda: SimCluster(24))
+async def test_later_change_supersedes_the_running_one(cluster: SimCluster) -> None:
+    await attached(cluster)
+    first = await cluster.start_job(requests.SetCopies(volume="v", copies=3))
+    again = await cluster.start_job(requests.SetCopies(volume="v", copies=3))
+    assert again.id == first.id
+    assert first.total_bytes > 0
+    await cluster.do(requests.SetCopies(volume="v", copies=2))
+    ended = await cluster.job(first)
+    assert ended.state is JobState.FAILED
+    assert ended.message == ("volume v: superseded by a later request for 2 copies of layout raid1")
+    assert legs(cluster) == {2}
+    there = await cluster.do(requests.SetCopies(volume="v", copies=2))
+    assert there.message == "volume v has 2 copies of layout raid1 already"
+    await at_the_end(cluster)
 
-    simulate(body, lambda: SimCluster(25))
+
+@simulated(lambda: SimCluster(25))
+async def test_invalid_changes_are_refused_with_a_hint(cluster: SimCluster) -> None:
+    await cluster.create(copies=2)
+    with pytest.raises(NoSpaceError, match="2 other storage hosts are needed") as refused:
+        await cluster.ask(requests.SetCopies(volume="v", copies=4))
+    assert "enrol a disk on another host" in refused.value.hint
+    assert legs(cluster) == {2}
+    assert (await cluster.volume("v")).copies == 2
+    with pytest.raises(InvalidError, match="cannot have 6 copies"):
+        await cluster.ask(requests.SetCopies(volume="v", copies=6))
 
 
-def test_change_reports_that_it_waits_for_space() -> None:
+@simulated(lambda: SimCluster(26, disk_bytes=256 * MIB))
+async def test_change_reports_that_it_waits_for_space(cluster: SimCluster) -> None:
     """There is enough for the first segment, but not for the second."""
+    await cluster.create(size_bytes=8 * MIB)
+    await cluster.do(requests.GrowVolume(volume="v", size_bytes=32 * MIB))
+    await cluster.attach()
+    others = []
+    while await has_room(cluster, f"other{len(others)}"):
+        others.append(f"other{len(others)}")
+    await cluster.delete(others.pop())
+    await cluster.until("its space is free", 30, lambda: all_ready(cluster))
+    job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.MIRROR))
+    note = "of contiguous free space on each of 2 hosts; delete volumes or enrol disks"
 
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=8 * MIB)
-        await cluster.do(requests.GrowVolume(volume="v", size_bytes=32 * MIB))
-        await cluster.attach()
-        others = []
-        while await has_room(cluster, f"other{len(others)}"):
-            others.append(f"other{len(others)}")
-        await cluster.delete(others.pop())
-        await cluster.until("its space is free", 30, lambda: all_ready(cluster))
-        job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.MIRROR))
-        note = "of contiguous free space on each of 2 hosts; delete volumes or enrol disks"
+    async def waits() -> bool:
+        shown: views.JobList = await cluster.ask(requests.ShowJob(job=JobId(job.id)))
+        return note in shown.jobs[0].message
 
-        async def waits() -> bool:
-            shown: views.JobList = await cluster.ask(requests.ShowJob(job=JobId(job.id)))
-            return note in shown.jobs[0].message
-
-        await cluster.until("the job says so", 60, waits)
-        assert note in (await cluster.volume("v")).message
-        for name in others:
-            await cluster.delete(name)
-        assert (await cluster.job(job)).state is JobState.DONE
-
-    simulate(body, lambda: SimCluster(26, disk_bytes=256 * MIB))
+    await cluster.until("the job says so", 60, waits)
+    assert note in (await cluster.volume("v")).message
+    for name in others:
+        await cluster.delete(name)
+    assert (await cluster.job(job)).state is JobState.DONE
 
 
 def all_ready(cluster: SimCluster) -> bool:
@@ -212,17 +204,15 @@ def test_least_valuable_leg_is_removed(layout: Layout) -> None:
         requests.SetLayout(volume="v", layout=Layout.MIRROR),
     ],
 )
-def test_a_scrub_ends_when_there_is_nothing_to_compare_any_more(
-    change: requests.ChangeRequest,
+@simulated(lambda: SimCluster(27))
+async def test_a_scrub_ends_when_there_is_nothing_to_compare_any_more(
+    cluster: SimCluster, change: requests.ChangeRequest
 ) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        scrub = await cluster.start_job(requests.ScrubVolume(volume="v"))
-        await cluster.do(change)
-        async with asyncio.timeout(10):
-            ended = await cluster.job(scrub)
-        assert ended.state is JobState.FAILED
-        assert "cannot be compared any more" in ended.message
-        await at_the_end(cluster)
-
-    simulate(body, lambda: SimCluster(27))
+    await attached(cluster)
+    scrub = await cluster.start_job(requests.ScrubVolume(volume="v"))
+    await cluster.do(change)
+    async with asyncio.timeout(10):
+        ended = await cluster.job(scrub)
+    assert ended.state is JobState.FAILED
+    assert "cannot be compared any more" in ended.message
+    await at_the_end(cluster)

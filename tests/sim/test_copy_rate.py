@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, SimCluster
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.units import KIB, MIB
@@ -20,29 +20,27 @@ COPIES = {
 
 
 @pytest.mark.parametrize("kind", COPIES)
-def test_the_rate_stays_near_the_limit(kind: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=SIZE_MIB * MIB)
-        await cluster.attach()
-        began_s = cluster.world.now_s()
-        await cluster.do(COPIES[kind], 600)
-        assert 0.9 < (cluster.world.now_s() - began_s) / (SIZE_MIB / RATE_MIB_S) < 2.5
-        kernels = [host.kernel for host in cluster.world.hosts.values()]
-        await cluster.until("unthrottled", 30, lambda: {k.copy_percent for k in kernels} == {100})
-
-    simulate(body, lambda: SimCluster(1, policy=LIMITED, disk_bytes=512 * MIB))
+@simulated(lambda: SimCluster(1, policy=LIMITED, disk_bytes=512 * MIB))
+async def test_the_rate_stays_near_the_limit(cluster: SimCluster, kind: str) -> None:
+    await cluster.create(size_bytes=SIZE_MIB * MIB)
+    await cluster.attach()
+    began_s = cluster.world.now_s()
+    await cluster.do(COPIES[kind], 600)
+    assert 0.9 < (cluster.world.now_s() - began_s) / (SIZE_MIB / RATE_MIB_S) < 2.5
+    kernels = [host.kernel for host in cluster.world.hosts.values()]
+    await cluster.until("unthrottled", 30, lambda: {k.copy_percent for k in kernels} == {100})
 
 
-def test_throttle_is_reset_if_the_copy_ends_while_the_daemon_is_dead() -> None:
-    async def body(cluster: SimCluster) -> None:
-        cluster.layout = Layout.MIRROR
-        await cluster.create(size_bytes=16 * MIB)
-        await cluster.attach(head="h2")
-        kernel = cluster.world.hosts["h2"].kernel
-        job = await cluster.start_job(requests.SetCopies(volume="v", copies=3))
-        await cluster.until("throttled", 30, lambda: kernel.copy_percent < 100)
-        cluster.world.kill_daemon("h2", 60)
-        await cluster.job(job)
-        await cluster.until("unthrottled", 30, lambda: kernel.copy_percent == 100)
-
-    simulate(body, lambda: SimCluster(2, policy=LIMITED))
+@simulated(lambda: SimCluster(2, policy=LIMITED))
+async def test_throttle_is_reset_if_the_copy_ends_while_the_daemon_is_dead(
+    cluster: SimCluster,
+) -> None:
+    cluster.layout = Layout.MIRROR
+    await cluster.create(size_bytes=16 * MIB)
+    await cluster.attach(head="h2")
+    kernel = cluster.world.hosts["h2"].kernel
+    job = await cluster.start_job(requests.SetCopies(volume="v", copies=3))
+    await cluster.until("throttled", 30, lambda: kernel.copy_percent < 100)
+    cluster.world.kill_daemon("h2", 60)
+    await cluster.job(job)
+    await cluster.until("unthrottled", 30, lambda: kernel.copy_percent == 100)

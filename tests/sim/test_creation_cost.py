@@ -8,7 +8,7 @@ import pytest
 
 from tests.sim.cluster import TUNING, SimCluster
 from tests.sim.fixtures.fault_plans import RandomFaults
-from tests.sim.shapes import INSTANT, LARGE_TUNING, converged, simulate
+from tests.sim.shapes import INSTANT, LARGE_TUNING, converged, simulate, simulated
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import Layout
@@ -70,15 +70,15 @@ async def shown(cluster: SimCluster, job: Job) -> Job:
 
 
 @pytest.mark.parametrize("size_bytes", [400 * MIB, 4000 * MIB])
-def test_without_zeroed_space_all_disks_are_zeroed_in_parallel(size_bytes: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        request = requests.CreateVolume(name="v", size_bytes=size_bytes)
-        zeroed_bytes, _, took_s = await cost(cluster, request)
-        assert 2 * size_bytes <= zeroed_bytes <= 2 * size_bytes + 16 * MIB
-        assert took_s < size_bytes / cluster.world.hardware.zero_bytes_s + 2
-        assert {(each.zeroing, each.zeroed_bytes) for each in await disks(cluster)} == {("off", 0)}
-
-    simulate(body, lambda: converged(1, 2, disks=1, disk_bytes=5 * GIB, tuning=TUNING))
+@simulated(lambda: converged(1, 2, disks=1, disk_bytes=5 * GIB, tuning=TUNING))
+async def test_without_zeroed_space_all_disks_are_zeroed_in_parallel(
+    cluster: SimCluster, size_bytes: int
+) -> None:
+    request = requests.CreateVolume(name="v", size_bytes=size_bytes)
+    zeroed_bytes, _, took_s = await cost(cluster, request)
+    assert 2 * size_bytes <= zeroed_bytes <= 2 * size_bytes + 16 * MIB
+    assert took_s < size_bytes / cluster.world.hardware.zero_bytes_s + 2
+    assert {(each.zeroing, each.zeroed_bytes) for each in await disks(cluster)} == {("off", 0)}
 
 
 @pytest.mark.parametrize("layout", [Layout.RAID1, Layout.MIRROR, Layout.RAID5])
@@ -147,41 +147,37 @@ def test_progress_is_shown_about_once_a_minute_without_commits() -> None:
     simulate(body, lambda: converged(1, 2, disks=4, tuning=zeroing(rate_bytes_s=MIB)))
 
 
-def test_expected_end_follows_the_slowest_disk_and_ignores_zeroed_space() -> None:
-    async def body(cluster: SimCluster) -> None:
-        media_of(cluster)[0].zero_bytes_s /= 2
-        await cluster.until(
-            "some is zeroed", 600, lambda: media_of(cluster)[0].zeroed_bytes > 8 * GIB
-        )
-        job = await cluster.start_job(requests.CreateVolume(name="v", size_bytes=18 * GIB))
-        await asyncio.sleep(4)
-        early = await shown(cluster, job)
-        assert early.done_bytes > job.total_bytes / 2
-        assert "will take about 2 min" in early.hint
-        assert "--thin" in early.hint
-        ended = await cluster.job(job)
-        assert early.expected_end_s == pytest.approx(ended.ended_s, abs=5)
-        assert not ended.hint
-
-    simulate(body, lambda: converged(1, 2, disks=1, disk_bytes=20 * GIB, tuning=zeroing()))
+@simulated(lambda: converged(1, 2, disks=1, disk_bytes=20 * GIB, tuning=zeroing()))
+async def test_expected_end_follows_the_slowest_disk_and_ignores_zeroed_space(
+    cluster: SimCluster,
+) -> None:
+    media_of(cluster)[0].zero_bytes_s /= 2
+    await cluster.until("some is zeroed", 600, lambda: media_of(cluster)[0].zeroed_bytes > 8 * GIB)
+    job = await cluster.start_job(requests.CreateVolume(name="v", size_bytes=18 * GIB))
+    await asyncio.sleep(4)
+    early = await shown(cluster, job)
+    assert early.done_bytes > job.total_bytes / 2
+    assert "will take about 2 min" in early.hint
+    assert "--thin" in early.hint
+    ended = await cluster.job(job)
+    assert early.expected_end_s == pytest.approx(ended.ended_s, abs=5)
+    assert not ended.hint
 
 
-def test_following_the_hint_frees_the_space_at_once() -> None:
-    async def body(cluster: SimCluster) -> None:
-        short = await cluster.start_job(requests.CreateVolume(name="short", size_bytes=GIB))
-        await asyncio.sleep(3)
-        assert (await shown(cluster, short)).expected_end_s
-        assert not (await shown(cluster, short)).hint
-        await cluster.job(short)
-        await cluster.delete("short")
-        await cluster.nothing_left()
-        job = await cluster.start_job(requests.CreateVolume(name="v", size_bytes=TIB))
-        await asyncio.sleep(3)
-        assert f"vastskyctl job cancel {job.id}" in (await shown(cluster, job)).hint
-        await cluster.ask(requests.CancelJob(job=job.id))
-        await cluster.nothing_left(within_s=IMMEDIATE_S)
-
-    simulate(body, lambda: converged(1, 2, disks=1, disk_bytes=2 * TIB, tuning=TUNING))
+@simulated(lambda: converged(1, 2, disks=1, disk_bytes=2 * TIB, tuning=TUNING))
+async def test_following_the_hint_frees_the_space_at_once(cluster: SimCluster) -> None:
+    short = await cluster.start_job(requests.CreateVolume(name="short", size_bytes=GIB))
+    await asyncio.sleep(3)
+    assert (await shown(cluster, short)).expected_end_s
+    assert not (await shown(cluster, short)).hint
+    await cluster.job(short)
+    await cluster.delete("short")
+    await cluster.nothing_left()
+    job = await cluster.start_job(requests.CreateVolume(name="v", size_bytes=TIB))
+    await asyncio.sleep(3)
+    assert f"vastskyctl job cancel {job.id}" in (await shown(cluster, job)).hint
+    await cluster.ask(requests.CancelJob(job=job.id))
+    await cluster.nothing_left(within_s=IMMEDIATE_S)
 
 
 @pytest.mark.default_cases("2")

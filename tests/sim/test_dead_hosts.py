@@ -12,8 +12,9 @@ from tests.sim.cluster import (
     SimCluster,
     extents_on,
 )
-from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.fixtures.volumes import attached
 from tests.sim.health import faults
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests, views
@@ -37,104 +38,92 @@ async def remove(cluster: SimCluster, name: str) -> None:
     assert not [disk for disk in state.disks.values() if disk.node == name]
 
 
-def test_a_dead_host_is_removed_in_one_step() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "h1")
-        cluster.world.power_cut("s1")
-        await cluster.until("it is empty", 100, lambda: not _legs_on(cluster, "s1"))
-        await remove(cluster, "s1")
-        await cluster.until("it is rebuilt", 60, cluster.redundant)
-        await cluster.until("all is well", 5, lambda: is_ok(cluster))
-        assert (await cluster.status()).problems == ()
-        await cluster.checker.read_all("h1", "v")
-
-    simulate(body, lambda: SimCluster(91))
+@simulated(lambda: SimCluster(91))
+async def test_a_dead_host_is_removed_in_one_step(cluster: SimCluster) -> None:
+    await attached(cluster, 2, "h1")
+    cluster.world.power_cut("s1")
+    await cluster.until("it is empty", 100, lambda: not _legs_on(cluster, "s1"))
+    await remove(cluster, "s1")
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
+    await cluster.until("all is well", 5, lambda: is_ok(cluster))
+    assert (await cluster.status()).problems == ()
+    await cluster.checker.read_all("h1", "v")
 
 
-def test_a_disk_of_a_dead_host_is_retired_and_its_legs_are_rebuilt_at_once() -> None:
+@simulated(lambda: SimCluster(92))
+async def test_a_disk_of_a_dead_host_is_retired_and_its_legs_are_rebuilt_at_once(
+    cluster: SimCluster,
+) -> None:
     """Nobody who retires it waits for the host."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "h1")
-        cluster.world.power_cut("s1")
-        await asyncio.sleep(DEAD_S + 1)
-        ended = await cluster.do(requests.RetireDisk(disk=DISK), 20)
-        assert "if s1 returns" in ended.message
-        await cluster.until("it is rebuilt", 60, cluster.redundant)
-        (media,) = cluster.world.hosts["s1"].media
-        before = repr((media.data, media.slots))
-        cluster.power_on("s1")
-        await asyncio.sleep(60)
-        assert repr((media.data, media.slots)) == before
-        shown: views.DiskList = await cluster.ask(requests.ListDisks(node="s1"))
-        assert [disk.state for disk in shown.disks] == ["candidate"]
-        assert "retired" in shown.disks[0].message
-        await cluster.do(
-            requests.EnrolDisk(node=NodeId("s1"), path=DISK.partition(":")[2], wipe=True)
-        )
-        assert not extents_on(media, set(cluster.state().disks))
-
-    simulate(body, lambda: SimCluster(92))
+    await attached(cluster, 2, "h1")
+    cluster.world.power_cut("s1")
+    await asyncio.sleep(DEAD_S + 1)
+    ended = await cluster.do(requests.RetireDisk(disk=DISK), 20)
+    assert "if s1 returns" in ended.message
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
+    (media,) = cluster.world.hosts["s1"].media
+    before = repr((media.data, media.slots))
+    cluster.power_on("s1")
+    await asyncio.sleep(60)
+    assert repr((media.data, media.slots)) == before
+    shown: views.DiskList = await cluster.ask(requests.ListDisks(node="s1"))
+    assert [disk.state for disk in shown.disks] == ["candidate"]
+    assert "retired" in shown.disks[0].message
+    await cluster.do(requests.EnrolDisk(node=NodeId("s1"), path=DISK.partition(":")[2], wipe=True))
+    assert not extents_on(media, set(cluster.state().disks))
 
 
-def test_an_only_copy_on_a_dead_host_is_named() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create("w", copies=1, size_bytes=16 * MIB)
-        (segment,) = cluster.state_of("w").segments
-        disk = cluster.state().disk_of(segment.legs[0].extent)
-        assert disk is not None
-        cluster.world.power_cut(disk.node)
-        await asyncio.sleep(REBUILD_DELAY_S + 10)
-        for request in (requests.RetireDisk(disk=disk.id), requests.RemoveNode(node=disk.node)):
-            with pytest.raises((BusyError, ConflictError), match="the only copy of w") as caught:
-                await cluster.ask(request)
-            assert "vastskyctl volume delete w" in caught.value.hint
-        await cluster.delete("w")
-        await remove(cluster, disk.node)
-        await cluster.until("all is well", 5, lambda: is_ok(cluster))
-
-    simulate(body, lambda: SimCluster(93))
+@simulated(lambda: SimCluster(93))
+async def test_an_only_copy_on_a_dead_host_is_named(cluster: SimCluster) -> None:
+    await cluster.create("w", copies=1, size_bytes=16 * MIB)
+    (segment,) = cluster.state_of("w").segments
+    disk = cluster.state().disk_of(segment.legs[0].extent)
+    assert disk is not None
+    cluster.world.power_cut(disk.node)
+    await asyncio.sleep(REBUILD_DELAY_S + 10)
+    for request in (requests.RetireDisk(disk=disk.id), requests.RemoveNode(node=disk.node)):
+        with pytest.raises((BusyError, ConflictError), match="the only copy of w") as caught:
+            await cluster.ask(request)
+        assert "vastskyctl volume delete w" in caught.value.hint
+    await cluster.delete("w")
+    await remove(cluster, disk.node)
+    await cluster.until("all is well", 5, lambda: is_ok(cluster))
 
 
-def test_dead_host_is_removed_even_without_space_for_its_legs() -> None:
+@simulated(lambda: SimCluster(94))
+async def test_dead_host_is_removed_even_without_space_for_its_legs(cluster: SimCluster) -> None:
     """Three copies on three hosts: the new one comes when the old one is gone."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3, "h1")
-        cluster.world.power_cut("s1")
-        await asyncio.sleep(REBUILD_DELAY_S + 10)
-        job = await cluster.start_job(requests.RetireDisk(disk=DISK))
-        await asyncio.sleep(5)
-        said: views.JobList = await cluster.ask(requests.ShowJob(job=job.id))
-        assert "no other storage host is available" in said.jobs[0].message
-        assert "vastskyctl node remove s1" in said.jobs[0].message
-        await remove(cluster, "s1")
-        assert (await cluster.job(job)).state is JobState.DONE
-        view = await cluster.volume("v")
-        assert view.health == "degraded"
-        assert {leg.node for leg in view.segments[0].legs} == {"", "s2", "s3"}
-        await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
-        await cluster.until("it is rebuilt there", 60, cluster.redundant)
-        await cluster.checker.read_all("h1", "v")
-
-    simulate(body, lambda: SimCluster(94))
+    await attached(cluster, 3, "h1")
+    cluster.world.power_cut("s1")
+    await asyncio.sleep(REBUILD_DELAY_S + 10)
+    job = await cluster.start_job(requests.RetireDisk(disk=DISK))
+    await asyncio.sleep(5)
+    said: views.JobList = await cluster.ask(requests.ShowJob(job=job.id))
+    assert "no other storage host is available" in said.jobs[0].message
+    assert "vastskyctl node remove s1" in said.jobs[0].message
+    await remove(cluster, "s1")
+    assert (await cluster.job(job)).state is JobState.DONE
+    view = await cluster.volume("v")
+    assert view.health == "degraded"
+    assert {leg.node for leg in view.segments[0].legs} == {"", "s2", "s3"}
+    await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
+    await cluster.until("it is rebuilt there", 60, cluster.redundant)
+    await cluster.checker.read_all("h1", "v")
 
 
-def test_a_volume_that_a_dead_host_had_attached_is_free() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "n2")
-        cluster.world.power_cut("n2")
-        await asyncio.sleep(DEAD_S / 2)
-        with pytest.raises(ConflictError, match="n2"):
-            await cluster.ask(requests.RemoveNode(node=NodeId("n2")))
-        await asyncio.sleep(DEAD_S)
-        await remove(cluster, "n2")
-        await cluster.until("nobody has it", 10, lambda: not cluster.owner("v"))
-        await cluster.attach("v", "n3")
-        await cluster.checker.read_all("n3", "v")
-        await cluster.until("all is well", 60, lambda: is_ok(cluster))
-
-    simulate(body, lambda: SimCluster(95, TOGETHER))
+@simulated(lambda: SimCluster(95, TOGETHER))
+async def test_a_volume_that_a_dead_host_had_attached_is_free(cluster: SimCluster) -> None:
+    await attached(cluster, 2, "n2")
+    cluster.world.power_cut("n2")
+    await asyncio.sleep(DEAD_S / 2)
+    with pytest.raises(ConflictError, match="n2"):
+        await cluster.ask(requests.RemoveNode(node=NodeId("n2")))
+    await asyncio.sleep(DEAD_S)
+    await remove(cluster, "n2")
+    await cluster.until("nobody has it", 10, lambda: not cluster.owner("v"))
+    await cluster.attach("v", "n3")
+    await cluster.checker.read_all("n3", "v")
+    await cluster.until("all is well", 60, lambda: is_ok(cluster))
 
 
 def _legs_on(cluster: SimCluster, node: str) -> bool:

@@ -10,7 +10,8 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.pools import attach_idle, attach_thin, overwrite, spacious
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.snapshots import HEAD, OTHER, copied, make
-from tests.sim.fixtures.volumes import SMALL, simulate
+from tests.sim.fixtures.volumes import SMALL
+from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -22,66 +23,65 @@ DELETE = requests.DeleteVolume(volume="v", when_unused=True)
 
 
 @pytest.mark.parametrize("rebuild", long_except([False, True], False))
-def test_volume_remains_until_its_last_snapshot_and_clone_are_gone(rebuild: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster, size_bytes=SMALL)
-        await overwrite(cluster, 4)
-        await make(cluster)
-        with pytest.raises(BusyError, match="is attached"):
-            await cluster.ask(DELETE)
-        await cluster.detach()
-        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600))
-        old = (await cluster.do(DELETE)).subject
-        await cluster.do(replace(DELETE, volume=old))
-        await cluster.create("other", SMALL)
-        if rebuild:
-            await lose(cluster)
-            await recover(cluster)
-        (view,) = (await cluster.ask(requests.ListVolumes(snapshot="monday"))).volumes
-        assert (view.name, view.deleting, view.snapshot_every_s) == (f"deleted-{old}", True, 0)
-        for refused in (
-            requests.AttachVolume(volume=old, head=HEAD),
-            requests.CreateSnapshot(volume=view.name),
-            requests.RenameVolume(volume=old, name="w"),
-            requests.CloneVolume(volume=old, name="w"),
-        ):
-            with pytest.raises(ConflictError, match="was deleted"):
-                await cluster.ask(refused)
-        job = await cluster.start_job(requests.CloneVolume(volume=old, name="v", snapshot="monday"))
-        await cluster.ask(requests.DeleteSnapshot(volume=old, snapshot="monday"))
-        assert not (await cluster.ask(requests.ListVolumes(snapshot="monday"))).volumes
-        await cluster.attach("v", OTHER)
-        await copied(cluster, job)
-        await cluster.until("it is deleted", 30, lambda: old not in cluster.state().volumes)
-        await cluster.checker.read_all(OTHER, "v")
-        await cluster.detach()
-        await cluster.do(DELETE)
-        await cluster.delete("other")
-        await cluster.nothing_left()
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_volume_remains_until_its_last_snapshot_and_clone_are_gone(
+    cluster: SimCluster, rebuild: bool
+) -> None:
+    await attach_idle(cluster, size_bytes=SMALL)
+    await overwrite(cluster, 4)
+    await make(cluster)
+    with pytest.raises(BusyError, match="is attached"):
+        await cluster.ask(DELETE)
+    await cluster.detach()
+    await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600))
+    old = (await cluster.do(DELETE)).subject
+    await cluster.do(replace(DELETE, volume=old))
+    await cluster.create("other", SMALL)
+    if rebuild:
+        await lose(cluster)
+        await recover(cluster)
+    (view,) = (await cluster.ask(requests.ListVolumes(snapshot="monday"))).volumes
+    assert (view.name, view.deleting, view.snapshot_every_s) == (f"deleted-{old}", True, 0)
+    for refused in (
+        requests.AttachVolume(volume=old, head=HEAD),
+        requests.CreateSnapshot(volume=view.name),
+        requests.RenameVolume(volume=old, name="w"),
+        requests.CloneVolume(volume=old, name="w"),
+    ):
+        with pytest.raises(ConflictError, match="was deleted"):
+            await cluster.ask(refused)
+    job = await cluster.start_job(requests.CloneVolume(volume=old, name="v", snapshot="monday"))
+    await cluster.ask(requests.DeleteSnapshot(volume=old, snapshot="monday"))
+    assert not (await cluster.ask(requests.ListVolumes(snapshot="monday"))).volumes
+    await cluster.attach("v", OTHER)
+    await copied(cluster, job)
+    await cluster.until("it is deleted", 30, lambda: old not in cluster.state().volumes)
+    await cluster.checker.read_all(OTHER, "v")
+    await cluster.detach()
+    await cluster.do(DELETE)
+    await cluster.delete("other")
+    await cluster.nothing_left()
 
 
 @pytest.mark.parametrize("head_reboots", [False, True])
-def test_source_is_detached_before_it_is_deleted(caplog, head_reboots: bool) -> None:
+@simulated(spacious)
+async def test_source_is_detached_before_it_is_deleted(
+    cluster: SimCluster, caplog, head_reboots: bool
+) -> None:
     """A fenced head would kill the export server that the clone has used, with its other legs."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attach_thin(cluster, 2)
-        await overwrite(cluster, 4)
-        await cluster.detach()
-        await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
-        old = (await cluster.do(DELETE)).subject
-        if head_reboots:
-            while (source := cluster.state().volumes[old]).pool.clones:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
-            cluster.world.power_cut(source.attachment.head)
-            cluster.power_on(source.attachment.head)
-        await cluster.until("it is deleted", 120, lambda: old not in cluster.state().volumes)
-        await asyncio.sleep(5)
-        assert "it was fenced" not in caplog.text
-
-    simulate(body, spacious)
+    await attach_thin(cluster, 2)
+    await overwrite(cluster, 4)
+    await cluster.detach()
+    await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+    old = (await cluster.do(DELETE)).subject
+    if head_reboots:
+        while (source := cluster.state().volumes[old]).pool.clones:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+        cluster.world.power_cut(source.attachment.head)
+        cluster.power_on(source.attachment.head)
+    await cluster.until("it is deleted", 120, lambda: old not in cluster.state().volumes)
+    await asyncio.sleep(5)
+    assert "it was fenced" not in caplog.text
 
 
 async def _after_the_job(cluster: SimCluster, job: Job) -> None:
@@ -113,43 +113,41 @@ async def _after_deleting_the_clone(cluster: SimCluster, job: Job) -> None:
 @pytest.mark.parametrize(
     "moment", [_after_the_job, _while_the_job_is_stored, _after_deleting_the_clone]
 )
-def test_deletion_just_after_the_last_clone_kills_no_server(monkeypatch, moment) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_thin(cluster, 2)
-        await overwrite(cluster, 4)
-        await cluster.detach()
-        job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
-        monkeypatch.setattr(FakeDm, "end_writers", end_writers := AsyncMock(return_value=()))
-        await moment(cluster, job)
-        async with asyncio.timeout(5):
-            await cluster.ask(requests.DeleteVolume(volume="v"), by=cluster.manager)
-        await asyncio.sleep(5)
-        assert not end_writers.called
-        if await cluster.find("w"):
-            await cluster.delete("w")
-        await cluster.nothing_left()
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_deletion_just_after_the_last_clone_kills_no_server(
+    cluster: SimCluster, monkeypatch, moment
+) -> None:
+    await attach_thin(cluster, 2)
+    await overwrite(cluster, 4)
+    await cluster.detach()
+    job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+    monkeypatch.setattr(FakeDm, "end_writers", end_writers := AsyncMock(return_value=()))
+    await moment(cluster, job)
+    async with asyncio.timeout(5):
+        await cluster.ask(requests.DeleteVolume(volume="v"), by=cluster.manager)
+    await asyncio.sleep(5)
+    assert not end_writers.called
+    if await cluster.find("w"):
+        await cluster.delete("w")
+    await cluster.nothing_left()
 
 
 @pytest.mark.parametrize("near", long_except(["s1", "s2", "s3"], "s2"))
-def test_clone_overrides_the_settings_of_its_source(near: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_thin(cluster, 2)
-        await overwrite(cluster, 4)
-        await cluster.detach()  # so that the clone starts too small, and is extended
-        request = requests.CloneVolume(volume="v", name="w", copies=1, shared=True, near=near)
-        for wrong, why in (
-            (replace(request, near="nowhere"), "no node"),
-            (replace(request, disk_class="tape"), "tape"),
-            (replace(request, cache=CacheMode.WRITE_BACK), "cannot use write-back"),
-        ):
-            with pytest.raises(VastskyError, match=why):
-                await cluster.ask(wrong)
-        await cluster.do(request)
-        view = await cluster.volume("w")
-        assert view.shared
-        assert [leg.node for each in view.segments[:2] for leg in each.legs] == [near, near]
-        assert cluster.state_of("w").home is None
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_clone_overrides_the_settings_of_its_source(cluster: SimCluster, near: str) -> None:
+    await attach_thin(cluster, 2)
+    await overwrite(cluster, 4)
+    await cluster.detach()  # so that the clone starts too small, and is extended
+    request = requests.CloneVolume(volume="v", name="w", copies=1, shared=True, near=near)
+    for wrong, why in (
+        (replace(request, near="nowhere"), "no node"),
+        (replace(request, disk_class="tape"), "tape"),
+        (replace(request, cache=CacheMode.WRITE_BACK), "cannot use write-back"),
+    ):
+        with pytest.raises(VastskyError, match=why):
+            await cluster.ask(wrong)
+    await cluster.do(request)
+    view = await cluster.volume("w")
+    assert view.shared
+    assert [leg.node for each in view.segments[:2] for leg in each.legs] == [near, near]
+    assert cluster.state_of("w").home is None

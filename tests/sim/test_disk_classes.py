@@ -16,10 +16,9 @@ from tests.sim.fixtures.rebalancing import (
     used_volume,
 )
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.full_pass import compared
 from tests.sim.moves import add_disk, classes_of, plan, redundancy_kept
 from tests.sim.parity import fill
-from tests.sim.shapes import simulate
+from tests.sim.shapes import simulate, simulated
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError
@@ -45,21 +44,19 @@ async def is_reported_outside(cluster: SimCluster) -> bool:
     return is_noted
 
 
-def test_classes_and_settings_survive_a_database_rebuild() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await add_hdds(cluster)
-        spare = await add_disk(cluster, "n2")
-        await cluster.ask(requests.SetDiskClass(disk=spare, disk_class="cold-2"))
-        await cluster.do(create("v", 32, "hdd", local_copy=True, near="n2"))
-        wanted = {"n1-0": "ssd", "n2-0": "ssd", "n1-1": "hdd", "n2-1": "hdd", "n2-2": "cold-2"}
-        assert await listed(cluster) == wanted
-        await lose(cluster)
-        await recover(cluster)
-        assert await listed(cluster) == wanted
-        volume = cluster.state_of("v")
-        assert (volume.disk_class, volume.local_copy, volume.home) == ("hdd", True, "n2")
-
-    simulate(body, partial(hosts, 2))
+@simulated(partial(hosts, 2))
+async def test_classes_and_settings_survive_a_database_rebuild(cluster: SimCluster) -> None:
+    await add_hdds(cluster)
+    spare = await add_disk(cluster, "n2")
+    await cluster.ask(requests.SetDiskClass(disk=spare, disk_class="cold-2"))
+    await cluster.do(create("v", 32, "hdd", local_copy=True, near="n2"))
+    wanted = {"n1-0": "ssd", "n2-0": "ssd", "n1-1": "hdd", "n2-1": "hdd", "n2-2": "cold-2"}
+    assert await listed(cluster) == wanted
+    await lose(cluster)
+    await recover(cluster)
+    assert await listed(cluster) == wanted
+    volume = cluster.state_of("v")
+    assert (volume.disk_class, volume.local_copy, volume.home) == ("hdd", True, "n2")
 
 
 def test_disks_of_an_older_host_get_a_class_when_it_is_upgraded(
@@ -83,145 +80,131 @@ def test_disks_of_an_older_host_get_a_class_when_it_is_upgraded(
     simulate(body, partial(hosts, 2))
 
 
-def test_new_space_is_in_the_class_or_is_refused() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await add_hdds(cluster)
-        await add_disk(cluster, "n1", rotational=True)
-        await cluster.do(create("v", 32, "hdd"))
-        await cluster.attach()
-        await cluster.do(requests.GrowVolume(volume="v", size_bytes=48 * MIB))
-        await cluster.do(requests.CloneVolume(volume="v", name="w"), 600)
-        assert classes_of(cluster, "v") == classes_of(cluster, "w") == {"hdd"}
-        await cluster.do(create("s", 128))
-        for request in (create("x", 128), requests.GrowVolume(volume="s", size_bytes=256 * MIB)):
-            with pytest.raises(NoSpaceError, match="only disks of class ssd") as refused:
-                await cluster.ask(request)
-            assert "--class ssd" in refused.value.hint
-        asked = requests.ExplainPlacement(size_bytes=128 * MIB, disk_class="ssd")
-        found: views.Placement = await cluster.ask(asked)
-        assert not found.fits
-        assert [each.reason for each in found.disks].count("its class is not ssd") == 3
-
-    simulate(body, partial(hosts, 2, disk_bytes=288 * MIB))
+@simulated(partial(hosts, 2, disk_bytes=288 * MIB))
+async def test_new_space_is_in_the_class_or_is_refused(cluster: SimCluster) -> None:
+    await add_hdds(cluster)
+    await add_disk(cluster, "n1", rotational=True)
+    await cluster.do(create("v", 32, "hdd"))
+    await cluster.attach()
+    await cluster.do(requests.GrowVolume(volume="v", size_bytes=48 * MIB))
+    await cluster.do(requests.CloneVolume(volume="v", name="w"), 600)
+    assert classes_of(cluster, "v") == classes_of(cluster, "w") == {"hdd"}
+    await cluster.do(create("s", 128))
+    for request in (create("x", 128), requests.GrowVolume(volume="s", size_bytes=256 * MIB)):
+        with pytest.raises(NoSpaceError, match="only disks of class ssd") as refused:
+            await cluster.ask(request)
+        assert "--class ssd" in refused.value.hint
+    asked = requests.ExplainPlacement(size_bytes=128 * MIB, disk_class="ssd")
+    found: views.Placement = await cluster.ask(asked)
+    assert not found.fits
+    assert [each.reason for each in found.disks].count("its class is not ssd") == 3
 
 
 @pytest.mark.parametrize("name", ["SSD", "-a", "a b", "x" * 33, ""])
-def test_malformed_class_is_refused(name: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        with pytest.raises(InvalidError, match="is not a class name"):
-            await cluster.ask(
-                requests.SetDiskClass(disk="n1:/dev/disk/by-id/n1-0", disk_class=name)
-            )
-
-    simulate(body, partial(hosts, 1))
+@simulated(partial(hosts, 1))
+async def test_malformed_class_is_refused(cluster: SimCluster, name: str) -> None:
+    with pytest.raises(InvalidError, match="is not a class name"):
+        await cluster.ask(requests.SetDiskClass(disk="n1:/dev/disk/by-id/n1-0", disk_class=name))
 
 
 @pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("kind", KINDS)
-def test_change_of_class_moves_all_legs(kind: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await used_volume(cluster, kind)
-        await add_hdds(cluster)
-        cluster.spawn(cluster.checker.keep_writing("n1", "v", 64, 0.5))
-        with redundancy_kept(), compared():
-            job = await cluster.do(TO_HDD, 1800)
-        assert job.message == "volume v is stored on disks of class hdd"
-        assert classes_of(cluster) == {"hdd"}
-        assert not await is_reported_outside(cluster)
-        await cluster.checker.read_all("n1", "v")
-
-    simulate(body, partial(hosts, disk_bytes=320 * MIB))
+@simulated(partial(hosts, disk_bytes=320 * MIB))
+async def test_change_of_class_moves_all_legs(cluster: SimCluster, kind: str) -> None:
+    await used_volume(cluster, kind)
+    await add_hdds(cluster)
+    cluster.spawn(cluster.checker.keep_writing("n1", "v", 64, 0.5))
+    with redundancy_kept():
+        job = await cluster.do(TO_HDD, 1800)
+    assert job.message == "volume v is stored on disks of class hdd"
+    assert classes_of(cluster) == {"hdd"}
+    assert not await is_reported_outside(cluster)
+    await cluster.checker.read_all("n1", "v")
 
 
-def test_change_of_class_is_refused_if_it_cannot_complete() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.create("alone", copies=1)
-        await add_disk(cluster, "n1", rotational=True)
-        await add_disk(cluster, "n1", rotational=True)
-        with pytest.raises(NoSpaceError, match="cannot move volume v to class hdd"):
-            await cluster.ask(TO_HDD)
-        with pytest.raises(ConflictError, match="single copy"):
-            await cluster.ask(requests.SetVolumeClass(volume="alone", disk_class="hdd"))
-        assert not any(volume.disk_class for volume in cluster.state().volumes.values())
-
-    simulate(body, partial(hosts, 2))
+@simulated(partial(hosts, 2))
+async def test_change_of_class_is_refused_if_it_cannot_complete(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.create("alone", copies=1)
+    await add_disk(cluster, "n1", rotational=True)
+    await add_disk(cluster, "n1", rotational=True)
+    with pytest.raises(NoSpaceError, match="cannot move volume v to class hdd"):
+        await cluster.ask(TO_HDD)
+    with pytest.raises(ConflictError, match="single copy"):
+        await cluster.ask(requests.SetVolumeClass(volume="alone", disk_class="hdd"))
+    assert not any(volume.disk_class for volume in cluster.state().volumes.values())
 
 
-def test_cancelled_change_is_completed_by_rebalancing_or_reverted() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await used_volume(cluster)
-        await add_hdds(cluster)
-        job = await cluster.start_job(TO_HDD)
-        await copying(cluster)
-        await cluster.ask(requests.CancelJob(job=job.id))
-        await settled(cluster)
-        assert await is_reported_outside(cluster)
-        await cluster.do(REBALANCE, 600)
-        assert classes_of(cluster) == {"hdd"}
-        job = await cluster.start_job(requests.SetVolumeClass(volume="v", disk_class="ssd"))
-        await copying(cluster)
-        await cluster.do(TO_HDD, 600)
-        assert "superseded" in (await cluster.job(job)).message
-        assert classes_of(cluster) == {"hdd"}
-
-    simulate(body, partial(hosts, 2))
+@simulated(partial(hosts, 2))
+async def test_cancelled_change_is_completed_by_rebalancing_or_reverted(
+    cluster: SimCluster,
+) -> None:
+    await used_volume(cluster)
+    await add_hdds(cluster)
+    job = await cluster.start_job(TO_HDD)
+    await copying(cluster)
+    await cluster.ask(requests.CancelJob(job=job.id))
+    await settled(cluster)
+    assert await is_reported_outside(cluster)
+    await cluster.do(REBALANCE, 600)
+    assert classes_of(cluster) == {"hdd"}
+    job = await cluster.start_job(requests.SetVolumeClass(volume="v", disk_class="ssd"))
+    await copying(cluster)
+    await cluster.do(TO_HDD, 600)
+    assert "superseded" in (await cluster.job(job)).message
+    assert classes_of(cluster) == {"hdd"}
 
 
 @pytest.mark.default_cases("raid5-retired")
 @pytest.mark.parametrize("cause", ["lost", "retired"])
 @pytest.mark.parametrize("layout", [Layout.RAID1, Layout.RAID5])
-def test_repair_takes_another_class_and_rebalancing_returns(layout: Layout, cause: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await add_hdds(cluster)
-        await cluster.do(
-            create("v", 32, layout=layout, **{"legs" if layout != "raid1" else "copies": 3})
-        )
-        await cluster.attach()
+@simulated(hosts)
+async def test_repair_takes_another_class_and_rebalancing_returns(
+    cluster: SimCluster, layout: Layout, cause: str
+) -> None:
+    await add_hdds(cluster)
+    await cluster.do(
+        create("v", 32, layout=layout, **{"legs" if layout != "raid1" else "copies": 3})
+    )
+    await cluster.attach()
+    await fill(cluster)
+    if cause == "lost":
+        cluster.world.hosts["n3"].pull("n3-0")
         await fill(cluster)
-        if cause == "lost":
-            cluster.world.hosts["n3"].pull("n3-0")
-            await fill(cluster)
-            await cluster.until("it is repaired", 300, partial(cluster.redundant, "v"))
-        await cluster.do(requests.RetireDisk(disk="n3:/dev/disk/by-id/n3-0"), 600)
-        await settled(cluster)
-        assert "hdd" in classes_of(cluster)
-        assert await is_reported_outside(cluster)
-        assert "its class lacks disks" in (await plan(cluster)).notes[0]
-        await add_disk(cluster, "n3")
-        await cluster.do(REBALANCE, 600)
-        assert classes_of(cluster) == {"ssd"}
-        await second_run_moves_nothing(cluster)
-        await cluster.checker.read_all("n1", "v")
-
-    simulate(body, hosts)
+        await cluster.until("it is repaired", 300, partial(cluster.redundant, "v"))
+    await cluster.do(requests.RetireDisk(disk="n3:/dev/disk/by-id/n3-0"), 600)
+    await settled(cluster)
+    assert "hdd" in classes_of(cluster)
+    assert await is_reported_outside(cluster)
+    assert "its class lacks disks" in (await plan(cluster)).notes[0]
+    await add_disk(cluster, "n3")
+    await cluster.do(REBALANCE, 600)
+    assert classes_of(cluster) == {"ssd"}
+    await second_run_moves_nothing(cluster)
+    await cluster.checker.read_all("n1", "v")
 
 
-def test_pool_takes_another_class_rather_than_block_writes() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(create("filler", 128))
-        await add_hdds(cluster)
-        await cluster.do(create("v", 96, thin=True))
-        assert classes_of(cluster) == {"ssd"}
-        await cluster.attach()
-        writes = cluster.spawn(fill(cluster))
-        await cluster.until("all writes complete", 300, writes.done)
-        assert classes_of(cluster) == {"ssd", "hdd"}
-        assert await is_reported_outside(cluster)
-
-    simulate(body, partial(hosts, 2))
+@simulated(partial(hosts, 2))
+async def test_pool_takes_another_class_rather_than_block_writes(cluster: SimCluster) -> None:
+    await cluster.do(create("filler", 128))
+    await add_hdds(cluster)
+    await cluster.do(create("v", 96, thin=True))
+    assert classes_of(cluster) == {"ssd"}
+    await cluster.attach()
+    writes = cluster.spawn(fill(cluster))
+    await cluster.until("all writes complete", 300, writes.done)
+    assert classes_of(cluster) == {"ssd", "hdd"}
+    assert await is_reported_outside(cluster)
 
 
-def test_change_of_class_waits_for_a_clone_that_is_being_copied() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(create("source", 32))
-        await cluster.attach("source")
-        await add_hdds(cluster)
-        await cluster.start_job(requests.CloneVolume(volume="source", name="v"))
-        await cluster.do(TO_HDD, 600)
-        assert classes_of(cluster) == {"hdd"}
-
-    simulate(body, partial(hosts, 2, disk_bytes=320 * MIB))
+@simulated(partial(hosts, 2, disk_bytes=320 * MIB))
+async def test_change_of_class_waits_for_a_clone_that_is_being_copied(cluster: SimCluster) -> None:
+    await cluster.do(create("source", 32))
+    await cluster.attach("source")
+    await add_hdds(cluster)
+    await cluster.start_job(requests.CloneVolume(volume="source", name="v"))
+    await cluster.do(TO_HDD, 600)
+    assert classes_of(cluster) == {"hdd"}
 
 
 def test_changing_a_disk_reports_its_volumes() -> None:
@@ -239,5 +222,4 @@ def test_changing_a_disk_reports_its_volumes() -> None:
             assert await is_reported_outside(cluster) == (name == "hdd")
             assert (await cluster.status()).health == "ok"
 
-    with compared():
-        simulate(body, partial(hosts, 2))
+    simulate(body, partial(hosts, 2))

@@ -7,7 +7,8 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import SPREAD, Redundancy, is_of_one_size, is_ok, media_of, says
-from tests.sim.fixtures.volumes import at_the_end, attached, legs_on, simulate
+from tests.sim.fixtures.volumes import at_the_end, attached, legs_on
+from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
@@ -53,87 +54,83 @@ async def others(cluster: SimCluster) -> None:
 
 
 @pytest.mark.parametrize("copies", long_except([2, 3], 2))
-def test_a_disk_in_use_is_emptied_and_then_retired(copies: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, copies, HEAD)
-        await others(cluster)
-        assert await legs_on(cluster, "s1")
-        await asyncio.sleep(8)
-        looks = Redundancy(cluster, copies)
-        look = cluster.spawn(looks.run())
-        job = await cluster.start_job(requests.RetireDisk(disk=DISK))
-        assert job.state is JobState.RUNNING
-        assert (await cluster.start_job(requests.RetireDisk(disk=DISK))).id == job.id
-        assert state_of(cluster) == "draining"
-        node, path = DISK.split(":", 1)
-        with pytest.raises(ExistsError, match=r"enrolled already, .* and is draining"):
-            await cluster.ask(requests.EnrolDisk(node=NodeId(node), path=path))
-        assert await is_ok(cluster)
-        seen = set[int]()
-        while (now := await shown(cluster, job)).state is JobState.RUNNING:
-            seen.add(now.done_bytes)
-            assert now.total_bytes
-            assert now.message
-            await asyncio.sleep(0.1)
-        assert (now.state, now.message) == (JobState.DONE, f"{DISK} retired")
-        assert len(seen) > 2
-        look.cancel()
-        assert state_of(cluster) == ""
-        assert await is_empty(cluster, "s1", "v", "idle", "new")
-        assert looks.most == copies + 1
-        await cluster.until("no place is left over", 30, lambda: is_of_one_size(cluster))
-        events = await cluster.events()
-        assert {"disk-draining", "leg-moving", "volume-mended", "disk-retired"} <= set(events)
-        assert "leg-lost" not in events
-        await cluster.until("all is well", 30, lambda: is_ok(cluster))
-        await cluster.attach("idle", "h2")
-        await cluster.checker.read_all("h2", "idle")
-        await cluster.detach("idle")
-        for name in ("idle", "new"):
-            await cluster.delete(name)
-        cluster.world.hosts["s1"].pull("s1-0")
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_a_disk_in_use_is_emptied_and_then_retired(cluster: SimCluster, copies: int) -> None:
+    await attached(cluster, copies, HEAD)
+    await others(cluster)
+    assert await legs_on(cluster, "s1")
+    await asyncio.sleep(8)
+    looks = Redundancy(cluster, copies)
+    look = cluster.spawn(looks.run())
+    job = await cluster.start_job(requests.RetireDisk(disk=DISK))
+    assert job.state is JobState.RUNNING
+    assert (await cluster.start_job(requests.RetireDisk(disk=DISK))).id == job.id
+    assert state_of(cluster) == "draining"
+    node, path = DISK.split(":", 1)
+    with pytest.raises(ExistsError, match=r"enrolled already, .* and is draining"):
+        await cluster.ask(requests.EnrolDisk(node=NodeId(node), path=path))
+    assert await is_ok(cluster)
+    seen = set[int]()
+    while (now := await shown(cluster, job)).state is JobState.RUNNING:
+        seen.add(now.done_bytes)
+        assert now.total_bytes
+        assert now.message
+        await asyncio.sleep(0.1)
+    assert (now.state, now.message) == (JobState.DONE, f"{DISK} retired")
+    assert len(seen) > 2
+    look.cancel()
+    assert state_of(cluster) == ""
+    assert await is_empty(cluster, "s1", "v", "idle", "new")
+    assert looks.most == copies + 1
+    await cluster.until("no place is left over", 30, lambda: is_of_one_size(cluster))
+    events = await cluster.events()
+    assert {"disk-draining", "leg-moving", "volume-mended", "disk-retired"} <= set(events)
+    assert "leg-lost" not in events
+    await cluster.until("all is well", 30, lambda: is_ok(cluster))
+    await cluster.attach("idle", "h2")
+    await cluster.checker.read_all("h2", "idle")
+    await cluster.detach("idle")
+    for name in ("idle", "new"):
+        await cluster.delete(name)
+    cluster.world.hosts["s1"].pull("s1-0")
+    await at_the_end(cluster, HEAD)
 
 
-def test_lack_of_space_is_reported_until_it_is_resolved() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3, HEAD)
-        job = await cluster.start_job(requests.RetireDisk(disk=DISK))
-        said = "no other storage host is available for the legs of v"
-        await cluster.until("it is said", 10, lambda: says(cluster, f"cannot be emptied: {said}"))
-        await asyncio.sleep(60)
-        now = await shown(cluster, job)
-        assert (now.state, now.done_bytes) == (JobState.RUNNING, 0)
-        assert said in now.message
-        cluster.world.hosts["s1"].insert(FakeMedia("fresh", media_of(cluster, "s1").size_bytes))
-        await asyncio.sleep(5)
-        await cluster.do(requests.EnrolDisk(node=NodeId("s1"), path="/dev/disk/by-id/fresh"))
-        async with asyncio.timeout(DRAINED_S):
-            assert (await cluster.job(job)).state is JobState.DONE
-        cluster.world.hosts["s1"].pull("s1-0")
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, lambda: SimCluster(7))
+@simulated(lambda: SimCluster(7))
+async def test_lack_of_space_is_reported_until_it_is_resolved(cluster: SimCluster) -> None:
+    await attached(cluster, 3, HEAD)
+    job = await cluster.start_job(requests.RetireDisk(disk=DISK))
+    said = "no other storage host is available for the legs of v"
+    await cluster.until("it is said", 10, lambda: says(cluster, f"cannot be emptied: {said}"))
+    await asyncio.sleep(60)
+    now = await shown(cluster, job)
+    assert (now.state, now.done_bytes) == (JobState.RUNNING, 0)
+    assert said in now.message
+    cluster.world.hosts["s1"].insert(FakeMedia("fresh", media_of(cluster, "s1").size_bytes))
+    await asyncio.sleep(5)
+    await cluster.do(requests.EnrolDisk(node=NodeId("s1"), path="/dev/disk/by-id/fresh"))
+    async with asyncio.timeout(DRAINED_S):
+        assert (await cluster.job(job)).state is JobState.DONE
+    cluster.world.hosts["s1"].pull("s1-0")
+    await at_the_end(cluster, HEAD)
 
 
 @pytest.mark.parametrize("after_s", long_except([0.0, 0.1, 0.3], 0.1))
-def test_cancelled_retirement_keeps_the_disk_in_use(after_s: float) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, HEAD)
-        job = await cluster.start_job(requests.RetireDisk(disk=DISK))
-        await asyncio.sleep(after_s)
-        await cluster.ask(requests.CancelJob(job=job.id))
-        ended = await cluster.job(job)
-        assert (ended.state, ended.error_code) == (JobState.FAILED, CancelledError.code)
-        assert state_of(cluster) == DiskState.ONLINE
-        await cluster.until("all is well", 60, lambda: is_ok(cluster))
-        legs = [len(segment.legs) for segment in cluster.state_of("v").segments]
-        await cluster.until("no leg too many", 60, lambda: set(legs) == {2} or _two(cluster))
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_cancelled_retirement_keeps_the_disk_in_use(
+    cluster: SimCluster, after_s: float
+) -> None:
+    await attached(cluster, 2, HEAD)
+    job = await cluster.start_job(requests.RetireDisk(disk=DISK))
+    await asyncio.sleep(after_s)
+    await cluster.ask(requests.CancelJob(job=job.id))
+    ended = await cluster.job(job)
+    assert (ended.state, ended.error_code) == (JobState.FAILED, CancelledError.code)
+    assert state_of(cluster) == DiskState.ONLINE
+    await cluster.until("all is well", 60, lambda: is_ok(cluster))
+    legs = [len(segment.legs) for segment in cluster.state_of("v").segments]
+    await cluster.until("no leg too many", 60, lambda: set(legs) == {2} or _two(cluster))
+    await at_the_end(cluster, HEAD)
 
 
 def _two(cluster: SimCluster) -> bool:
@@ -141,70 +138,62 @@ def _two(cluster: SimCluster) -> bool:
 
 
 @pytest.mark.parametrize("back", [True, False])
-def test_disk_is_lost_while_it_is_emptied(back: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, HEAD)
-        job = await cluster.start_job(requests.RetireDisk(disk=DISK))
-        await asyncio.sleep(2)
-        media = cluster.world.hosts["s1"].pull("s1-0")
-        await asyncio.sleep(5)
-        if back:
-            cluster.world.hosts["s1"].insert(media)
-        async with asyncio.timeout(DRAINED_S):
-            assert (await cluster.job(job)).state is JobState.DONE
-        assert state_of(cluster) == ""
-        if back:
-            cluster.world.hosts["s1"].pull("s1-0")
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_disk_is_lost_while_it_is_emptied(cluster: SimCluster, back: bool) -> None:
+    await attached(cluster, 2, HEAD)
+    job = await cluster.start_job(requests.RetireDisk(disk=DISK))
+    await asyncio.sleep(2)
+    media = cluster.world.hosts["s1"].pull("s1-0")
+    await asyncio.sleep(5)
+    if back:
+        cluster.world.hosts["s1"].insert(media)
+    async with asyncio.timeout(DRAINED_S):
+        assert (await cluster.job(job)).state is JobState.DONE
+    assert state_of(cluster) == ""
+    if back:
+        cluster.world.hosts["s1"].pull("s1-0")
+    await at_the_end(cluster, HEAD)
 
 
 @pytest.mark.parametrize("whom", long_except(["m", "s1", HEAD], HEAD))
-def test_vastskyd_is_killed_while_a_disk_is_emptied(whom: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, HEAD)
-        job = await cluster.start_job(requests.RetireDisk(disk=DISK))
-        for _ in range(6):
-            await asyncio.sleep(2)
-            cluster.world.kill_daemon(whom)
-        await cluster.until("it is retired", DRAINED_S, lambda: not state_of(cluster))
-        assert (await cluster.job(job)).state is JobState.DONE
-        cluster.world.hosts["s1"].pull("s1-0")
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_vastskyd_is_killed_while_a_disk_is_emptied(cluster: SimCluster, whom: str) -> None:
+    await attached(cluster, 2, HEAD)
+    job = await cluster.start_job(requests.RetireDisk(disk=DISK))
+    for _ in range(6):
+        await asyncio.sleep(2)
+        cluster.world.kill_daemon(whom)
+    await cluster.until("it is retired", DRAINED_S, lambda: not state_of(cluster))
+    assert (await cluster.job(job)).state is JobState.DONE
+    cluster.world.hosts["s1"].pull("s1-0")
+    await at_the_end(cluster, HEAD)
 
 
-def test_an_only_copy_needs_another_one_before_it_can_move() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create("w", copies=1, size_bytes=16 * MIB)
-        (segment,) = cluster.state_of("w").segments
-        found = cluster.state().disk_of(segment.legs[0].extent)
-        assert found is not None
-        disk = found.id
-        with pytest.raises(BusyError, match="holds the only copy of w"):
-            await cluster.ask(requests.RetireDisk(disk=disk))
-        await cluster.do(requests.SetCopies(volume="w", copies=2))
-        await cluster.do(requests.RetireDisk(disk=disk))
-        assert await cluster.redundant("w")
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_an_only_copy_needs_another_one_before_it_can_move(cluster: SimCluster) -> None:
+    await cluster.create("w", copies=1, size_bytes=16 * MIB)
+    (segment,) = cluster.state_of("w").segments
+    found = cluster.state().disk_of(segment.legs[0].extent)
+    assert found is not None
+    disk = found.id
+    with pytest.raises(BusyError, match="holds the only copy of w"):
+        await cluster.ask(requests.RetireDisk(disk=disk))
+    await cluster.do(requests.SetCopies(volume="w", copies=2))
+    await cluster.do(requests.RetireDisk(disk=disk))
+    assert await cluster.redundant("w")
 
 
-def test_nothing_is_placed_on_a_draining_disk() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3, HEAD)
-        job = await cluster.start_job(requests.RetireDisk(disk=DISK))
-        await cluster.create("w", copies=3, size_bytes=16 * MIB)
-        assert await is_empty(cluster, "s1", "w")
-        assert (await shown(cluster, job)).state is JobState.RUNNING
-        await cluster.until("retired", DRAINED_S, partial(_is_done, cluster, job))
-        await cluster.delete("w")
-        cluster.world.hosts["s1"].pull("s1-0")
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_nothing_is_placed_on_a_draining_disk(cluster: SimCluster) -> None:
+    await attached(cluster, 3, HEAD)
+    job = await cluster.start_job(requests.RetireDisk(disk=DISK))
+    await cluster.create("w", copies=3, size_bytes=16 * MIB)
+    assert await is_empty(cluster, "s1", "w")
+    assert (await shown(cluster, job)).state is JobState.RUNNING
+    await cluster.until("retired", DRAINED_S, partial(_is_done, cluster, job))
+    await cluster.delete("w")
+    cluster.world.hosts["s1"].pull("s1-0")
+    await at_the_end(cluster, HEAD)
 
 
 async def _is_done(cluster: SimCluster, job: Job) -> bool:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.sim import backups, full_pass, shapes
+from tests.sim import backups, runs, shapes
 from tests.sim.cluster import KEY, SimCluster, data_grain
 from tests.sim.encryption import plaintext
 from tests.sim.fixtures.encrypted import GRAINS, KEY_ID, OTHER_KEY, Body, new_volume
@@ -39,8 +39,10 @@ def simulate(body: Body, seed: int = 1, *, with_keys: bool = True) -> None:
         await body(cluster)
         assert not plaintext(cluster)
 
-    with full_pass.compared():
-        shapes.simulate(checked, build)
+    shapes.simulate(checked, build)
+
+
+simulated = runs.decorator(simulate)
 
 
 def attach(head: NodeId = HEAD, name: str = "v") -> requests.AttachVolume:
@@ -89,113 +91,101 @@ async def problems(cluster: SimCluster) -> list[str]:
 # --- keys ---------------------------------------------------------------------------------
 
 
-def test_only_the_clusters_key_is_loaded_and_only_on_heads() -> None:
-    async def body(cluster: SimCluster) -> None:
-        with pytest.raises(ConflictError, match="has no key"):
-            await cluster.ask(new_volume())
-        with pytest.raises(InvalidError, match="typo"):
-            await cluster.load_key(HEAD, KEY[:-1] + "f")
-        with pytest.raises(ConflictError, match="head role"):
-            await cluster.load_key("s1")
-        with pytest.raises(InvalidError, match="16 hexadecimal"):
-            await cluster.ask(requests.SetKey(key_id="../" * 5 + "a"))
-        assert not (await cluster.status()).key_id
-        await cluster.load_key(HEAD)
-        with pytest.raises(ConflictError, match=f"uses key {KEY_ID}, not"):
-            await cluster.load_key(MANAGER, OTHER_KEY)
-        assert not cluster.world.hosts[MANAGER].key_ids
-        await written(cluster)
-        state = cluster.state()
-        assert KEY[-64:] not in repr((*state.volumes.values(), state.the_cluster()))
-        assert KEY[-64:] not in repr(await cluster.ask(requests.ListEvents()))
-
-    simulate(body, with_keys=False)
-
-
-def test_replaced_key_stays_with_its_volumes() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        await cluster.detach()
-        await cluster.ask(requests.SetKey(key_id=id_of_key(OTHER_KEY), replace=True))
-        await lose_key(cluster, MANAGER)
+@simulated(with_keys=False)
+async def test_only_the_clusters_key_is_loaded_and_only_on_heads(cluster: SimCluster) -> None:
+    with pytest.raises(ConflictError, match="has no key"):
+        await cluster.ask(new_volume())
+    with pytest.raises(InvalidError, match="typo"):
+        await cluster.load_key(HEAD, KEY[:-1] + "f")
+    with pytest.raises(ConflictError, match="head role"):
+        await cluster.load_key("s1")
+    with pytest.raises(InvalidError, match="16 hexadecimal"):
+        await cluster.ask(requests.SetKey(key_id="../" * 5 + "a"))
+    assert not (await cluster.status()).key_id
+    await cluster.load_key(HEAD)
+    with pytest.raises(ConflictError, match=f"uses key {KEY_ID}, not"):
         await cluster.load_key(MANAGER, OTHER_KEY)
-        await cluster.do(new_volume("w"))
-        await cluster.attach("w", MANAGER)
+    assert not cluster.world.hosts[MANAGER].key_ids
+    await written(cluster)
+    state = cluster.state()
+    assert KEY[-64:] not in repr((*state.volumes.values(), state.the_cluster()))
+    assert KEY[-64:] not in repr(await cluster.ask(requests.ListEvents()))
+
+
+@simulated()
+async def test_replaced_key_stays_with_its_volumes(cluster: SimCluster) -> None:
+    await written(cluster)
+    await cluster.detach()
+    await cluster.ask(requests.SetKey(key_id=id_of_key(OTHER_KEY), replace=True))
+    await lose_key(cluster, MANAGER)
+    await cluster.load_key(MANAGER, OTHER_KEY)
+    await cluster.do(new_volume("w"))
+    await cluster.attach("w", MANAGER)
+    with pytest.raises(ConflictError, match="which h1 lacks"):
+        await cluster.ask(attach(MANAGER))
+    await cluster.load_key(MANAGER)
+    await cluster.do(attach(MANAGER))
+    await cluster.checker.read_all(MANAGER, "v")
+    assert (await cluster.status()).key_id == id_of_key(OTHER_KEY)
+
+
+@simulated()
+async def test_head_without_the_key_is_refused_skipped_and_reported(cluster: SimCluster) -> None:
+    await written(cluster, standby=(MANAGER,))
+    await lose_key(cluster, MANAGER)
+    assert await problems(cluster) == [
+        f"node h1 lacks key {KEY_ID}, and cannot unlock volume v",
+        "no usable standby head for v",
+    ]
+    for request in (
+        requests.FailoverVolume(volume="v", head=MANAGER),
+        requests.SetStandby(volume="v", heads=(MANAGER,)),
+        new_volume("w", standby=(MANAGER,)),
+    ):
         with pytest.raises(ConflictError, match="which h1 lacks"):
-            await cluster.ask(attach(MANAGER))
-        await cluster.load_key(MANAGER)
-        await cluster.do(attach(MANAGER))
-        await cluster.checker.read_all(MANAGER, "v")
-        assert (await cluster.status()).key_id == id_of_key(OTHER_KEY)
-
-    simulate(body)
-
-
-def test_head_without_the_key_is_refused_skipped_and_reported() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, standby=(MANAGER,))
-        await lose_key(cluster, MANAGER)
-        assert await problems(cluster) == [
-            f"node h1 lacks key {KEY_ID}, and cannot unlock volume v",
-            "no usable standby head for v",
-        ]
-        for request in (
-            requests.FailoverVolume(volume="v", head=MANAGER),
-            requests.SetStandby(volume="v", heads=(MANAGER,)),
-            new_volume("w", standby=(MANAGER,)),
-        ):
-            with pytest.raises(ConflictError, match="which h1 lacks"):
-                await cluster.ask(request)
-        cluster.world.power_cut(HEAD)
-        await asyncio.sleep(60)
-        assert cluster.owner("v") == HEAD
-        await cluster.load_key(MANAGER)
-        await cluster.until("it fails over", 60, lambda: cluster.attached_on("v") == MANAGER)
-        await cluster.checker.read_all(MANAGER, "v")
-
-    simulate(body)
+            await cluster.ask(request)
+    cluster.world.power_cut(HEAD)
+    await asyncio.sleep(60)
+    assert cluster.owner("v") == HEAD
+    await cluster.load_key(MANAGER)
+    await cluster.until("it fails over", 60, lambda: cluster.attached_on("v") == MANAGER)
+    await cluster.checker.read_all(MANAGER, "v")
 
 
-def test_head_that_reboots_without_its_key_waits_for_it() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        before, host = headers(cluster), cluster.world.hosts[HEAD]
-        cluster.world.power_cut(HEAD)
-        host.key_ids.clear()
-        cluster.power_on(HEAD)
-        await asyncio.sleep(40)
-        assert not host.has_volume("v")
-        view = await cluster.volume("v")
-        assert (view.health, "is not loaded" in view.message) == ("unavailable", True)
-        await cluster.load_key(HEAD)
-        await cluster.until("it has its device", 5, lambda: host.has_volume("v"))
-        await cluster.checker.read_all(HEAD, "v")
-        assert headers(cluster) == before
-
-    simulate(body)
+@simulated()
+async def test_head_that_reboots_without_its_key_waits_for_it(cluster: SimCluster) -> None:
+    await written(cluster)
+    before, host = headers(cluster), cluster.world.hosts[HEAD]
+    cluster.world.power_cut(HEAD)
+    host.key_ids.clear()
+    cluster.power_on(HEAD)
+    await asyncio.sleep(40)
+    assert not host.has_volume("v")
+    view = await cluster.volume("v")
+    assert (view.health, "is not loaded" in view.message) == ("unavailable", True)
+    await cluster.load_key(HEAD)
+    await cluster.until("it has its device", 5, lambda: host.has_volume("v"))
+    await cluster.checker.read_all(HEAD, "v")
+    assert headers(cluster) == before
 
 
-def test_attach_is_accepted_before_the_heads_first_report() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_volume())
-        cluster.world.kill_daemon(MANAGER)
-        await cluster.do(attach(MANAGER))
-
-    simulate(body)
+@simulated()
+async def test_attach_is_accepted_before_the_heads_first_report(cluster: SimCluster) -> None:
+    await cluster.do(new_volume())
+    cluster.world.kill_daemon(MANAGER)
+    await cluster.do(attach(MANAGER))
 
 
-def test_repair_needs_no_key() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        await cluster.detach()
-        for head in cluster.heads:
-            await lose_key(cluster, head)
-        await cluster.do(requests.SetCopies(volume="v", copies=3), 300)
-        await cluster.load_key(HEAD)
-        await cluster.do(attach())
-        await cluster.checker.read_all(HEAD, "v")
-
-    simulate(body)
+@simulated()
+async def test_repair_needs_no_key(cluster: SimCluster) -> None:
+    await written(cluster)
+    await cluster.detach()
+    for head in cluster.heads:
+        await lose_key(cluster, head)
+    await cluster.do(requests.SetCopies(volume="v", copies=3), 300)
+    await cluster.load_key(HEAD)
+    await cluster.do(attach())
+    await cluster.checker.read_all(HEAD, "v")
 
 
 # --- formatting ---------------------------------------------------------------------------
@@ -204,24 +194,24 @@ def test_repair_needs_no_key() -> None:
 @pytest.mark.parametrize(
     ("content", "code"), [(0, DamagedError.code), (header("f" * 16, 7), DeniedError.code)]
 )
-def test_unreadable_header_is_refused_and_never_replaced(content: int, code: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        await cluster.detach()
-        (intact,) = headers(cluster)
-        put_header(cluster, content)
-        began_s = cluster.world.now_s()
-        job = await backups.fails(cluster, attach(), code)
-        assert "LUKS header" in job.message
-        assert cluster.world.now_s() - began_s < 15
-        await cluster.until("no device is left", 30, lambda: not cluster.stacks(HEAD))
-        assert headers(cluster) == {content}
-        put_header(cluster, intact)
-        await cluster.until("it is detached", 30, lambda: not cluster.owner("v"))
-        await cluster.do(attach())
-        await cluster.checker.read_all(HEAD, "v")
-
-    simulate(body)
+@simulated()
+async def test_unreadable_header_is_refused_and_never_replaced(
+    cluster: SimCluster, content: int, code: str
+) -> None:
+    await written(cluster)
+    await cluster.detach()
+    (intact,) = headers(cluster)
+    put_header(cluster, content)
+    began_s = cluster.world.now_s()
+    job = await backups.fails(cluster, attach(), code)
+    assert "LUKS header" in job.message
+    assert cluster.world.now_s() - began_s < 15
+    await cluster.until("no device is left", 30, lambda: not cluster.stacks(HEAD))
+    assert headers(cluster) == {content}
+    put_header(cluster, intact)
+    await cluster.until("it is detached", 30, lambda: not cluster.owner("v"))
+    await cluster.do(attach())
+    await cluster.checker.read_all(HEAD, "v")
 
 
 @pytest.mark.default_cases("4-True", "10-False")
@@ -257,67 +247,63 @@ def test_power_cut_while_formatting(
     simulate(body, after_ms)
 
 
-def test_writes_survive_although_the_manager_has_not_recorded_the_header() -> None:
-    async def body(cluster: SimCluster) -> None:
-        host = cluster.world.hosts[HEAD]
-        await cluster.do(new_volume(standby=(MANAGER,)))
-        cluster.world.plan = ScriptedFaults({(HEAD, "crypt.format", 1): Fault(FaultKind.DELAY, 2)})
-        await cluster.start_job(attach())
-        await cluster.until(
-            "it is to be formatted", 30, lambda: any("cipher" in n for n in cluster.stacks(HEAD))
-        )
-        await asyncio.sleep(1)
-        cluster.world.network.cut_control(MANAGER, HEAD)
-        await cluster.until("it has its device", 30, lambda: host.has_volume("v"))
-        assert await cluster.checker.write(HEAD, "v", 3)
-        assert cluster.state_of("v").unformatted
-        cluster.world.power_cut(HEAD)
-        await cluster.until("it fails over", 90, lambda: cluster.attached_on("v") == MANAGER)
-        await cluster.checker.read_all(MANAGER, "v")
+@simulated()
+async def test_writes_survive_although_the_manager_has_not_recorded_the_header(
+    cluster: SimCluster,
+) -> None:
+    host = cluster.world.hosts[HEAD]
+    await cluster.do(new_volume(standby=(MANAGER,)))
+    cluster.world.plan = ScriptedFaults({(HEAD, "crypt.format", 1): Fault(FaultKind.DELAY, 2)})
+    await cluster.start_job(attach())
+    await cluster.until(
+        "it is to be formatted", 30, lambda: any("cipher" in n for n in cluster.stacks(HEAD))
+    )
+    await asyncio.sleep(1)
+    cluster.world.network.cut_control(MANAGER, HEAD)
+    await cluster.until("it has its device", 30, lambda: host.has_volume("v"))
+    assert await cluster.checker.write(HEAD, "v", 3)
+    assert cluster.state_of("v").unformatted
+    cluster.world.power_cut(HEAD)
+    await cluster.until("it fails over", 90, lambda: cluster.attached_on("v") == MANAGER)
+    await cluster.checker.read_all(MANAGER, "v")
 
-    simulate(body)
 
-
-def test_volume_without_a_header_gets_no_snapshot() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_volume())
-        await backups.add_target(cluster)
-        for request in (
-            requests.CreateSnapshot(volume="v"),
-            requests.CloneVolume(volume="v", name="c"),
-            requests.CreateBackup(volume="v"),
-        ):
-            with pytest.raises(ConflictError, match="never attached"):
-                await cluster.ask(request)
-
-    simulate(body)
+@simulated()
+async def test_volume_without_a_header_gets_no_snapshot(cluster: SimCluster) -> None:
+    await cluster.do(new_volume())
+    await backups.add_target(cluster)
+    for request in (
+        requests.CreateSnapshot(volume="v"),
+        requests.CloneVolume(volume="v", name="c"),
+        requests.CreateBackup(volume="v"),
+    ):
+        with pytest.raises(ConflictError, match="never attached"):
+            await cluster.ask(request)
 
 
 # --- other features -----------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("thin", [False, True])
-def test_users_see_the_size_without_the_header(thin: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        host = cluster.world.hosts[HEAD]
-        await written(cluster, thin=thin)
-        with pytest.raises(IoError, match="beyond its end"):
-            await host.read("v", GRAINS)
-        await cluster.checker.snapshots.make("v", "s")
-        with pytest.raises(ConflictError, match=r"has 12\.0 MiB, and cannot shrink"):
-            await cluster.ask(requests.GrowVolume(volume="v", size_bytes=(GRAINS - 1) * MIB))
-        job = await cluster.do(requests.GrowVolume(volume="v", size_bytes=GRAINS * MIB))
-        assert job.message == "volume v has 12.0 MiB already"
-        job = await cluster.do(requests.GrowVolume(volume="v", size_bytes=20 * MIB))
-        assert job.message == "volume v has 20.0 MiB now"
-        await backups.write(cluster, 19)
-        view = await cluster.volume("v")
-        assert (view.size_bytes, view.snapshots[0].size_bytes) == (20 * MIB, GRAINS * MIB)
-        assert (await cluster.status()).volume_bytes == 20 * MIB
-        assert (await cluster.ask(ShowStatistics(volume="v"))).data_bytes
-        await cluster.checker.snapshots.check(HEAD, "v", "s")
-
-    simulate(body)
+@simulated()
+async def test_users_see_the_size_without_the_header(cluster: SimCluster, thin: bool) -> None:
+    host = cluster.world.hosts[HEAD]
+    await written(cluster, thin=thin)
+    with pytest.raises(IoError, match="beyond its end"):
+        await host.read("v", GRAINS)
+    await cluster.checker.snapshots.make("v", "s")
+    with pytest.raises(ConflictError, match=r"has 12\.0 MiB, and cannot shrink"):
+        await cluster.ask(requests.GrowVolume(volume="v", size_bytes=(GRAINS - 1) * MIB))
+    job = await cluster.do(requests.GrowVolume(volume="v", size_bytes=GRAINS * MIB))
+    assert job.message == "volume v has 12.0 MiB already"
+    job = await cluster.do(requests.GrowVolume(volume="v", size_bytes=20 * MIB))
+    assert job.message == "volume v has 20.0 MiB now"
+    await backups.write(cluster, 19)
+    view = await cluster.volume("v")
+    assert (view.size_bytes, view.snapshots[0].size_bytes) == (20 * MIB, GRAINS * MIB)
+    assert (await cluster.status()).volume_bytes == 20 * MIB
+    assert (await cluster.ask(ShowStatistics(volume="v"))).data_bytes
+    await cluster.checker.snapshots.check(HEAD, "v", "s")
 
 
 def test_header_does_not_lower_the_maximum_size() -> None:
@@ -330,31 +316,29 @@ def test_header_does_not_lower_the_maximum_size() -> None:
     shapes.simulate(body, lambda: shapes.converged(1, 2, **options))
 
 
-def test_snapshots_rollback_clones_and_rename() -> None:
-    async def body(cluster: SimCluster) -> None:
-        host, snapshots = cluster.world.hosts[HEAD], cluster.checker.snapshots
-        await written(cluster)
-        assert not host._volume("v").table.discards
-        await snapshots.make("v", "s")
-        assert host._volume("v").table.discards
-        before = backups.contents(cluster)
-        await backups.write(cluster, 0, 5)
-        request = requests.ListChanges(volume="v", since="s", snapshot="")
-        changes = (await cluster.members[HEAD].list_changes(request)).changes
-        assert [(c.offset_bytes, c.length_bytes) for c in changes] == [(0, MIB), (5 * MIB, MIB)]
-        job = await snapshots.clone("v", "c", MANAGER)
-        await backups.write(cluster, 1, volume="c")
-        await backups.succeeds(cluster, job)
-        await cluster.checker.read_all(MANAGER, "c")
-        await cluster.do(requests.AttachSnapshot(volume="v", snapshot="s"))
-        await cluster.ask(requests.RenameVolume(volume="v", name="w"))
-        await cluster.until("both are renamed", 9, lambda: all(map(host.has_volume, ("w", "w@s"))))
-        await cluster.detach("w")
-        assert not cluster.stacks(HEAD)
-        await cluster.ask(requests.RollBackVolume(volume="w", snapshot="s"))
-        await backups.assert_contents(cluster, "w", before)
-
-    simulate(body)
+@simulated()
+async def test_snapshots_rollback_clones_and_rename(cluster: SimCluster) -> None:
+    host, snapshots = cluster.world.hosts[HEAD], cluster.checker.snapshots
+    await written(cluster)
+    assert not host._volume("v").table.discards
+    await snapshots.make("v", "s")
+    assert host._volume("v").table.discards
+    before = backups.contents(cluster)
+    await backups.write(cluster, 0, 5)
+    request = requests.ListChanges(volume="v", since="s", snapshot="")
+    changes = (await cluster.members[HEAD].list_changes(request)).changes
+    assert [(c.offset_bytes, c.length_bytes) for c in changes] == [(0, MIB), (5 * MIB, MIB)]
+    job = await snapshots.clone("v", "c", MANAGER)
+    await backups.write(cluster, 1, volume="c")
+    await backups.succeeds(cluster, job)
+    await cluster.checker.read_all(MANAGER, "c")
+    await cluster.do(requests.AttachSnapshot(volume="v", snapshot="s"))
+    await cluster.ask(requests.RenameVolume(volume="v", name="w"))
+    await cluster.until("both are renamed", 9, lambda: all(map(host.has_volume, ("w", "w@s"))))
+    await cluster.detach("w")
+    assert not cluster.stacks(HEAD)
+    await cluster.ask(requests.RollBackVolume(volume="w", snapshot="s"))
+    await backups.assert_contents(cluster, "w", before)
 
 
 def test_snapshot_is_deleted_right_after_its_detach(caplog: pytest.LogCaptureFixture) -> None:
@@ -371,97 +355,89 @@ def test_snapshot_is_deleted_right_after_its_detach(caplog: pytest.LogCaptureFix
     assert "in use" not in caplog.text
 
 
-def test_fenced_head_kills_its_writers_and_removes_all_devices() -> None:
-    async def body(cluster: SimCluster) -> None:
-        host = cluster.world.hosts[HEAD]
-        await written(cluster, standby=(MANAGER,))
-        await cluster.checker.snapshots.make("v", "s")
-        await cluster.do(requests.AttachSnapshot(volume="v", snapshot="s"))
-        host.mount("v@s")
-        holder = asyncio.ensure_future(host.keep_open("v", asyncio.sleep(120)))
-        cluster.world.partition(HEAD)
-        write = asyncio.ensure_future(host.write("v", 2, cluster.checker.grain("v", 2).acked))
-        await cluster.until("it fails over", 60, lambda: cluster.attached_on("v") == MANAGER)
-        cluster.world.heal()
-        for program in (write, holder):
-            with pytest.raises(PowerLostError):
-                await program
-        await cluster.until("no device is left", 30, lambda: not cluster.stacks(HEAD))
-        await cluster.checker.read_all(MANAGER, "v")
-
-    simulate(body)
+@simulated()
+async def test_fenced_head_kills_its_writers_and_removes_all_devices(cluster: SimCluster) -> None:
+    host = cluster.world.hosts[HEAD]
+    await written(cluster, standby=(MANAGER,))
+    await cluster.checker.snapshots.make("v", "s")
+    await cluster.do(requests.AttachSnapshot(volume="v", snapshot="s"))
+    host.mount("v@s")
+    holder = asyncio.ensure_future(host.keep_open("v", asyncio.sleep(120)))
+    cluster.world.partition(HEAD)
+    write = asyncio.ensure_future(host.write("v", 2, cluster.checker.grain("v", 2).acked))
+    await cluster.until("it fails over", 60, lambda: cluster.attached_on("v") == MANAGER)
+    cluster.world.heal()
+    for program in (write, holder):
+        with pytest.raises(PowerLostError):
+            await program
+    await cluster.until("no device is left", 30, lambda: not cluster.stacks(HEAD))
+    await cluster.checker.read_all(MANAGER, "v")
 
 
-def test_share_gets_only_heads_with_the_key() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.load_key(HEAD)
-        await cluster.do(new_share(encrypt=True))
-        view = await share_view(cluster)
-        assert (view.head, view.standby, view.size_bytes) == (HEAD, (), 24 * MIB)
-        assert served(cluster, HEAD).device == cluster.world.hosts[HEAD]._volume("docs").path
-        assert served(cluster, HEAD).encrypted
-
-    simulate(body, with_keys=False)
+@simulated(with_keys=False)
+async def test_share_gets_only_heads_with_the_key(cluster: SimCluster) -> None:
+    await cluster.load_key(HEAD)
+    await cluster.do(new_share(encrypt=True))
+    view = await share_view(cluster)
+    assert (view.head, view.standby, view.size_bytes) == (HEAD, (), 24 * MIB)
+    assert served(cluster, HEAD).device == cluster.world.hosts[HEAD]._volume("docs").path
+    assert served(cluster, HEAD).encrypted
 
 
 @pytest.mark.parametrize("thin", [False, True])
-def test_backups_hold_ciphertext_and_need_no_key(thin: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, thin=thin)
-        target = await backups.add_target(cluster)
-        await cluster.do(backups.BACK_UP)
-        await backups.write(cluster, 0, GRAINS - 1)
-        await cluster.detach()
-        for head in cluster.heads:
-            await lose_key(cluster, head)
-        await cluster.do(backups.BACK_UP)
-        stored = target.backups[-1]
-        assert stored.read_grains == 2
-        assert stored.volume.size_bytes == HEADER_BYTES + GRAINS * MIB
-        assert min(stored.grains.values()) > cluster.checker.last_tag
-        await cluster.do(requests.RestoreBackup(backup="v", name="r"), 900)
-        view = await cluster.volume("r")
-        assert (view.key_id, view.size_bytes) == (KEY_ID, GRAINS * MIB)
-        await cluster.load_key(MANAGER)
-        await backups.assert_contents(cluster, "r", backups.contents(cluster))
-
-    simulate(body)
+@simulated()
+async def test_backups_hold_ciphertext_and_need_no_key(cluster: SimCluster, thin: bool) -> None:
+    await written(cluster, thin=thin)
+    target = await backups.add_target(cluster)
+    await cluster.do(backups.BACK_UP)
+    await backups.write(cluster, 0, GRAINS - 1)
+    await cluster.detach()
+    for head in cluster.heads:
+        await lose_key(cluster, head)
+    await cluster.do(backups.BACK_UP)
+    stored = target.backups[-1]
+    assert stored.read_grains == 2
+    assert stored.volume.size_bytes == HEADER_BYTES + GRAINS * MIB
+    assert min(stored.grains.values()) > cluster.checker.last_tag
+    await cluster.do(requests.RestoreBackup(backup="v", name="r"), 900)
+    view = await cluster.volume("r")
+    assert (view.key_id, view.size_bytes) == (KEY_ID, GRAINS * MIB)
+    await cluster.load_key(MANAGER)
+    await backups.assert_contents(cluster, "r", backups.contents(cluster))
 
 
-def test_database_rebuild_keeps_keys_and_headers() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        await cluster.do(new_volume("unused"))
-        await cluster.detach()
-        await lose(cluster)
-        await recover(cluster)
-        assert (await cluster.status()).key_id == KEY_ID
-        assert [cluster.state_of(name).unformatted for name in ("v", "unused")] == [False, True]
-        await cluster.until("all nodes are online", 15, cluster._all_online)
-        await cluster.until("they have reported", 15, lambda: cluster.redundant("v"))
-        for name in ("v", "unused"):
-            await cluster.attach(name, HEAD)
-            await backups.write(cluster, 1, volume=name)
-            await cluster.checker.read_all(HEAD, name)
-
-    simulate(body)
+@simulated()
+async def test_database_rebuild_keeps_keys_and_headers(cluster: SimCluster) -> None:
+    await written(cluster)
+    await cluster.do(new_volume("unused"))
+    await cluster.detach()
+    await lose(cluster)
+    await recover(cluster)
+    assert (await cluster.status()).key_id == KEY_ID
+    assert [cluster.state_of(name).unformatted for name in ("v", "unused")] == [False, True]
+    await cluster.until("all nodes are online", 15, cluster._all_online)
+    await cluster.until("they have reported", 15, lambda: cluster.redundant("v"))
+    for name in ("v", "unused"):
+        await cluster.attach(name, HEAD)
+        await backups.write(cluster, 1, volume=name)
+        await cluster.checker.read_all(HEAD, name)
 
 
 @pytest.mark.parametrize("thin", [False, True])
-def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(thin: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, thin=thin)
-        await cluster.detach()
-        await backups.add_target(cluster)
-        await cluster.do(backups.BACK_UP)
-        restore = requests.RestoreBackup(backup="v", name="r", head=HEAD)
-        await backups.start_copying(cluster, restore)
-        await lose(cluster)
-        await recover(cluster)
-        await asyncio.sleep(30)
-        assert device_of(cluster, HEAD, "r") is None, "an incomplete restore has no device"
-
-    simulate(body)
+@simulated()
+async def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(
+    cluster: SimCluster, thin: bool
+) -> None:
+    await written(cluster, thin=thin)
+    await cluster.detach()
+    await backups.add_target(cluster)
+    await cluster.do(backups.BACK_UP)
+    restore = requests.RestoreBackup(backup="v", name="r", head=HEAD)
+    await backups.start_copying(cluster, restore)
+    await lose(cluster)
+    await recover(cluster)
+    await asyncio.sleep(30)
+    assert device_of(cluster, HEAD, "r") is None, "an incomplete restore has no device"
 
 
 def test_older_hosts_get_no_encrypted_volume(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,7 +24,8 @@ from tests.sim.fixtures.disks import (
     state_of,
 )
 from tests.sim.fixtures.fault_plans import ScriptedFaults
-from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached, legs_on, simulate
+from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached, legs_on
+from tests.sim.shapes import simulate, simulated
 from tests.sim.survey import Watch
 from tests.tiers import Select, long_except, sweep
 from vastskyd.model.api import requests
@@ -41,38 +42,38 @@ STORES = ("s1", "s2", "s3", "s4")
 
 
 @pytest.mark.parametrize("copies", long_except([2, 3], 2))
-def test_failing_disk_is_evacuated_without_losing_redundancy(copies: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, copies, HEAD)
-        assert await legs_on(cluster, "s1")
-        await asyncio.sleep(8)
-        looks = Redundancy(cluster, copies)
-        look = cluster.spawn(looks.run())
-        watch = cluster.spawn(Watch(cluster).run())
-        media_of(cluster, "s1").smart = FAILING
-        said = "disk s1:/dev/disk/by-id/s1-0 is failing: SMART predicts a failure (its reliability"
-        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
-        await cluster.until("its legs are elsewhere", 120, lambda: is_empty(cluster, "s1"))
-        await cluster.until("all is whole", 60, cluster.redundant)
-        await cluster.until("no place is left over", 30, lambda: is_of_one_size(cluster))
-        assert looks.most == copies + 1
-        before = cluster.checker.acknowledged
-        await asyncio.sleep(8)
-        assert cluster.checker.acknowledged > before
-        look.cancel()
-        watch.cancel()
-        events = await cluster.events()
-        assert {"disk-failing", "leg-moving", "leg-in-sync", "leg-moved"} <= set(events)
-        assert "leg-lost" not in events
-        assert await says(cluster, "no volume uses it any more")
-        assert await state_of(cluster, "s1-0") is DiskState.FAILING
-        await cluster.until("it is wiped", 60, lambda: _is_wiped(cluster))
-        await cluster.do(requests.RetireDisk(disk="s1:/dev/disk/by-id/s1-0"))
-        cluster.world.hosts["s1"].pull("s1-0")
-        await cluster.until("nothing is left to say", 30, lambda: is_ok(cluster))
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread_with_policy)
+@simulated(spread_with_policy)
+async def test_failing_disk_is_evacuated_without_losing_redundancy(
+    cluster: SimCluster, copies: int
+) -> None:
+    await attached(cluster, copies, HEAD)
+    assert await legs_on(cluster, "s1")
+    await asyncio.sleep(8)
+    looks = Redundancy(cluster, copies)
+    look = cluster.spawn(looks.run())
+    watch = cluster.spawn(Watch(cluster).run())
+    media_of(cluster, "s1").smart = FAILING
+    said = "disk s1:/dev/disk/by-id/s1-0 is failing: SMART predicts a failure (its reliability"
+    await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
+    await cluster.until("its legs are elsewhere", 120, lambda: is_empty(cluster, "s1"))
+    await cluster.until("all is whole", 60, cluster.redundant)
+    await cluster.until("no place is left over", 30, lambda: is_of_one_size(cluster))
+    assert looks.most == copies + 1
+    before = cluster.checker.acknowledged
+    await asyncio.sleep(8)
+    assert cluster.checker.acknowledged > before
+    look.cancel()
+    watch.cancel()
+    events = await cluster.events()
+    assert {"disk-failing", "leg-moving", "leg-in-sync", "leg-moved"} <= set(events)
+    assert "leg-lost" not in events
+    assert await says(cluster, "no volume uses it any more")
+    assert await state_of(cluster, "s1-0") is DiskState.FAILING
+    await cluster.until("it is wiped", 60, lambda: _is_wiped(cluster))
+    await cluster.do(requests.RetireDisk(disk="s1:/dev/disk/by-id/s1-0"))
+    cluster.world.hosts["s1"].pull("s1-0")
+    await cluster.until("nothing is left to say", 30, lambda: is_ok(cluster))
+    await at_the_end(cluster, HEAD)
 
 
 def _is_wiped(cluster: SimCluster) -> bool:
@@ -80,19 +81,17 @@ def _is_wiped(cluster: SimCluster) -> bool:
     return not any(extent.disk in failing for extent in cluster.state().extents.values())
 
 
-def test_legs_move_one_after_the_other() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, HEAD)
-        most = 0
-        media_of(cluster, "s1").smart = FAILING
-        while not await is_empty(cluster, "s1"):
-            segments = cluster.state_of("v").segments
-            most = max(most, sum(len(segment.legs) > 2 for segment in segments))
-            await asyncio.sleep(0.05)
-        assert most == 1
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread_with_policy)
+@simulated(spread_with_policy)
+async def test_legs_move_one_after_the_other(cluster: SimCluster) -> None:
+    await attached(cluster, 2, HEAD)
+    most = 0
+    media_of(cluster, "s1").smart = FAILING
+    while not await is_empty(cluster, "s1"):
+        segments = cluster.state_of("v").segments
+        most = max(most, sum(len(segment.legs) > 2 for segment in segments))
+        await asyncio.sleep(0.05)
+    assert most == 1
+    await at_the_end(cluster, HEAD)
 
 
 def test_failing_disk_is_reported_and_used_until_there_is_a_spare() -> None:
@@ -128,91 +127,81 @@ def _serials(cluster: SimCluster) -> set[str]:
     return {disk.serial for disk in disks if disk is not None}
 
 
-def test_nothing_is_placed_on_a_failing_disk() -> None:
-    async def body(cluster: SimCluster) -> None:
-        media_of(cluster, "s1").smart = FAILING
-        await cluster.until("marked", FOUND_S, lambda: _is(cluster, "s1-0", DiskState.FAILING))
-        for name in ("a", "b", "c"):
-            await cluster.create(name, 8 * MIB)
-        assert "s1-0" not in _serials(cluster)
-
-    simulate(body, spread_with_policy)
+@simulated(spread_with_policy)
+async def test_nothing_is_placed_on_a_failing_disk(cluster: SimCluster) -> None:
+    media_of(cluster, "s1").smart = FAILING
+    await cluster.until("marked", FOUND_S, lambda: _is(cluster, "s1-0", DiskState.FAILING))
+    for name in ("a", "b", "c"):
+        await cluster.create(name, 8 * MIB)
+    assert "s1-0" not in _serials(cluster)
 
 
 async def _is(cluster: SimCluster, serial: str, state: DiskState) -> bool:
     return await state_of(cluster, serial) is state
 
 
-def test_detached_volume_moves_automatically() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.attach(head=HEAD)
-        for number in range(40):
-            await cluster.checker.write(HEAD, "v", number)
-        await cluster.detach()
-        media_of(cluster, "s1").smart = FAILING
-        said = "the legs of v are moved off it as soon as a head is available"
-        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
-        assert await legs_on(cluster, "s1")
-        await cluster.until("its legs are elsewhere", 120, lambda: is_empty(cluster, "s1"))
-        await cluster.until("all is whole", 60, cluster.redundant)
-        await cluster.attach(head="h2")
-        await cluster.checker.read_all("h2", "v")
-
-    simulate(body, spread_with_policy)
+@simulated(spread_with_policy)
+async def test_detached_volume_moves_automatically(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.attach(head=HEAD)
+    for number in range(40):
+        await cluster.checker.write(HEAD, "v", number)
+    await cluster.detach()
+    media_of(cluster, "s1").smart = FAILING
+    said = "the legs of v are moved off it as soon as a head is available"
+    await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
+    assert await legs_on(cluster, "s1")
+    await cluster.until("its legs are elsewhere", 120, lambda: is_empty(cluster, "s1"))
+    await cluster.until("all is whole", 60, cluster.redundant)
+    await cluster.attach(head="h2")
+    await cluster.checker.read_all("h2", "v")
 
 
-def test_a_volume_of_one_copy_is_named() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=1)
-        for name in STORES:
-            media_of(cluster, name).smart = FAILING
-        said = "the only copy of v is on it: add another with `vastskyctl volume set v --copies 2`"
-        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
-        await cluster.attach(head=HEAD)
-        assert await cluster.checker.write(HEAD, "v", 1)
-        await cluster.checker.read_all(HEAD, "v")
-
-    simulate(body, spread_with_policy)
+@simulated(spread_with_policy)
+async def test_a_volume_of_one_copy_is_named(cluster: SimCluster) -> None:
+    await cluster.create(copies=1)
+    for name in STORES:
+        media_of(cluster, name).smart = FAILING
+    said = "the only copy of v is on it: add another with `vastskyctl volume set v --copies 2`"
+    await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
+    await cluster.attach(head=HEAD)
+    assert await cluster.checker.write(HEAD, "v", 1)
+    await cluster.checker.read_all(HEAD, "v")
 
 
 @pytest.mark.parametrize("asleep", [True, False])
-def test_disk_passes_smart_again(asleep: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        media = media_of(cluster, "s1")
-        media.smart = FAILING
-        await cluster.until("marked", FOUND_S, lambda: _is(cluster, "s1-0", DiskState.FAILING))
-        media.smart, media.asleep = WELL, asleep
-        await asyncio.sleep(FOUND_S)
-        assert await _is(cluster, "s1-0", DiskState.FAILING) is asleep
-        media.asleep = False
-        await cluster.until("well", FOUND_S, lambda: _is(cluster, "s1-0", DiskState.ONLINE))
-        assert await is_ok(cluster)
-
-    simulate(body, spread_with_policy)
+@simulated(spread_with_policy)
+async def test_disk_passes_smart_again(cluster: SimCluster, asleep: bool) -> None:
+    media = media_of(cluster, "s1")
+    media.smart = FAILING
+    await cluster.until("marked", FOUND_S, lambda: _is(cluster, "s1-0", DiskState.FAILING))
+    media.smart, media.asleep = WELL, asleep
+    await asyncio.sleep(FOUND_S)
+    assert await _is(cluster, "s1-0", DiskState.FAILING) is asleep
+    media.asleep = False
+    await cluster.until("well", FOUND_S, lambda: _is(cluster, "s1-0", DiskState.ONLINE))
+    assert await is_ok(cluster)
 
 
-def test_a_warning_is_shown_and_not_acted_on() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, HEAD)
-        legs = _serials(cluster)
-        media = media_of(cluster, "s1")
-        media.smart = msgspec.structs.replace(WELL, reallocated=8, temperature_c=71)
-        said = "disk s1:/dev/disk/by-id/s1-0: its reallocated sectors grew from 0 to 8"
-        await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
-        assert await says(cluster, "its temperature is 71 °C")
-        await asyncio.sleep(60)
-        assert (await cluster.events()).count("disk-warning") == 2
-        assert await _is(cluster, "s1-0", DiskState.ONLINE)
-        assert _serials(cluster) == legs
-        shown = await cluster.ask(requests.ListDisks(disk="s1:/dev/disk/by-id/s1-0"))
-        (view,) = shown.disks
-        assert view.volumes == ("v",)
-        assert (view.smart.health, view.smart.reallocated) == (SmartHealth.PASSED, 8)
-        assert len(view.smart.warnings) == 2
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread_with_policy)
+@simulated(spread_with_policy)
+async def test_a_warning_is_shown_and_not_acted_on(cluster: SimCluster) -> None:
+    await attached(cluster, 2, HEAD)
+    legs = _serials(cluster)
+    media = media_of(cluster, "s1")
+    media.smart = msgspec.structs.replace(WELL, reallocated=8, temperature_c=71)
+    said = "disk s1:/dev/disk/by-id/s1-0: its reallocated sectors grew from 0 to 8"
+    await cluster.until("it is said", FOUND_S, lambda: says(cluster, said))
+    assert await says(cluster, "its temperature is 71 °C")
+    await asyncio.sleep(60)
+    assert (await cluster.events()).count("disk-warning") == 2
+    assert await _is(cluster, "s1-0", DiskState.ONLINE)
+    assert _serials(cluster) == legs
+    shown = await cluster.ask(requests.ListDisks(disk="s1:/dev/disk/by-id/s1-0"))
+    (view,) = shown.disks
+    assert view.volumes == ("v",)
+    assert (view.smart.health, view.smart.reallocated) == (SmartHealth.PASSED, 8)
+    assert len(view.smart.warnings) == 2
+    await at_the_end(cluster, HEAD)
 
 
 def test_thresholds_come_from_the_policy() -> None:
@@ -226,23 +215,23 @@ def test_thresholds_come_from_the_policy() -> None:
 
 
 @pytest.mark.parametrize("asleep", [True, False])
-def test_a_failing_disk_is_not_enrolled_unless_told_to(asleep: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        bad = FakeMedia("bad", 128 * MIB, smart=FAILING, asleep=asleep)
-        cluster.world.hosts["s1"].insert(bad)
-        await asyncio.sleep(10)
-        request = requests.EnrolDisk(node=NodeId("s1"), path="/dev/disk/by-id/bad")
-        job = await cluster.job(await cluster.start_job(request))
-        assert job.error_code == ConflictError.code
-        assert "bad reports that it is failing (SMART): its reliability is degraded" in job.message
-        assert job.hint.endswith("`vastskyctl disk enrol /dev/disk/by-id/bad --ignore-smart`")
-        assert len(cluster.state().disks) == len(STORES)
-        await cluster.do(msgspec.structs.replace(request, failing=True))
-        await asyncio.sleep(FOUND_S)
-        assert await _is(cluster, "bad", DiskState.ONLINE)
-        assert await says(cluster, "it was enrolled although SMART predicts a failure")
-
-    simulate(body, spread_with_policy)
+@simulated(spread_with_policy)
+async def test_a_failing_disk_is_not_enrolled_unless_told_to(
+    cluster: SimCluster, asleep: bool
+) -> None:
+    bad = FakeMedia("bad", 128 * MIB, smart=FAILING, asleep=asleep)
+    cluster.world.hosts["s1"].insert(bad)
+    await asyncio.sleep(10)
+    request = requests.EnrolDisk(node=NodeId("s1"), path="/dev/disk/by-id/bad")
+    job = await cluster.job(await cluster.start_job(request))
+    assert job.error_code == ConflictError.code
+    assert "bad reports that it is failing (SMART): its reliability is degraded" in job.message
+    assert job.hint.endswith("`vastskyctl disk enrol /dev/disk/by-id/bad --ignore-smart`")
+    assert len(cluster.state().disks) == len(STORES)
+    await cluster.do(msgspec.structs.replace(request, failing=True))
+    await asyncio.sleep(FOUND_S)
+    assert await _is(cluster, "bad", DiskState.ONLINE)
+    assert await says(cluster, "it was enrolled although SMART predicts a failure")
 
 
 # --- more goes wrong meanwhile ------------------------------------------------------------
@@ -298,24 +287,22 @@ async def _the_manager_is_killed(cluster: SimCluster) -> None:
     ),
 )
 @pytest.mark.parametrize("after_s", long_except([0.0, 0.6, 1.5], 0.6))
-def test_something_else_fails_during_the_move(
-    happens: Callable[[SimCluster], Awaitable[None]], after_s: float
+@simulated(spread_with_policy)
+async def test_something_else_fails_during_the_move(
+    cluster: SimCluster, happens: Callable[[SimCluster], Awaitable[None]], after_s: float
 ) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, HEAD)
-        await asyncio.sleep(8)
-        media_of(cluster, "s1").smart = FAILING
-        await cluster.until("a leg moves", 60, lambda: _moves(cluster))
-        await asyncio.sleep(after_s)
-        await happens(cluster)
-        await cluster.until("its legs are elsewhere", 240, lambda: is_empty(cluster, "s1"))
-        await cluster.until("all is whole", 120, cluster.redundant)
-        await cluster.until("no place is left over", 30, lambda: is_of_one_size(cluster))
-        if media_of(cluster, "s1").failed:
-            await cluster.until("retired", 60, lambda: _is_retired(cluster))
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, spread_with_policy)
+    await attached(cluster, 2, HEAD)
+    await asyncio.sleep(8)
+    media_of(cluster, "s1").smart = FAILING
+    await cluster.until("a leg moves", 60, lambda: _moves(cluster))
+    await asyncio.sleep(after_s)
+    await happens(cluster)
+    await cluster.until("its legs are elsewhere", 240, lambda: is_empty(cluster, "s1"))
+    await cluster.until("all is whole", 120, cluster.redundant)
+    await cluster.until("no place is left over", 30, lambda: is_of_one_size(cluster))
+    if media_of(cluster, "s1").failed:
+        await cluster.until("retired", 60, lambda: _is_retired(cluster))
+    await at_the_end(cluster, HEAD)
 
 
 async def _is_retired(cluster: SimCluster) -> bool:

@@ -8,8 +8,8 @@ from tests.sim import shares
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import maintain
 from tests.sim.fixtures.protection import has_problems, hosts
-from tests.sim.fixtures.volumes import simulate
 from tests.sim.served import problem_kinds
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.manager.derived import protection
 from vastskyd.model.api import requests
@@ -51,36 +51,30 @@ def test_standby_head_is_away(examined_max: int, monkeypatch: pytest.MonkeyPatch
     simulate(body, lambda: hosts(2))
 
 
-def test_the_only_standby_head_has_taken_over() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_standby(cluster, "spare")
-        await cluster.do(requests.FailoverVolume(volume="v"))
-        await has_problems(cluster, "failover-missing")
-
-    simulate(body, lambda: hosts(2))
+@simulated(lambda: hosts(2))
+async def test_the_only_standby_head_has_taken_over(cluster: SimCluster) -> None:
+    await with_standby(cluster, "spare")
+    await cluster.do(requests.FailoverVolume(volume="v"))
+    await has_problems(cluster, "failover-missing")
 
 
-def test_removing_the_only_standby_head() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_standby(cluster, "spare")
-        await cluster.do(shares.new_share(head="n2", standby=("spare",)))
-        with pytest.raises(ConflictError, match="spare is the only standby head of docs and v"):
-            await cluster.ask(REMOVE)
-        cluster.world.power_cut("spare")
-        await asyncio.sleep(45)
-        (warning,) = (await cluster.ask(REMOVE)).warnings
-        assert warning.startswith("no standby head is left for docs and v;")
-        assert "docs and v" in (await has_problems(cluster, "failover-missing"))["failover-missing"]
-        await cluster.ask(requests.SetStandby(volume="v", heads=()))
-        await cluster.do(requests.SetShare(volume="docs", standby=()))
-        await has_problems(cluster)
-
-    simulate(body, lambda: hosts(2))
+@simulated(lambda: hosts(2))
+async def test_removing_the_only_standby_head(cluster: SimCluster) -> None:
+    await with_standby(cluster, "spare")
+    await cluster.do(shares.new_share(head="n2", standby=("spare",)))
+    with pytest.raises(ConflictError, match="spare is the only standby head of docs and v"):
+        await cluster.ask(REMOVE)
+    cluster.world.power_cut("spare")
+    await asyncio.sleep(45)
+    (warning,) = (await cluster.ask(REMOVE)).warnings
+    assert warning.startswith("no standby head is left for docs and v;")
+    assert "docs and v" in (await has_problems(cluster, "failover-missing"))["failover-missing"]
+    await cluster.ask(requests.SetStandby(volume="v", heads=()))
+    await cluster.do(requests.SetShare(volume="docs", standby=()))
+    await has_problems(cluster)
 
 
-def test_one_of_two_standby_heads_can_be_removed() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_standby(cluster, "spare", "n1")
-        assert not (await cluster.ask(requests.RemoveNode(node="spare", dry_run=True))).warnings
-
-    simulate(body, lambda: hosts(2))
+@simulated(lambda: hosts(2))
+async def test_one_of_two_standby_heads_can_be_removed(cluster: SimCluster) -> None:
+    await with_standby(cluster, "spare", "n1")
+    assert not (await cluster.ask(requests.RemoveNode(node="spare", dry_run=True))).warnings

@@ -7,7 +7,8 @@ import pytest
 from tests.sim.accidents import Plots
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import media_of
-from tests.sim.fixtures.volumes import at_the_end, attached, health, legs_on, simulate
+from tests.sim.fixtures.volumes import at_the_end, attached, health, legs_on
+from tests.sim.shapes import simulate, simulated
 from vastskyd.head.connections import retry_pause_s
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
@@ -18,34 +19,33 @@ from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind
 
 
-def test_a_volume_that_waits_for_its_leg_is_detached_once_the_leg_is_back() -> None:
+@simulated(lambda: SimCluster(51))
+async def test_a_volume_that_waits_for_its_leg_is_detached_once_the_leg_is_back(
+    cluster: SimCluster,
+) -> None:
     """Its user is a write that waits for the leg, and so it stays in use until somebody connects
     the leg again: nobody did, once the job had been given up."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=16 * MIB, copies=1)
-        await cluster.attach(head="h2")
-        (store,) = [name for name in ("s1", "s2", "s3") if await legs_on(cluster, name)]
-        cluster.world.power_cut(store)
-        await asyncio.sleep(1)
-        waiting = cluster.spawn(cluster.checker.write("h2", "v", 1))
-        await asyncio.sleep(20)
-        detach = await cluster.start_job(requests.DetachVolume(volume="v"))
-        cluster.world.partition("h2")
-        assert (await cluster.job(detach)).error_code == "Unreachable"
-        cluster.world.heal()
-        await asyncio.sleep(20)
-        assert not waiting.done()
-        cluster.power_on(store)
-        await cluster.until("it is detached", 60, lambda: not cluster.owner("v"))
-        assert waiting.result()
-        await cluster.attach()
-        await cluster.checker.read_all("h1", "v")
-        await cluster.detach()
-        await cluster.delete()
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(51))
+    await cluster.create(size_bytes=16 * MIB, copies=1)
+    await cluster.attach(head="h2")
+    (store,) = [name for name in ("s1", "s2", "s3") if await legs_on(cluster, name)]
+    cluster.world.power_cut(store)
+    await asyncio.sleep(1)
+    waiting = cluster.spawn(cluster.checker.write("h2", "v", 1))
+    await asyncio.sleep(20)
+    detach = await cluster.start_job(requests.DetachVolume(volume="v"))
+    cluster.world.partition("h2")
+    assert (await cluster.job(detach)).error_code == "Unreachable"
+    cluster.world.heal()
+    await asyncio.sleep(20)
+    assert not waiting.done()
+    cluster.power_on(store)
+    await cluster.until("it is detached", 60, lambda: not cluster.owner("v"))
+    assert waiting.result()
+    await cluster.attach()
+    await cluster.checker.read_all("h1", "v")
+    await cluster.detach()
+    await cluster.delete()
+    await cluster.nothing_left()
 
 
 def test_failed_only_copy_returns_errors_and_can_be_detached() -> None:
@@ -90,49 +90,43 @@ def test_failed_only_copy_returns_errors_and_can_be_detached() -> None:
     simulate(body, lambda: SimCluster(53))
 
 
-def test_volume_without_its_only_disk_is_released_by_a_move() -> None:
+@simulated(lambda: SimCluster(54))
+async def test_volume_without_its_only_disk_is_released_by_a_move(cluster: SimCluster) -> None:
     """Its programs wait for a disk that may come back, and hold the volume; where it moves away
     they get errors."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=16 * MIB, copies=1)
-        await cluster.attach(head="h2")
-        (store,) = [name for name in ("s1", "s2", "s3") if await legs_on(cluster, name)]
-        (disk,) = [each for each in cluster.state().disks.values() if each.node == store]
-        cluster.world.power_cut(store)
-        waiting = cluster.spawn(cluster.checker.write("h2", "v", 1))
-        await asyncio.sleep(1)
-        cluster.world.hosts[store].pull(disk.serial)
-        cluster.power_on(store)
-        await asyncio.sleep(60)
-        detach = await cluster.start_job(requests.DetachVolume(volume="v"))
-        assert (await cluster.job(detach)).error_code == "Busy"
-        assert not waiting.done()
-        await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("h1")))
-        assert not await asyncio.wait_for(waiting, 60)
-        await cluster.insist(requests.DetachVolume(volume="v"))
-        await cluster.until("it is detached", 60, lambda: not cluster.owner("v"))
-        await cluster.delete()
-        await cluster.do(requests.RetireDisk(disk=disk.id))
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(54))
+    await cluster.create(size_bytes=16 * MIB, copies=1)
+    await cluster.attach(head="h2")
+    (store,) = [name for name in ("s1", "s2", "s3") if await legs_on(cluster, name)]
+    (disk,) = [each for each in cluster.state().disks.values() if each.node == store]
+    cluster.world.power_cut(store)
+    waiting = cluster.spawn(cluster.checker.write("h2", "v", 1))
+    await asyncio.sleep(1)
+    cluster.world.hosts[store].pull(disk.serial)
+    cluster.power_on(store)
+    await asyncio.sleep(60)
+    detach = await cluster.start_job(requests.DetachVolume(volume="v"))
+    assert (await cluster.job(detach)).error_code == "Busy"
+    assert not waiting.done()
+    await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("h1")))
+    assert not await asyncio.wait_for(waiting, 60)
+    await cluster.insist(requests.DetachVolume(volume="v"))
+    await cluster.until("it is detached", 60, lambda: not cluster.owner("v"))
+    await cluster.delete()
+    await cluster.do(requests.RetireDisk(disk=disk.id))
+    await cluster.nothing_left()
 
 
-def test_idle_single_copy_volume_is_unhealthy_without_its_host() -> None:
+@simulated(lambda: SimCluster(55))
+async def test_idle_single_copy_volume_is_unhealthy_without_its_host(cluster: SimCluster) -> None:
     """No I/O had failed yet, so the leg whose paths had gone was said to be at work (liveness
     63005)."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=16 * MIB, copies=1)
-        await cluster.attach(head="h2")
-        (store,) = [name for name in ("s1", "s2", "s3") if await legs_on(cluster, name)]
-        cluster.world.power_cut(store)
-        await cluster.until("it is said", 12, lambda: health(cluster, "stalled"))
-        cluster.power_on(store)
-        await cluster.until("it is well again", 30, cluster.redundant)
-
-    simulate(body, lambda: SimCluster(55))
+    await cluster.create(size_bytes=16 * MIB, copies=1)
+    await cluster.attach(head="h2")
+    (store,) = [name for name in ("s1", "s2", "s3") if await legs_on(cluster, name)]
+    cluster.world.power_cut(store)
+    await cluster.until("it is said", 12, lambda: health(cluster, "stalled"))
+    cluster.power_on(store)
+    await cluster.until("it is well again", 30, cluster.redundant)
 
 
 def test_dead_path_is_retried_for_ever_with_a_delay() -> None:
@@ -143,33 +137,30 @@ def test_dead_path_is_retried_for_ever_with_a_delay() -> None:
 
 
 @pytest.mark.parametrize("skew_s", [-3600.0, 3600.0])
-def test_clock_jump_does_not_affect_job_timeouts(skew_s: float) -> None:
+@simulated(lambda: SimCluster(52))
+async def test_clock_jump_does_not_affect_job_timeouts(cluster: SimCluster, skew_s: float) -> None:
     """How long an attach may try was reckoned by the wall clock."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=16 * MIB)
-        legs = [name for name in ("s1", "s2", "s3") if await legs_on(cluster, name)]
-        for name in legs:
-            cluster.world.power_cut(name)
-        await asyncio.sleep(10)
-        attach = await cluster.start_job(requests.AttachVolume(volume="v", head=NodeId("h2")))
-        await asyncio.sleep(5)
-        cluster.world.hosts["h1"].skew_s += skew_s
-        await asyncio.sleep(5)
-        assert cluster.state().jobs[attach.id].state is JobState.RUNNING
-        timeout_s = cluster.policy.attach_timeout_s
-        await cluster.until(
-            "it ends",
-            timeout_s,
-            lambda: cluster.state().jobs[attach.id].state is JobState.FAILED,
-        )
-        assert "legs reachable" in cluster.state().jobs[attach.id].message
-        cluster.power_on(*legs)
-        await cluster.until("detached", 30, lambda: not cluster.owner("v"))
-        await cluster.delete()
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(52))
+    await cluster.create(size_bytes=16 * MIB)
+    legs = [name for name in ("s1", "s2", "s3") if await legs_on(cluster, name)]
+    for name in legs:
+        cluster.world.power_cut(name)
+    await asyncio.sleep(10)
+    attach = await cluster.start_job(requests.AttachVolume(volume="v", head=NodeId("h2")))
+    await asyncio.sleep(5)
+    cluster.world.hosts["h1"].skew_s += skew_s
+    await asyncio.sleep(5)
+    assert cluster.state().jobs[attach.id].state is JobState.RUNNING
+    timeout_s = cluster.policy.attach_timeout_s
+    await cluster.until(
+        "it ends",
+        timeout_s,
+        lambda: cluster.state().jobs[attach.id].state is JobState.FAILED,
+    )
+    assert "legs reachable" in cluster.state().jobs[attach.id].message
+    cluster.power_on(*legs)
+    await cluster.until("detached", 30, lambda: not cluster.owner("v"))
+    await cluster.delete()
+    await cluster.nothing_left()
 
 
 def test_manager_with_a_full_disk_reports_it_and_continues() -> None:
@@ -227,23 +218,20 @@ def test_disk_too_slow_for_its_metadata_is_used_again_once_it_recovers() -> None
 
 
 @pytest.mark.parametrize("killed", [False, True])
-def test_write_of_a_timed_out_call_does_not_persist(killed: bool) -> None:
+@simulated(lambda: SimCluster(55))
+async def test_write_of_a_timed_out_call_does_not_persist(
+    cluster: SimCluster, killed: bool
+) -> None:
     """Nobody wanted it any more, and so nothing was written after it (liveness 72037)."""
-
-    async def body(cluster: SimCluster) -> None:
-        media = media_of(cluster, "s1")
-        media.slow_s = 45.0
-        create = await cluster.start_job(
-            requests.CreateVolume(name="v", size_bytes=16 * MIB, copies=3)
-        )
-        await asyncio.sleep(12)
-        await cluster.delete()
-        assert cluster.state().jobs[create.id].state is JobState.FAILED
-        await asyncio.sleep(10)
-        if killed:
-            cluster.world.kill_daemon("s1")
-        await asyncio.sleep(50)
-        media.slow_s = 0.0
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(55))
+    media = media_of(cluster, "s1")
+    media.slow_s = 45.0
+    create = await cluster.start_job(requests.CreateVolume(name="v", size_bytes=16 * MIB, copies=3))
+    await asyncio.sleep(12)
+    await cluster.delete()
+    assert cluster.state().jobs[create.id].state is JobState.FAILED
+    await asyncio.sleep(10)
+    if killed:
+        cluster.world.kill_daemon("s1")
+    await asyncio.sleep(50)
+    media.slow_s = 0.0
+    await cluster.nothing_left()

@@ -7,7 +7,7 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import ENROL, PATH, plugged_in
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.ids import NodeId
@@ -44,71 +44,59 @@ async def failed(cluster: SimCluster, request: requests.ChangeRequest) -> Job:
          f"on s1: `lsblk -f {PATH}` shows what uses it; release it first"),
     ],
 )  # fmt: skip
-def test_refused_enrolment_has_a_hint(found: str, hint: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        media = await plugged_in(cluster)
-        media.found = found  # after the manager looked
-        job = await failed(cluster, ENROL)
-        assert (job.error_code, job.hint) == ("Conflict", hint)
-        assert f"is not empty: {found}" in job.message
-
-    simulate(body, lambda: SimCluster(84))
+@simulated(lambda: SimCluster(84))
+async def test_refused_enrolment_has_a_hint(cluster: SimCluster, found: str, hint: str) -> None:
+    media = await plugged_in(cluster)
+    media.found = found  # after the manager looked
+    job = await failed(cluster, ENROL)
+    assert (job.error_code, job.hint) == ("Conflict", hint)
+    assert f"is not empty: {found}" in job.message
 
 
-def test_an_enrolment_of_a_disk_that_is_pulled_meanwhile() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await plugged_in(cluster)
-        cluster.world.hosts["s1"].pull("extra")
-        job = await failed(cluster, ENROL)
-        assert job.error_code == "NotFound"
-        assert job.hint == "on s1: `vastskyctl disk list --all` lists its disks"
-
-    simulate(body, lambda: SimCluster(85))
+@simulated(lambda: SimCluster(85))
+async def test_an_enrolment_of_a_disk_that_is_pulled_meanwhile(cluster: SimCluster) -> None:
+    await plugged_in(cluster)
+    cluster.world.hosts["s1"].pull("extra")
+    job = await failed(cluster, ENROL)
+    assert job.error_code == "NotFound"
+    assert job.hint == "on s1: `vastskyctl disk list --all` lists its disks"
 
 
-def test_disk_fails_during_enrolment() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await plugged_in(cluster)
-        cluster.world.plan = Failing("s1", "disks.write_slot")
-        assert (await failed(cluster, ENROL)).error_code == "Device"
-
-    simulate(body, lambda: SimCluster(86))
+@simulated(lambda: SimCluster(86))
+async def test_disk_fails_during_enrolment(cluster: SimCluster) -> None:
+    await plugged_in(cluster)
+    cluster.world.plan = Failing("s1", "disks.write_slot")
+    assert (await failed(cluster, ENROL)).error_code == "Device"
 
 
-def test_a_head_that_cannot_build_or_take_down_a_volume() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=8 * MIB)
-        cluster.world.plan = Failing("h2", "md.create")
-        job = await failed(cluster, ATTACH)
-        assert (job.error_code, "md.create: failed" in job.message) == ("Device", True)
-        cluster.world.plan = Failing("h2", "nothing")
-        await asyncio.sleep(30)  # what there is of it is taken down
-        await cluster.do(ATTACH)
-        cluster.world.plan = Failing("h2", "md.stop")
-        job = await failed(cluster, DETACH)
-        assert (job.error_code, "md.stop: failed" in job.message) == ("Device", True)
-
-    simulate(body, lambda: SimCluster(87))
+@simulated(lambda: SimCluster(87))
+async def test_a_head_that_cannot_build_or_take_down_a_volume(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=8 * MIB)
+    cluster.world.plan = Failing("h2", "md.create")
+    job = await failed(cluster, ATTACH)
+    assert (job.error_code, "md.create: failed" in job.message) == ("Device", True)
+    cluster.world.plan = Failing("h2", "nothing")
+    await asyncio.sleep(30)  # what there is of it is taken down
+    await cluster.do(ATTACH)
+    cluster.world.plan = Failing("h2", "md.stop")
+    job = await failed(cluster, DETACH)
+    assert (job.error_code, "md.stop: failed" in job.message) == ("Device", True)
 
 
-def test_waiting_for_legs_is_not_a_head_error() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=8 * MIB)
-        for host in ("s1", "s2"):
-            cluster.world.power_cut(host)
-        job = await failed(cluster, ATTACH)
-        assert job.error_code == "Unreachable"
-        assert "`vastskyctl volume show v`" in job.hint
-
-    simulate(body, lambda: SimCluster(88))
+@simulated(lambda: SimCluster(88))
+async def test_waiting_for_legs_is_not_a_head_error(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=8 * MIB)
+    for host in ("s1", "s2"):
+        cluster.world.power_cut(host)
+    job = await failed(cluster, ATTACH)
+    assert job.error_code == "Unreachable"
+    assert "`vastskyctl volume show v`" in job.hint
 
 
-def test_a_scrub_that_its_head_cannot_do() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=8 * MIB)
-        await cluster.do(ATTACH)
-        cluster.world.plan = Failing("h2", "md.start_check")
-        job = await failed(cluster, requests.ScrubVolume(volume="v"))
-        assert (job.error_code, "md.start_check: failed" in job.message) == ("Device", True)
-
-    simulate(body, lambda: SimCluster(89))
+@simulated(lambda: SimCluster(89))
+async def test_a_scrub_that_its_head_cannot_do(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=8 * MIB)
+    await cluster.do(ATTACH)
+    cluster.world.plan = Failing("h2", "md.start_check")
+    job = await failed(cluster, requests.ScrubVolume(volume="v"))
+    assert (job.error_code, "md.start_check: failed" in job.message) == ("Device", True)

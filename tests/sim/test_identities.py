@@ -20,6 +20,7 @@ from tests.sim.backups import (
     prepare,
     problems,
     simulate,
+    simulated,
     start_copying,
     status_of,
     succeeds,
@@ -74,115 +75,109 @@ async def scheduled_backup(cluster: SimCluster) -> None:
 
 
 @pytest.mark.parametrize("how", long_except(CHANGES, "replaced"))
-def test_retention_and_standby_follow(how: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        await cluster.ask(SCHEDULE)
-        await scheduled_backup(cluster)
-        await cluster.do(STANDBY)
-        old = cluster.state_of("v").id
-        await change_id(cluster, how)
-        view = await cluster.volume("v")
-        assert view.id != view.identity == old
-        await cluster.attach(head="n1")
-        await write(cluster, 0)
-        await scheduled_backup(cluster)
-        (backup,) = await listed(cluster, volume=view.id)
-        assert (backup.volume_id, backup.name) == (old, (await status_of(cluster)).last_backup)
-        for name in (old, view.id):
-            await cluster.do(requests.VerifyBackups(volume=name, compare=True))
-        assert not (await cluster.ask(requests.ListBackupTargets())).targets[0].retained
-        assert not await problems(cluster)
-        await cluster.do(requests.PromoteVolume(volume="s"))
-        await assert_contents(cluster, "s", contents(cluster))
-        await assert_restores(cluster, contents(cluster), view.id, "latest")
-
-    simulate(body)
+@simulated()
+async def test_retention_and_standby_follow(cluster: SimCluster, how: str) -> None:
+    await prepare(cluster)
+    await cluster.ask(SCHEDULE)
+    await scheduled_backup(cluster)
+    await cluster.do(STANDBY)
+    old = cluster.state_of("v").id
+    await change_id(cluster, how)
+    view = await cluster.volume("v")
+    assert view.id != view.identity == old
+    await cluster.attach(head="n1")
+    await write(cluster, 0)
+    await scheduled_backup(cluster)
+    (backup,) = await listed(cluster, volume=view.id)
+    assert (backup.volume_id, backup.name) == (old, (await status_of(cluster)).last_backup)
+    for name in (old, view.id):
+        await cluster.do(requests.VerifyBackups(volume=name, compare=True))
+    assert not (await cluster.ask(requests.ListBackupTargets())).targets[0].retained
+    assert not await problems(cluster)
+    await cluster.do(requests.PromoteVolume(volume="s"))
+    await assert_contents(cluster, "s", contents(cluster))
+    await assert_restores(cluster, contents(cluster), view.id, "latest")
 
 
 @pytest.mark.parametrize("how", CHANGES)
-def test_fields_are_kept_as_classified(how: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        settings = {"labels": ("csi=ext4",), "local_copy": True, "cache": CacheMode.WRITE_BACK}
-        await prepare(cluster, **settings)
-        await scrub(cluster)
-        await cluster.do(BACK_UP)
-        await cluster.detach()
-        for request in (
-            requests.SetShared(volume="v", shared=True),
-            requests.SetStandby(volume="v", heads=("n1",)),
-            requests.SetSnapshotSchedule(volume="v", every_s=86400),
-        ):
-            await cluster.ask(request)
-        await idle(cluster)
-        for snapshot in cluster.state_of("v").pool.snapshots:
-            await cluster.do(requests.DeleteSnapshot(volume="v", snapshot=snapshot.name))
-        old = cluster.state_of("v")
-        await change_id(cluster, how)
-        new, expected = cluster.state_of("v"), replace(old, identity=old.id)
-        expected = replace(expected, backups=inherited_plans(old))
-        kept = {Kept.ALWAYS} if how == "replaced" else set(Kept) - {Kept.NEVER}
-        names = [name for name, field in VOLUME_FIELDS.items() if field.kept in kept]
-        assert {n: getattr(new, n) for n in names} == {n: getattr(expected, n) for n in names}
-
-    simulate(body)
+@simulated()
+async def test_fields_are_kept_as_classified(cluster: SimCluster, how: str) -> None:
+    settings = {"labels": ("csi=ext4",), "local_copy": True, "cache": CacheMode.WRITE_BACK}
+    await prepare(cluster, **settings)
+    await scrub(cluster)
+    await cluster.do(BACK_UP)
+    await cluster.detach()
+    for request in (
+        requests.SetShared(volume="v", shared=True),
+        requests.SetStandby(volume="v", heads=("n1",)),
+        requests.SetSnapshotSchedule(volume="v", every_s=86400),
+    ):
+        await cluster.ask(request)
+    await idle(cluster)
+    for snapshot in cluster.state_of("v").pool.snapshots:
+        await cluster.do(requests.DeleteSnapshot(volume="v", snapshot=snapshot.name))
+    old = cluster.state_of("v")
+    await change_id(cluster, how)
+    new, expected = cluster.state_of("v"), replace(old, identity=old.id)
+    expected = replace(expected, backups=inherited_plans(old))
+    kept = {Kept.ALWAYS} if how == "replaced" else set(Kept) - {Kept.NEVER}
+    names = [name for name, field in VOLUME_FIELDS.items() if field.kept in kept]
+    assert {n: getattr(new, n) for n in names} == {n: getattr(expected, n) for n in names}
 
 
 @pytest.mark.long
-def test_replaced_volume_cannot_touch_the_backups_of_its_successor() -> None:
-    async def body(cluster: SimCluster) -> None:
-        target = await prepare(cluster)
-        iscsi = requests.ServeVolume(volume="v", initiators=("iqn.2026-01.org.example:a",))
-        await cluster.ask(iscsi)
-        await cluster.ask(SCHEDULE)
-        await scheduled_backup(cluster)
-        await cluster.do(RESTORE)
-        await cluster.do(requests.CreateBackup(volume="r"))
-        old, new, good = cluster.state_of("v"), cluster.state_of("r"), list(target.backups)
-        await cluster.detach()
-        await idle(cluster)
-        await cluster.ask(REPLACE)
-        await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=0))
-        former = cluster.state_of(f"replaced-{old.id}")
-        assert (former.serving, cluster.state_of("v").serving) == (None, old.serving)
-        await cluster.ask(replace(SCHEDULE, volume=former.name))
-        await asyncio.sleep(700)
-        assert target.backups[:-1] == good
-        assert target.backups[-1].volume.id not in (old.id, new.id)
-        retained = (await cluster.ask(requests.ListBackupTargets())).targets[0].retained
-        assert {each.volume_id for each in retained} == {old.id, new.id}
-
-    simulate(body)
+@simulated()
+async def test_replaced_volume_cannot_touch_the_backups_of_its_successor(
+    cluster: SimCluster,
+) -> None:
+    target = await prepare(cluster)
+    iscsi = requests.ServeVolume(volume="v", initiators=("iqn.2026-01.org.example:a",))
+    await cluster.ask(iscsi)
+    await cluster.ask(SCHEDULE)
+    await scheduled_backup(cluster)
+    await cluster.do(RESTORE)
+    await cluster.do(requests.CreateBackup(volume="r"))
+    old, new, good = cluster.state_of("v"), cluster.state_of("r"), list(target.backups)
+    await cluster.detach()
+    await idle(cluster)
+    await cluster.ask(REPLACE)
+    await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=0))
+    former = cluster.state_of(f"replaced-{old.id}")
+    assert (former.serving, cluster.state_of("v").serving) == (None, old.serving)
+    await cluster.ask(replace(SCHEDULE, volume=former.name))
+    await asyncio.sleep(700)
+    assert target.backups[:-1] == good
+    assert target.backups[-1].volume.id not in (old.id, new.id)
+    retained = (await cluster.ask(requests.ListBackupTargets())).targets[0].retained
+    assert {each.volume_id for each in retained} == {old.id, new.id}
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("how", CHANGES)
 @pytest.mark.parametrize("database", ["lost", "older"])
-def test_identity_survives_a_rebuild(how: str, database: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
+@simulated()
+async def test_identity_survives_a_rebuild(cluster: SimCluster, how: str, database: str) -> None:
+    await prepare(cluster)
+    await cluster.ask(SCHEDULE)
+    await scheduled_backup(cluster)
+    old, store = cluster.state_of("v").id, cluster.world.stores[cluster.manager]
+    older = store.load()
+    await change_id(cluster, how)
+    await asyncio.sleep(RECORDED_S)
+    if database == "lost":
+        await lose(cluster)
+        await recover(cluster)
+        await add_target(cluster)
         await cluster.ask(SCHEDULE)
-        await scheduled_backup(cluster)
-        old, store = cluster.state_of("v").id, cluster.world.stores[cluster.manager]
-        older = store.load()
-        await change_id(cluster, how)
-        await asyncio.sleep(RECORDED_S)
-        if database == "lost":
-            await lose(cluster)
-            await recover(cluster)
-            await add_target(cluster)
-            await cluster.ask(SCHEDULE)
-        else:
-            await lose(cluster)
-            cluster.world.kill_daemon(cluster.manager)
-            store.restored = older
-            await cluster.until("the manager is in recovery mode", 20, lambda: says_so(cluster))
-            await recover(cluster)
-        await scheduled_backup(cluster)
-        assert [each.volume_id for each in await listed(cluster)] == [old]
-        assert [v.name for v in cluster.state().volumes.values() if v.backups] == ["v"]
-
-    simulate(body)
+    else:
+        await lose(cluster)
+        cluster.world.kill_daemon(cluster.manager)
+        store.restored = older
+        await cluster.until("the manager is in recovery mode", 20, lambda: says_so(cluster))
+        await recover(cluster)
+    await scheduled_backup(cluster)
+    assert [each.volume_id for each in await listed(cluster)] == [old]
+    assert [v.name for v in cluster.state().volumes.values() if v.backups] == ["v"]
 
 
 @pytest.mark.parametrize("is_certain", [True, False])
@@ -232,46 +227,42 @@ def test_update_fails_after_a_volume_has_taken_the_name(
     simulate(body)
 
 
-def test_name_of_two_sites_is_ambiguous() -> None:
-    async def body(one: SimCluster) -> None:
-        two = shapes.converged(2, 2)
-        await two.enrol_all()
-        two.world.backup_targets[URL] = await prepare(one)
-        await add_target(two)
-        await one.do(BACK_UP)
-        await two.do(replace(RESTORE, name="v"))
-        await two.do(BACK_UP)
-        await one.do(BACK_UP)
-        for site in (one, two):
-            job = await fails(site, STANDBY, "Conflict")
-            assert all(each.state_of("v").id in job.hint for each in (one, two))
-        await one.do(replace(STANDBY, backup=two.state_of("v").id))
-        await one.do(BACK_UP)
-        assert "equals the latest" in (await one.do(UPDATE)).message
-
-    shapes.simulate(body, lambda: shapes.converged(1, 2))
+@shapes.simulated(lambda: shapes.converged(1, 2))
+async def test_name_of_two_sites_is_ambiguous(one: SimCluster) -> None:
+    two = shapes.converged(2, 2)
+    await two.enrol_all()
+    two.world.backup_targets[URL] = await prepare(one)
+    await add_target(two)
+    await one.do(BACK_UP)
+    await two.do(replace(RESTORE, name="v"))
+    await two.do(BACK_UP)
+    await one.do(BACK_UP)
+    for site in (one, two):
+        job = await fails(site, STANDBY, "Conflict")
+        assert all(each.state_of("v").id in job.hint for each in (one, two))
+    await one.do(replace(STANDBY, backup=two.state_of("v").id))
+    await one.do(BACK_UP)
+    assert "equals the latest" in (await one.do(UPDATE)).message
 
 
 @pytest.mark.long
-def test_refusals() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        await cluster.do(BACK_UP)
-        for request in (RESTORE, STANDBY):
-            await cluster.do(request)
-        await cluster.do(requests.CreateVolume(name="g", size_bytes=16 * MIB, for_guest=True))
-        with pytest.raises(BusyError, match="v is attached"):
-            await cluster.ask(REPLACE)
-        await cluster.detach()
-        job = await start_copying(cluster, requests.CreateBackup(volume="v", full=True))
-        with pytest.raises(BusyError, match="backup job"):
-            await cluster.ask(REPLACE)
-        await succeeds(cluster, job)
-        await cluster.ask(requests.ServeVolume(volume="r", initiators=("iqn.2026-01.org.a:b",)))
-        for name, text in (("s", "standby"), ("g", "--for-guest"), ("r", "services")):
-            with pytest.raises(ConflictError, match=text):
-                await cluster.ask(replace(REPLACE, replacement=name))
-        with pytest.raises(InvalidError):
-            await cluster.ask(replace(REPLACE, replacement="v"))
-
-    simulate(body)
+@simulated()
+async def test_refusals(cluster: SimCluster) -> None:
+    await prepare(cluster)
+    await cluster.do(BACK_UP)
+    for request in (RESTORE, STANDBY):
+        await cluster.do(request)
+    await cluster.do(requests.CreateVolume(name="g", size_bytes=16 * MIB, for_guest=True))
+    with pytest.raises(BusyError, match="v is attached"):
+        await cluster.ask(REPLACE)
+    await cluster.detach()
+    job = await start_copying(cluster, requests.CreateBackup(volume="v", full=True))
+    with pytest.raises(BusyError, match="backup job"):
+        await cluster.ask(REPLACE)
+    await succeeds(cluster, job)
+    await cluster.ask(requests.ServeVolume(volume="r", initiators=("iqn.2026-01.org.a:b",)))
+    for name, text in (("s", "standby"), ("g", "--for-guest"), ("r", "services")):
+        with pytest.raises(ConflictError, match=text):
+            await cluster.ask(replace(REPLACE, replacement=name))
+    with pytest.raises(InvalidError):
+        await cluster.ask(replace(REPLACE, replacement="v"))

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.sim.fixtures.volumes import simulate
 from tests.sim.parity import parity_cluster
+from tests.sim.shapes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.units import MIB
 

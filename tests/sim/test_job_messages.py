@@ -11,8 +11,9 @@ from tests.sim.backups import BACK_UP, PASSWORD, URL, start_copying, write
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.hosts import maintain
 from tests.sim.fixtures.managers import set_managers
-from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.fixtures.volumes import attached
 from tests.sim.moves import add_disk
+from tests.sim.shapes import simulate, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Layout, Role
@@ -194,54 +195,48 @@ def test_job_of_a_store_names_the_unreachable_host(kind: JobKind, start: Start) 
     simulate(partial(names_the_host, kind, start), lambda: SimCluster(1, disk_bytes=512 * MIB))
 
 
-def test_attach_names_the_legs_that_it_lacks() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=16 * MIB, copies=3)
-        cluster.world.power_cut("s1")
-        cluster.world.power_cut("s2")
-        await asyncio.sleep(15)
-        job = await cluster.start_job(requests.AttachVolume(volume="v", head=H2))
-        await asyncio.sleep(5)
-        assert await message_of(cluster, job) == "waiting for s1, s2, which are unreachable"
-
-    simulate(body, lambda: SimCluster(2))
+@simulated(lambda: SimCluster(2))
+async def test_attach_names_the_legs_that_it_lacks(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=16 * MIB, copies=3)
+    cluster.world.power_cut("s1")
+    cluster.world.power_cut("s2")
+    await asyncio.sleep(15)
+    job = await cluster.start_job(requests.AttachVolume(volume="v", head=H2))
+    await asyncio.sleep(5)
+    assert await message_of(cluster, job) == "waiting for s1, s2, which are unreachable"
 
 
-def test_queued_rebuilds_name_the_limit() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=48 * MIB, copies=3)
-        await cluster.attach(head="h2")
-        await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
-        cluster.world.power_cut("s1")
-        await asyncio.sleep(REBUILD_DELAY_S - 1)
-        seen = set()
-        for _ in range(300):
-            jobs = (await cluster.ask(requests.ListJobs(running=True))).jobs
-            seen |= {job.message for job in jobs}
-            await asyncio.sleep(0.05)
-        assert "" not in seen
-        assert any("rebuild.per_disk" in message for message in seen), seen
-        assert any(message.startswith("copying to s4:") for message in seen), seen
-
-    simulate(body, lambda: SimCluster(3))
+@simulated(lambda: SimCluster(3))
+async def test_queued_rebuilds_name_the_limit(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=48 * MIB, copies=3)
+    await cluster.attach(head="h2")
+    await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
+    cluster.world.power_cut("s1")
+    await asyncio.sleep(REBUILD_DELAY_S - 1)
+    seen = set()
+    for _ in range(300):
+        jobs = (await cluster.ask(requests.ListJobs(running=True))).jobs
+        seen |= {job.message for job in jobs}
+        await asyncio.sleep(0.05)
+    assert "" not in seen
+    assert any("rebuild.per_disk" in message for message in seen), seen
+    assert any(message.startswith("copying to s4:") for message in seen), seen
 
 
-def test_a_blocked_rebuild_has_no_rate_or_estimate() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="h2")
-        started = await cluster.ask(requests.SetCopies(volume="v", copies=3))
+@simulated(lambda: SimCluster(1))
+async def test_a_blocked_rebuild_has_no_rate_or_estimate(cluster: SimCluster) -> None:
+    await attached(cluster, head="h2")
+    started = await cluster.ask(requests.SetCopies(volume="v", copies=3))
 
-        async def job() -> Job:
-            return (await cluster.ask(requests.ShowJob(job=started.job.id))).jobs[0]
+    async def job() -> Job:
+        return (await cluster.ask(requests.ShowJob(job=started.job.id))).jobs[0]
 
-        for _ in range(10_000):
-            if (now := await job()).done_bytes >= now.total_bytes // 2:
-                break
-            await asyncio.sleep(0.01)
-        cluster.world.power_cut("h2")
-        await asyncio.sleep(20)
-        now = await job()
-        assert now.message.startswith("waiting for h2")
-        assert (now.done_bytes > 0, now.rate_bytes, now.expected_end_s) == (True, 0, 0)
-
-    simulate(body, lambda: SimCluster(1))
+    for _ in range(10_000):
+        if (now := await job()).done_bytes >= now.total_bytes // 2:
+            break
+        await asyncio.sleep(0.01)
+    cluster.world.power_cut("h2")
+    await asyncio.sleep(20)
+    now = await job()
+    assert now.message.startswith("waiting for h2")
+    assert (now.done_bytes > 0, now.rate_bytes, now.expected_end_s) == (True, 0, 0)

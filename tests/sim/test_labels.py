@@ -3,7 +3,7 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX, changed_labels
 from vastskyd.model.errors import InvalidError
@@ -15,30 +15,28 @@ async def listed(cluster: SimCluster, *labels: str, **more: object) -> list[str]
     return [each.name for each in found.volumes]
 
 
-def test_labels_select_volumes_and_change_while_a_host_is_down() -> None:
-    async def body(cluster: SimCluster) -> None:
-        for name, labels in {"a": ("vm=1", "new"), "b": ("vm=17",), "c": ()}.items():
-            await cluster.do(requests.CreateVolume(name=name, size_bytes=8 * MIB, labels=labels))
-        await cluster.do(requests.CloneVolume(volume="a", name="d", labels=("copy",)))
-        assert (await cluster.volume("d")).labels == ("copy",)
-        assert await listed(cluster, "vm") == ["a", "b"]
-        assert await listed(cluster, "vm", descending=True, limit=1) == ["b"]
-        assert await listed(cluster, "vm=1") == await listed(cluster, "vm", "new") == ["a"]
-        cluster.world.power_cut("s1")
-        for _ in range(2):
-            await cluster.ask(requests.SetLabels(volume="a", add=("vm=17",), remove=("new",)))
-        assert (await cluster.volume("a")).labels == ("vm=17",)
-        assert await listed(cluster, "vm=17") == ["a", "b"]
-        assert (await cluster.events()).count("labels-set") == 1
-        for request in (
-            requests.ListVolumes(labels=("vm=",)),
-            requests.CreateVolume(name="e", size_bytes=8 * MIB, labels=("",)),
-            requests.CloneVolume(volume="a", name="e", labels=("",)),
-        ):
-            with pytest.raises(InvalidError, match="is not a label"):
-                await cluster.ask(request)
-
-    simulate(body, lambda: SimCluster(1, disk_bytes=320 * MIB))
+@simulated(lambda: SimCluster(1, disk_bytes=320 * MIB))
+async def test_labels_select_volumes_and_change_while_a_host_is_down(cluster: SimCluster) -> None:
+    for name, labels in {"a": ("vm=1", "new"), "b": ("vm=17",), "c": ()}.items():
+        await cluster.do(requests.CreateVolume(name=name, size_bytes=8 * MIB, labels=labels))
+    await cluster.do(requests.CloneVolume(volume="a", name="d", labels=("copy",)))
+    assert (await cluster.volume("d")).labels == ("copy",)
+    assert await listed(cluster, "vm") == ["a", "b"]
+    assert await listed(cluster, "vm", descending=True, limit=1) == ["b"]
+    assert await listed(cluster, "vm=1") == await listed(cluster, "vm", "new") == ["a"]
+    cluster.world.power_cut("s1")
+    for _ in range(2):
+        await cluster.ask(requests.SetLabels(volume="a", add=("vm=17",), remove=("new",)))
+    assert (await cluster.volume("a")).labels == ("vm=17",)
+    assert await listed(cluster, "vm=17") == ["a", "b"]
+    assert (await cluster.events()).count("labels-set") == 1
+    for request in (
+        requests.ListVolumes(labels=("vm=",)),
+        requests.CreateVolume(name="e", size_bytes=8 * MIB, labels=("",)),
+        requests.CloneVolume(volume="a", name="e", labels=("",)),
+    ):
+        with pytest.raises(InvalidError, match="is not a label"):
+            await cluster.ask(request)
 
 
 @pytest.mark.parametrize(

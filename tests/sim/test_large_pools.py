@@ -10,7 +10,7 @@ from tests.sim.cluster import TUNING, SimCluster
 from tests.sim.fixtures.pools import TWO_STORES, attach_idle, problems, spacious
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.snapshots import HEAD, make
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulated
 from vastskyd.manager.state import pools
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -28,42 +28,40 @@ async def fill_metadata(cluster: SimCluster, monkeypatch: pytest.MonkeyPatch) ->
     assert not all(written)
 
 
-def test_full_metadata_is_extended_online(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await fill_metadata(cluster, monkeypatch)
-        before = pools.allocated(cluster.state_of("v").segments)
-        await cluster.until("writes succeed", 60, lambda: cluster.checker.write(HEAD, "v", 9))
-        after = pools.allocated(cluster.state_of("v").segments)
-        assert after.metadata_bytes > before.metadata_bytes
-        assert after.data_bytes == before.data_bytes
-        await cluster.checker.read_all(HEAD, "v")
-        await cluster.checker.snapshots.check_all(HEAD, "v")
-
-    simulate(body, spacious)
-
-
-def test_full_metadata_that_cannot_grow_is_freed_by_a_deletion(
-    monkeypatch: pytest.MonkeyPatch,
+@simulated(spacious)
+async def test_full_metadata_is_extended_online(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        await make(cluster, "old")
-        assert await cluster.checker.write(HEAD, "v", 0)
-        await make(cluster, "new")
-        monkeypatch.setattr(pool_metadata, "LEAF_BYTES", 3584 * KIB)
-        assert not await cluster.checker.write(HEAD, "v", 1) or not await cluster.checker.write(
-            HEAD, "v", 2
-        )
+    await fill_metadata(cluster, monkeypatch)
+    before = pools.allocated(cluster.state_of("v").segments)
+    await cluster.until("writes succeed", 60, lambda: cluster.checker.write(HEAD, "v", 9))
+    after = pools.allocated(cluster.state_of("v").segments)
+    assert after.metadata_bytes > before.metadata_bytes
+    assert after.data_bytes == before.data_bytes
+    await cluster.checker.read_all(HEAD, "v")
+    await cluster.checker.snapshots.check_all(HEAD, "v")
 
-        async def is_reported() -> bool:
-            return "thin metadata is full and cannot grow" in await problems(cluster)
 
-        await cluster.until("status says so", 30, is_reported)
-        await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="new"))
-        await cluster.until("writes succeed", 30, lambda: cluster.checker.write(HEAD, "v", 9))
-        await cluster.checker.snapshots.check_all(HEAD, "v")
+@simulated(lambda: SimCluster(67, TWO_STORES, disk_bytes=140 * MIB))
+async def test_full_metadata_that_cannot_grow_is_freed_by_a_deletion(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await attach_idle(cluster)
+    await make(cluster, "old")
+    assert await cluster.checker.write(HEAD, "v", 0)
+    await make(cluster, "new")
+    monkeypatch.setattr(pool_metadata, "LEAF_BYTES", 3584 * KIB)
+    assert not await cluster.checker.write(HEAD, "v", 1) or not await cluster.checker.write(
+        HEAD, "v", 2
+    )
 
-    simulate(body, lambda: SimCluster(67, TWO_STORES, disk_bytes=140 * MIB))
+    async def is_reported() -> bool:
+        return "thin metadata is full and cannot grow" in await problems(cluster)
+
+    await cluster.until("status says so", 30, is_reported)
+    await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="new"))
+    await cluster.until("writes succeed", 30, lambda: cluster.checker.write(HEAD, "v", 9))
+    await cluster.checker.snapshots.check_all(HEAD, "v")
 
 
 def test_volume_with_more_metadata_space_than_the_kernel_uses_can_be_attached(
@@ -135,27 +133,25 @@ def test_pool_gets_space_during_a_long_growth_of_its_volume(
 
 
 @pytest.mark.parametrize(("size_bytes", "block_kib"), [(TIB, 64), (TIB + MIB, 256)])
-def test_block_size_survives_growth_a_clone_and_a_database_rebuild(
-    size_bytes: int, block_kib: int
+@simulated(lambda: shapes.converged(72, 2, disk_bytes=64 * GIB))
+async def test_block_size_survives_growth_a_clone_and_a_database_rebuild(
+    cluster: SimCluster, size_bytes: int, block_kib: int
 ) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=size_bytes, thin=True))
-        await cluster.attach(head="n1")
-        assert await cluster.checker.write("n1", "v", 5)
-        await cluster.do(requests.GrowVolume(volume="v", size_bytes=16 * TIB))
-        await cluster.job(await cluster.checker.snapshots.clone("v", "w", "n2"))
-        await lose(cluster)
-        await recover(cluster)
-        for name, head in (("v", "n2"), ("w", "n1")):
-            assert cluster.state_of(name).pool.block_bytes == block_kib * KIB
-            await cluster.detach(name)
-            await cluster.attach(name, head)
-            await cluster.checker.read_all(head, name)
-        larger = requests.GrowVolume(volume="v", size_bytes=16 * TIB + MIB)
-        if block_kib == 256:
-            await cluster.do(larger)
-            return
-        with pytest.raises(NoSpaceError, match=r"cannot grow beyond 16\.0 TiB"):
-            await cluster.ask(larger)
-
-    shapes.simulate(body, lambda: shapes.converged(72, 2, disk_bytes=64 * GIB))
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=size_bytes, thin=True))
+    await cluster.attach(head="n1")
+    assert await cluster.checker.write("n1", "v", 5)
+    await cluster.do(requests.GrowVolume(volume="v", size_bytes=16 * TIB))
+    await cluster.job(await cluster.checker.snapshots.clone("v", "w", "n2"))
+    await lose(cluster)
+    await recover(cluster)
+    for name, head in (("v", "n2"), ("w", "n1")):
+        assert cluster.state_of(name).pool.block_bytes == block_kib * KIB
+        await cluster.detach(name)
+        await cluster.attach(name, head)
+        await cluster.checker.read_all(head, name)
+    larger = requests.GrowVolume(volume="v", size_bytes=16 * TIB + MIB)
+    if block_kib == 256:
+        await cluster.do(larger)
+        return
+    with pytest.raises(NoSpaceError, match=r"cannot grow beyond 16\.0 TiB"):
+        await cluster.ask(larger)

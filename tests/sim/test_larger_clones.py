@@ -2,9 +2,10 @@
 
 import pytest
 
-from tests.sim import backups, full_pass, shapes
+from tests.sim import backups, shapes
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.services import device, grow
+from tests.sim.shapes import simulated
 from vastskyd.manager.state.pools import allocated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -21,8 +22,7 @@ KINDS = pytest.mark.parametrize(
 
 
 def simulate(body: object, hosts: int = 2) -> None:
-    with full_pass.compared():
-        shapes.simulate(body, lambda: shapes.converged(1, hosts))
+    shapes.simulate(body, lambda: shapes.converged(1, hosts))
 
 
 async def source(cluster: SimCluster, **options: object) -> None:
@@ -73,21 +73,19 @@ def test_larger_clone_has_its_size_at_once(options: dict[str, object]) -> None:
     simulate(body, 3 if "layout" in options else 2)
 
 
-def test_thin_clone_of_16_tib_allocates_little() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await source(cluster, thin=True)
-        with pytest.raises(ConflictError, match="cannot be smaller"):
-            await start_clone(cluster, size_bytes=SIZE - MIB)
-        with pytest.raises(NoSpaceError, match=r"cannot grow beyond 16\.0 TiB"):
-            await start_clone(cluster, size_bytes=17 * TIB)
-        job = await start_clone(cluster, size_bytes=16 * TIB)
-        await cluster.attach("w", "n2")
-        await backups.write(cluster, 16 * TIB // MIB - 1, volume="w")
-        await backups.succeeds(cluster, job)
-        await cluster.checker.read_all("n2", "w")
-        assert allocated(cluster.state_of("w").segments).total_bytes < 256 * MIB
-
-    shapes.simulate(body, lambda: shapes.converged(1, 2, policy=shapes.LARGE_POLICY))
+@simulated(lambda: shapes.converged(1, 2, policy=shapes.LARGE_POLICY))
+async def test_thin_clone_of_16_tib_allocates_little(cluster: SimCluster) -> None:
+    await source(cluster, thin=True)
+    with pytest.raises(ConflictError, match="cannot be smaller"):
+        await start_clone(cluster, size_bytes=SIZE - MIB)
+    with pytest.raises(NoSpaceError, match=r"cannot grow beyond 16\.0 TiB"):
+        await start_clone(cluster, size_bytes=17 * TIB)
+    job = await start_clone(cluster, size_bytes=16 * TIB)
+    await cluster.attach("w", "n2")
+    await backups.write(cluster, 16 * TIB // MIB - 1, volume="w")
+    await backups.succeeds(cluster, job)
+    await cluster.checker.read_all("n2", "w")
+    assert allocated(cluster.state_of("w").segments).total_bytes < 256 * MIB
 
 
 def test_repeated_growth_changes_nothing() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.legs import host_of, made_of, segment
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
@@ -23,73 +23,66 @@ async def two_copies(cluster: SimCluster) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("later_s", long_except([0.5, 1.5, 2.5, 3.2], 2.5))
-def test_writes_continue_on_the_host_that_only_paused(later_s: float) -> None:
+@simulated(lambda: SimCluster(81))
+async def test_writes_continue_on_the_host_that_only_paused(
+    cluster: SimCluster, later_s: float
+) -> None:
     """One storage host pauses, the other loses its power seconds later, for good."""
-
-    async def body(cluster: SimCluster) -> None:
-        paused, lost = await two_copies(cluster)
-        cluster.world.freeze(paused)
-        writing = cluster.spawn(cluster.checker.write("h1", "v", 1))
-        await asyncio.sleep(later_s)
-        cluster.world.power_cut(lost)
-        await asyncio.sleep(13 - later_s)
-        cluster.world.thaw(paused)
-        await cluster.until("it is written to again", 20, writing.done)
-        assert writing.result()
-        await cluster.checker.read_all("h1", "v")
-
-    simulate(body, lambda: SimCluster(81))
+    paused, lost = await two_copies(cluster)
+    cluster.world.freeze(paused)
+    writing = cluster.spawn(cluster.checker.write("h1", "v", 1))
+    await asyncio.sleep(later_s)
+    cluster.world.power_cut(lost)
+    await asyncio.sleep(13 - later_s)
+    cluster.world.thaw(paused)
+    await cluster.until("it is written to again", 20, writing.done)
+    assert writing.result()
+    await cluster.checker.read_all("h1", "v")
 
 
 @pytest.mark.parametrize("later_s", [0.5, 1.6])
-def test_unreachable_copy_does_not_become_the_last_one(later_s: float) -> None:
+@simulated(lambda: SimCluster(84))
+async def test_unreachable_copy_does_not_become_the_last_one(
+    cluster: SimCluster, later_s: float
+) -> None:
     """Its host lives, and the manager reaches it: that alone is of no use to the head."""
-
-    async def body(cluster: SimCluster) -> None:
-        paused, cut_off = await two_copies(cluster)
-        cluster.world.freeze(paused)
-        writing = cluster.spawn(cluster.checker.write("h1", "v", 1))
-        await asyncio.sleep(later_s)
-        for network in (0, 1):
-            cluster.world.network.cut_data("h1", cut_off, network)
-        await asyncio.sleep(13 - later_s)
-        cluster.world.thaw(paused)
-        await cluster.until("it is written to again", 20, writing.done)
-        assert writing.result()
-        await cluster.checker.read_all("h1", "v")
-
-    simulate(body, lambda: SimCluster(84))
+    paused, cut_off = await two_copies(cluster)
+    cluster.world.freeze(paused)
+    writing = cluster.spawn(cluster.checker.write("h1", "v", 1))
+    await asyncio.sleep(later_s)
+    for network in (0, 1):
+        cluster.world.network.cut_data("h1", cut_off, network)
+    await asyncio.sleep(13 - later_s)
+    cluster.world.thaw(paused)
+    await cluster.until("it is written to again", 20, writing.done)
+    assert writing.result()
+    await cluster.checker.read_all("h1", "v")
 
 
-def test_a_head_that_waits_for_all_copies_says_so() -> None:
+@simulated(lambda: SimCluster(82))
+async def test_a_head_that_waits_for_all_copies_says_so(cluster: SimCluster) -> None:
     """It is not the manager that is missing."""
-
-    async def body(cluster: SimCluster) -> None:
-        first, second = await two_copies(cluster)
-        cluster.world.power_cut(first)
-        cluster.world.power_cut(second)
-        cluster.spawn(cluster.checker.write("h1", "v", 1))
-        await asyncio.sleep(10)
-        (shown,) = cluster.members["h1"].local_volumes()
-        assert shown.state == "stalled"
-        assert f"the leg on {first}" in shown.message
-        assert f"the leg on {second}" in shown.message
-        assert "when an up-to-date copy is reachable again" in shown.message
-        assert "manager" not in shown.message
-
-    simulate(body, lambda: SimCluster(82))
+    first, second = await two_copies(cluster)
+    cluster.world.power_cut(first)
+    cluster.world.power_cut(second)
+    cluster.spawn(cluster.checker.write("h1", "v", 1))
+    await asyncio.sleep(10)
+    (shown,) = cluster.members["h1"].local_volumes()
+    assert shown.state == "stalled"
+    assert f"the leg on {first}" in shown.message
+    assert f"the leg on {second}" in shown.message
+    assert "when an up-to-date copy is reachable again" in shown.message
+    assert "manager" not in shown.message
 
 
-def test_writes_continue_on_a_copy_whose_daemon_is_dead() -> None:
-    async def body(cluster: SimCluster) -> None:
-        kept, lost = await two_copies(cluster)
-        cluster.world.kill_daemon(kept, 900)
-        await asyncio.sleep(10)
-        cluster.world.power_cut(lost)
-        async with asyncio.timeout(15):
-            assert await cluster.checker.write("h1", "v", 1)
-
-    simulate(body, lambda: SimCluster(83))
+@simulated(lambda: SimCluster(83))
+async def test_writes_continue_on_a_copy_whose_daemon_is_dead(cluster: SimCluster) -> None:
+    kept, lost = await two_copies(cluster)
+    cluster.world.kill_daemon(kept, 900)
+    await asyncio.sleep(10)
+    cluster.world.power_cut(lost)
+    async with asyncio.timeout(15):
+        assert await cluster.checker.write("h1", "v", 1)
 
 
 @pytest.mark.parametrize("layout", long_except([Layout.RAID1, Layout.MIRROR], Layout.RAID1))

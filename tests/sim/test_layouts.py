@@ -7,7 +7,8 @@ import pytest
 from tests.sim.cluster import APART, TOGETHER, Shape, SimCluster
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.legs import made_of, released
-from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached, simulate
+from tests.sim.fixtures.volumes import SMALL, Recorder, at_the_end, attached
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import Select, long_except, sweep
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -89,68 +90,61 @@ async def put_away(cluster: SimCluster) -> None:
 
 
 @pytest.mark.parametrize("after", [(RAID1, 2), (MIRROR, 3), (LINEAR, 1)])
-def test_a_volume_that_nobody_wrote_to_gets_another_layout_at_once(
-    after: tuple[Layout, int],
+@simulated(lambda: SimCluster(33))
+async def test_a_volume_that_nobody_wrote_to_gets_another_layout_at_once(
+    cluster: SimCluster, after: tuple[Layout, int]
 ) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=2 if after[0] is LINEAR else 1)
-        async with asyncio.timeout(5):
-            await change(cluster, after)
-        await cluster.attach()
-        await at_the_end(cluster)
-
-    simulate(body, lambda: SimCluster(33))
+    await cluster.create(copies=2 if after[0] is LINEAR else 1)
+    async with asyncio.timeout(5):
+        await change(cluster, after)
+    await cluster.attach()
+    await at_the_end(cluster)
 
 
-def test_change_can_be_reverted_half_way() -> None:
+@simulated(lambda: SimCluster(34))
+async def test_change_can_be_reverted_half_way(cluster: SimCluster) -> None:
     """By then some of its segments have the new layout."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        job = await cluster.start_job(requests.SetLayout(volume="v", layout=MIRROR))
-        await cluster.until("it has begun", 60, lambda: "layout-changed" in kinds(cluster))
-        await change(cluster, (RAID1, 2))
-        assert (await cluster.job(job)).state is JobState.FAILED
-        await at_the_end(cluster)
-
-    simulate(body, lambda: SimCluster(34))
+    await attached(cluster)
+    job = await cluster.start_job(requests.SetLayout(volume="v", layout=MIRROR))
+    await cluster.until("it has begun", 60, lambda: "layout-changed" in kinds(cluster))
+    await change(cluster, (RAID1, 2))
+    assert (await cluster.job(job)).state is JobState.FAILED
+    await at_the_end(cluster)
 
 
 def kinds(cluster: SimCluster) -> set[str]:
     return {event.kind for event in cluster.state().events.values()}
 
 
-def test_more_copies_convert_a_linear_volume() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 1)
-        await cluster.do(requests.SetCopies(volume="v", copies=2), 300)
-        assert cluster.state_of("v").layout is RAID1
-        with pytest.raises(ConflictError, match="layout linear keeps a single copy"):
-            await cluster.ask(requests.SetLayout(volume="v", layout=LINEAR))
-        await at_the_end(cluster)
-
-    simulate(body, lambda: SimCluster(35))
+@simulated(lambda: SimCluster(35))
+async def test_more_copies_convert_a_linear_volume(cluster: SimCluster) -> None:
+    await attached(cluster, 1)
+    await cluster.do(requests.SetCopies(volume="v", copies=2), 300)
+    assert cluster.state_of("v").layout is RAID1
+    with pytest.raises(ConflictError, match="layout linear keeps a single copy"):
+        await cluster.ask(requests.SetLayout(volume="v", layout=LINEAR))
+    await at_the_end(cluster)
 
 
 @pytest.mark.parametrize("which", ["old", "new"])
 @pytest.mark.parametrize("after_s", long_except([0.1, 0.4, 0.8], 0.4))
-def test_disk_failure_during_a_change_loses_no_data(which: str, after_s: float) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "n1")
-        before = {leg.extent for segment in cluster.state_of("v").segments for leg in segment.legs}
-        await cluster.start_job(requests.SetLayout(volume="v", layout=MIRROR))
-        await asyncio.sleep(after_s)
-        state, volume = cluster.state(), cluster.state_of("v")
-        legs = [leg.extent for segment in volume.segments for leg in segment.all_legs()]
-        victims = [extent for extent in legs if (extent in before) is (which == "old")]
-        disk = state.disk_of(victims[0])
-        assert disk is not None
-        media = cluster.world.hosts[disk.node].pull(disk.serial)
-        await cluster.until("it is changed", 200, lambda: is_changed(cluster))
-        cluster.world.hosts[disk.node].insert(media)
-        await at_the_end(cluster, "n1")
-
-    simulate(body, lambda: SimCluster(36, TOGETHER))
+@simulated(lambda: SimCluster(36, TOGETHER))
+async def test_disk_failure_during_a_change_loses_no_data(
+    cluster: SimCluster, which: str, after_s: float
+) -> None:
+    await attached(cluster, 2, "n1")
+    before = {leg.extent for segment in cluster.state_of("v").segments for leg in segment.legs}
+    await cluster.start_job(requests.SetLayout(volume="v", layout=MIRROR))
+    await asyncio.sleep(after_s)
+    state, volume = cluster.state(), cluster.state_of("v")
+    legs = [leg.extent for segment in volume.segments for leg in segment.all_legs()]
+    victims = [extent for extent in legs if (extent in before) is (which == "old")]
+    disk = state.disk_of(victims[0])
+    assert disk is not None
+    media = cluster.world.hosts[disk.node].pull(disk.serial)
+    await cluster.until("it is changed", 200, lambda: is_changed(cluster))
+    cluster.world.hosts[disk.node].insert(media)
+    await at_the_end(cluster, "n1")
 
 
 def is_changed(cluster: SimCluster) -> bool:

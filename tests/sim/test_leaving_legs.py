@@ -14,7 +14,7 @@ from tests.sim.cluster import Shape, SimCluster
 from tests.sim.fixtures.rebalancing import SLOW
 from tests.sim.moves import add_disk, classes_of, redundancy_kept
 from tests.sim.parity import fill, hosts_of
-from tests.sim.shapes import converged, simulate
+from tests.sim.shapes import converged, simulate, simulated
 from vastskyd.manager.state.context import disk_name
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.model.api import requests
@@ -333,32 +333,32 @@ def test_all_disks_are_replaced_at_once(name: str, use: str) -> None:
 
 
 @pytest.mark.parametrize("stuck", [0, 1])
-def test_leg_that_cannot_move_does_not_hold_up_another(stuck: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, KINDS["raid1x2"].request(), "n1")
-        disks = disks_in_use(cluster)
-        await add_disk(cluster, disks[1 - stuck].node)
-        with redundancy_kept():
-            job = await cluster.start_job(requests.RetireDisk(disk=disks[stuck].id))
-            other = disks[1 - stuck].id
-            await cluster.ask(requests.RetireDisk(disk=other))
-            await cluster.until("it is retired", 60, lambda: other not in cluster.state().disks)
-        (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
-        assert "continue to use it" in shown.message
+@simulated(lambda: converged(1, 2, disks=1, hardware=PLAIN_HARDWARE))
+async def test_leg_that_cannot_move_does_not_hold_up_another(
+    cluster: SimCluster, stuck: int
+) -> None:
+    await written(cluster, KINDS["raid1x2"].request(), "n1")
+    disks = disks_in_use(cluster)
+    await add_disk(cluster, disks[1 - stuck].node)
+    with redundancy_kept():
+        job = await cluster.start_job(requests.RetireDisk(disk=disks[stuck].id))
+        other = disks[1 - stuck].id
+        await cluster.ask(requests.RetireDisk(disk=other))
+        await cluster.until("it is retired", 60, lambda: other not in cluster.state().disks)
+    (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert "continue to use it" in shown.message
 
-    simulate(body, lambda: converged(1, 2, disks=1, hardware=PLAIN_HARDWARE))
 
-
-def test_copies_stay_on_different_hosts_when_another_disk_is_retired_instead() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, KINDS["raid1x2"].request(), "n1")
-        old = disks_in_use(cluster)
-        await asyncio.gather(*(add_disk(cluster, disk.node) for disk in old))
-        with redundancy_kept():
-            job = await cluster.start_job(requests.RetireDisk(disk=old[0].id))
-            await cluster.until("a leg is being copied", 10, lambda: is_copying(cluster))
-            await cluster.ask(requests.RetireDisk(disk=old[1].id))
-            await cluster.ask(requests.CancelJob(job=job.id))
-            await cluster.until("the leg has moved", 60, lambda: is_done(cluster, old[1:]))
-
-    simulate(body, lambda: converged(1, 2, disks=1, hardware=PLAIN_HARDWARE, policy=POLICY))
+@simulated(lambda: converged(1, 2, disks=1, hardware=PLAIN_HARDWARE, policy=POLICY))
+async def test_copies_stay_on_different_hosts_when_another_disk_is_retired_instead(
+    cluster: SimCluster,
+) -> None:
+    await written(cluster, KINDS["raid1x2"].request(), "n1")
+    old = disks_in_use(cluster)
+    await asyncio.gather(*(add_disk(cluster, disk.node) for disk in old))
+    with redundancy_kept():
+        job = await cluster.start_job(requests.RetireDisk(disk=old[0].id))
+        await cluster.until("a leg is being copied", 10, lambda: is_copying(cluster))
+        await cluster.ask(requests.RetireDisk(disk=old[1].id))
+        await cluster.ask(requests.CancelJob(job=job.id))
+        await cluster.until("the leg has moved", 60, lambda: is_done(cluster, old[1:]))

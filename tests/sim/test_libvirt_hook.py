@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim import full_pass, shapes
+from tests.sim import shapes
 from tests.sim.cache_invariant import caching_hosts, watch_caches
 from tests.sim.cluster import SimCluster
 from tests.sim.hypervisors import Guest, disk
@@ -43,8 +43,7 @@ def run(tmp_path: Path) -> Run:
             await create(cluster, "v", **options)
             await body(cluster, Guest(cluster, tmp_path))
 
-        with full_pass.compared():
-            shapes.simulate(main, lambda: SimCluster(seed, shape, disk_bytes=1024 * MIB))
+        shapes.simulate(main, lambda: SimCluster(seed, shape, disk_bytes=1024 * MIB))
 
     return run
 

@@ -8,7 +8,8 @@ import pytest
 
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, SimCluster
 from tests.sim.fixtures.hosts import maintain, node
-from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.fixtures.volumes import attached
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -58,19 +59,17 @@ def has_written(cluster: SimCluster, count: int) -> bool:
     return cluster.checker.acknowledged > count
 
 
-def test_idle_volume_moves_to_its_standby_head() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
-        await cluster.attach(head="h1")
-        job = await cluster.do(maintain("h1"))
-        assert job.state is JobState.DONE
-        await cluster.until("it has moved", 20, lambda: is_attached_on(cluster, "h2"))
-        await cluster.ask(requests.ResumeNode(node=NodeId("h1")))
-        assert cluster.state_of("v").attachment is not None
-        assert (await cluster.volume("v")).head == "h2"
-
-    simulate(body, lambda: SimCluster(11, APART))
+@simulated(lambda: SimCluster(11, APART))
+async def test_idle_volume_moves_to_its_standby_head(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
+    await cluster.attach(head="h1")
+    job = await cluster.do(maintain("h1"))
+    assert job.state is JobState.DONE
+    await cluster.until("it has moved", 20, lambda: is_attached_on(cluster, "h2"))
+    await cluster.ask(requests.ResumeNode(node=NodeId("h1")))
+    assert cluster.state_of("v").attachment is not None
+    assert (await cluster.volume("v")).head == "h2"
 
 
 async def is_attached_on(cluster: SimCluster, head: str) -> bool:
@@ -78,83 +77,74 @@ async def is_attached_on(cluster: SimCluster, head: str) -> bool:
     return (view.head, view.attachment) == (head, "attached")
 
 
-def test_a_volume_in_use_stays_and_is_named() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
-        await cluster.attach(head="h1")
-        cluster.world.hosts["h1"].mount("v")
-        job = await cluster.do(maintain("h1"))
-        assert "Still attached there: v (mounted on /srv)" in job.message
-        assert await is_attached_on(cluster, "h1")
-
-    simulate(body, lambda: SimCluster(12, APART))
+@simulated(lambda: SimCluster(12, APART))
+async def test_a_volume_in_use_stays_and_is_named(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
+    await cluster.attach(head="h1")
+    cluster.world.hosts["h1"].mount("v")
+    job = await cluster.do(maintain("h1"))
+    assert "Still attached there: v (mounted on /srv)" in job.message
+    assert await is_attached_on(cluster, "h1")
 
 
-def test_the_only_copy_is_not_switched_off_by_mistake() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=1)
-        (leg,) = (await cluster.volume("v")).segments[0].legs
-        with pytest.raises(ConflictError, match="has the only copy of v"):
-            await cluster.ask(maintain(leg.node))
-        assert not (await node(cluster, leg.node)).maintenance
-        await cluster.do(maintain(leg.node, force=True))
-        assert (await node(cluster, leg.node)).maintenance
-
-    simulate(body, lambda: SimCluster(13, APART))
+@simulated(lambda: SimCluster(13, APART))
+async def test_the_only_copy_is_not_switched_off_by_mistake(cluster: SimCluster) -> None:
+    await cluster.create(copies=1)
+    (leg,) = (await cluster.volume("v")).segments[0].legs
+    with pytest.raises(ConflictError, match="has the only copy of v"):
+        await cluster.ask(maintain(leg.node))
+    assert not (await node(cluster, leg.node)).maintenance
+    await cluster.do(maintain(leg.node, force=True))
+    assert (await node(cluster, leg.node)).maintenance
 
 
-def test_maintenance_waits_for_a_running_rebuild() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        first, second = sorted({leg.node for leg in (await cluster.volume("v")).segments[0].legs})
-        cluster.world.power_cut(first)
-        await cluster.until("degraded", 30, lambda: lacks_copy(cluster))
-        job = await cluster.start_job(maintain(second))
-        await asyncio.sleep(10)
-        (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
-        assert shown.state is JobState.RUNNING
-        assert "no other complete copy of v" in shown.message
-        cluster.power_on(first)
-        assert (await cluster.job(job)).state is JobState.DONE
-        await cluster.until("whole again", 20, cluster.redundant)
-
-    simulate(body, lambda: SimCluster(14, APART))
+@simulated(lambda: SimCluster(14, APART))
+async def test_maintenance_waits_for_a_running_rebuild(cluster: SimCluster) -> None:
+    await attached(cluster)
+    first, second = sorted({leg.node for leg in (await cluster.volume("v")).segments[0].legs})
+    cluster.world.power_cut(first)
+    await cluster.until("degraded", 30, lambda: lacks_copy(cluster))
+    job = await cluster.start_job(maintain(second))
+    await asyncio.sleep(10)
+    (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert shown.state is JobState.RUNNING
+    assert "no other complete copy of v" in shown.message
+    cluster.power_on(first)
+    assert (await cluster.job(job)).state is JobState.DONE
+    await cluster.until("whole again", 20, cluster.redundant)
 
 
 @pytest.mark.parametrize("until_back", [False, True])
-def test_script_stops_if_the_host_never_became_ready(until_back: bool) -> None:
+@simulated(lambda: SimCluster(22, APART))
+async def test_script_stops_if_the_host_never_became_ready(
+    cluster: SimCluster, until_back: bool
+) -> None:
     """Its time is over, or it was switched off all the same: the job fails."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        first, second = sorted({leg.node for leg in (await cluster.volume("v")).segments[0].legs})
-        cluster.world.power_cut(first)
-        await cluster.until("degraded", 30, lambda: lacks_copy(cluster))
-        job = await cluster.start_job(maintain(second, for_s=20.0, until_back=until_back))
-        if until_back:
-            cluster.world.power_cut(second)
-            await asyncio.sleep(8)
-            cluster.power_on(second)
-        ended = await cluster.job(job)
-        assert (ended.state, ended.error_code) == (JobState.FAILED, "Conflict")
-        cluster.power_on(first)
-
-    simulate(body, lambda: SimCluster(22, APART))
+    await attached(cluster)
+    first, second = sorted({leg.node for leg in (await cluster.volume("v")).segments[0].legs})
+    cluster.world.power_cut(first)
+    await cluster.until("degraded", 30, lambda: lacks_copy(cluster))
+    job = await cluster.start_job(maintain(second, for_s=20.0, until_back=until_back))
+    if until_back:
+        cluster.world.power_cut(second)
+        await asyncio.sleep(8)
+        cluster.power_on(second)
+    ended = await cluster.job(job)
+    assert (ended.state, ended.error_code) == (JobState.FAILED, "Conflict")
+    cluster.power_on(first)
 
 
-def test_a_volume_that_is_detached_while_it_moves_stays_detached() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
-        await cluster.attach(head="h1")
-        await cluster.ask(maintain("h1"))
-        await cluster.until("it moves", 5, lambda: is_moving(cluster))
-        await cluster.detach()
-        await asyncio.sleep(20)
-        assert cluster.state_of("v").attachment is None
-
-    simulate(body, lambda: SimCluster(23, APART))
+@simulated(lambda: SimCluster(23, APART))
+async def test_a_volume_that_is_detached_while_it_moves_stays_detached(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
+    await cluster.attach(head="h1")
+    await cluster.ask(maintain("h1"))
+    await cluster.until("it moves", 5, lambda: is_moving(cluster))
+    await cluster.detach()
+    await asyncio.sleep(20)
+    assert cluster.state_of("v").attachment is None
 
 
 async def is_moving(cluster: SimCluster) -> bool:
@@ -166,72 +156,63 @@ async def lacks_copy(cluster: SimCluster) -> bool:
     return (await cluster.volume("v")).health == "degraded"
 
 
-def test_a_host_is_emptied_first() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        emptied = (await cluster.volume("v")).segments[0].legs[0].node
-        job = await cluster.do(maintain(emptied, empty=True))
-        assert job.done_bytes == job.total_bytes > 0
-        assert emptied not in {
-            leg.node for segment in (await cluster.volume("v")).segments for leg in segment.legs
-        }
-        assert await cluster.redundant()
-
-    simulate(body, lambda: SimCluster(15, APART))
+@simulated(lambda: SimCluster(15, APART))
+async def test_a_host_is_emptied_first(cluster: SimCluster) -> None:
+    await attached(cluster)
+    emptied = (await cluster.volume("v")).segments[0].legs[0].node
+    job = await cluster.do(maintain(emptied, empty=True))
+    assert job.done_bytes == job.total_bytes > 0
+    assert emptied not in {
+        leg.node for segment in (await cluster.volume("v")).segments for leg in segment.legs
+    }
+    assert await cluster.redundant()
 
 
-def test_nothing_new_is_placed_on_a_host_in_maintenance() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(maintain("s1"))
-        for name in ("v", "w", "x"):
-            await cluster.create(name, size_bytes=16 * MIB)
-        assert "s1" not in {
-            cluster.state().disks[extent.disk].node for extent in cluster.state().extents.values()
-        }
-
-    simulate(body, lambda: SimCluster(16, APART))
+@simulated(lambda: SimCluster(16, APART))
+async def test_nothing_new_is_placed_on_a_host_in_maintenance(cluster: SimCluster) -> None:
+    await cluster.do(maintain("s1"))
+    for name in ("v", "w", "x"):
+        await cluster.create(name, size_bytes=16 * MIB)
+    assert "s1" not in {
+        cluster.state().disks[extent.disk].node for extent in cluster.state().extents.values()
+    }
 
 
-def test_copies_are_rebuilt_when_maintenance_expires() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        lost = (await cluster.volume("v")).segments[0].legs[0].node
-        await cluster.do(maintain(lost, for_s=2 * REBUILD_DELAY_S))
-        cluster.world.power_cut(lost)
-        await asyncio.sleep(1.5 * REBUILD_DELAY_S)
-        assert await lacks_copy(cluster)
-        await cluster.until("rebuilt elsewhere", 60, cluster.redundant)
-        assert "maintenance-ended" in await cluster.events()
-
-    simulate(body, lambda: SimCluster(17, APART))
+@simulated(lambda: SimCluster(17, APART))
+async def test_copies_are_rebuilt_when_maintenance_expires(cluster: SimCluster) -> None:
+    await attached(cluster)
+    lost = (await cluster.volume("v")).segments[0].legs[0].node
+    await cluster.do(maintain(lost, for_s=2 * REBUILD_DELAY_S))
+    cluster.world.power_cut(lost)
+    await asyncio.sleep(1.5 * REBUILD_DELAY_S)
+    assert await lacks_copy(cluster)
+    await cluster.until("rebuilt elsewhere", 60, cluster.redundant)
+    assert "maintenance-ended" in await cluster.events()
 
 
-def test_a_host_that_says_that_it_shuts_down_is_waited_for_until_it_is_back() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="n1")
-        await cluster.ask(maintain("n2", for_s=1800.0, shutting_down=True))
-        cluster.world.power_cut("n2")
-        await asyncio.sleep(2 * REBUILD_DELAY_S)
-        assert "shut down" in (await node(cluster, "n2")).maintenance
-        assert "node-unreachable" not in await cluster.events()
-        cluster.power_on("n2")
-        await cluster.until("it is forgotten", 30, lambda: is_normal(cluster, "n2"))
-        await cluster.until("whole again", 60, cluster.redundant)
+@simulated(lambda: SimCluster(18, TOGETHER))
+async def test_a_host_that_says_that_it_shuts_down_is_waited_for_until_it_is_back(
+    cluster: SimCluster,
+) -> None:
+    await attached(cluster, head="n1")
+    await cluster.ask(maintain("n2", for_s=1800.0, shutting_down=True))
+    cluster.world.power_cut("n2")
+    await asyncio.sleep(2 * REBUILD_DELAY_S)
+    assert "shut down" in (await node(cluster, "n2")).maintenance
+    assert "node-unreachable" not in await cluster.events()
+    cluster.power_on("n2")
+    await cluster.until("it is forgotten", 30, lambda: is_normal(cluster, "n2"))
+    await cluster.until("whole again", 60, cluster.redundant)
 
-    simulate(body, lambda: SimCluster(18, TOGETHER))
 
-
-def test_managers_own_host_shuts_down_and_returns() -> None:
+@simulated(lambda: SimCluster(19, APART))
+async def test_managers_own_host_shuts_down_and_returns(cluster: SimCluster) -> None:
     """Nobody sees that it is away: it returns with another boot id."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.ask(maintain("h1", for_s=1800.0, shutting_down=True))
-        cluster.world.power_cut("h1")
-        await asyncio.sleep(60)
-        cluster.power_on("h1")
-        await cluster.until("it is forgotten", 30, lambda: is_normal(cluster, "h1"))
-
-    simulate(body, lambda: SimCluster(19, APART))
+    await cluster.ask(maintain("h1", for_s=1800.0, shutting_down=True))
+    cluster.world.power_cut("h1")
+    await asyncio.sleep(60)
+    cluster.power_on("h1")
+    await cluster.until("it is forgotten", 30, lambda: is_normal(cluster, "h1"))
 
 
 def test_a_script_that_reboots_all_hosts_does_not_take_the_next_one_too_early() -> None:
@@ -262,16 +243,14 @@ def test_a_script_that_reboots_all_hosts_does_not_take_the_next_one_too_early() 
     simulate(body, lambda: SimCluster(20, APART))
 
 
-def test_a_head_that_dies_while_its_volume_moves_is_replaced() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.attach(head="h2")
-        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h1"),)))
-        await cluster.ask(maintain("h2"))
-        cluster.world.power_cut("h2")
-        await cluster.until("it has moved", 60, lambda: is_attached_on(cluster, "h1"))
-
-    simulate(body, lambda: SimCluster(21, APART))
+@simulated(lambda: SimCluster(21, APART))
+async def test_a_head_that_dies_while_its_volume_moves_is_replaced(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.attach(head="h2")
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h1"),)))
+    await cluster.ask(maintain("h2"))
+    cluster.world.power_cut("h2")
+    await cluster.until("it has moved", 60, lambda: is_attached_on(cluster, "h1"))
 
 
 async def is_normal(cluster: SimCluster, name: str) -> bool:

@@ -7,7 +7,8 @@ import pytest
 from tests.sim.certified import CertifiedCluster, FakeCa
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
 from tests.sim.fixtures.managers import have, leader, managers, set_managers
-from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.fixtures.volumes import attached
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.manager.certificates import Certifier
 from vastskyd.model.api import requests
@@ -51,39 +52,37 @@ def test_job_ends_with_a_healthy_cluster_and_a_chosen_leader(kept: str, seed: in
     simulate(body, lambda: SimCluster(seed, THREE_MANAGERS))
 
 
-def test_managers_are_added_and_removed_with_addresses_in_any_order() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await have(cluster, "h1", "h2", "s1")
-        await have(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(0, hardware=Hardware(shuffled_addresses=True)))
-
-
-def test_change_that_would_lose_the_majority_is_refused() -> None:
-    async def body(cluster: SimCluster) -> None:
-        off = followers(cluster)[0]
-        cluster.world.power_cut(off)
-        await asyncio.sleep(10)
-        with pytest.raises(ConflictError, match=f"{off} is not online"):
-            await cluster.ask(set_managers(off))
-        with pytest.raises(ConflictError, match="at least one of the current managers"):
-            await cluster.ask(set_managers("s1", "s2", "s3"))
-
-    simulate(body, lambda: SimCluster(1, THREE_MANAGERS))
+@simulated(lambda: SimCluster(0, hardware=Hardware(shuffled_addresses=True)))
+async def test_managers_are_added_and_removed_with_addresses_in_any_order(
+    cluster: SimCluster,
+) -> None:
+    await have(cluster, "h1", "h2", "s1")
+    await have(cluster, "h2")
 
 
-def test_majority_is_kept_when_the_chosen_manager_dies_and_the_change_can_be_replaced() -> None:
-    async def body(cluster: SimCluster) -> None:
-        chosen, stays = followers(cluster)[0], leader(cluster)
-        job = await cluster.start_job(set_managers(chosen))
-        cluster.world.power_cut(chosen)
-        await asyncio.sleep(30)
-        (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
-        assert shown.state is JobState.RUNNING
-        await have(cluster, stays)
-        assert (await cluster.job(job)).state is JobState.FAILED
+@simulated(lambda: SimCluster(1, THREE_MANAGERS))
+async def test_change_that_would_lose_the_majority_is_refused(cluster: SimCluster) -> None:
+    off = followers(cluster)[0]
+    cluster.world.power_cut(off)
+    await asyncio.sleep(10)
+    with pytest.raises(ConflictError, match=f"{off} is not online"):
+        await cluster.ask(set_managers(off))
+    with pytest.raises(ConflictError, match="at least one of the current managers"):
+        await cluster.ask(set_managers("s1", "s2", "s3"))
 
-    simulate(body, lambda: SimCluster(2, THREE_MANAGERS))
+
+@simulated(lambda: SimCluster(2, THREE_MANAGERS))
+async def test_majority_is_kept_when_the_chosen_manager_dies_and_the_change_can_be_replaced(
+    cluster: SimCluster,
+) -> None:
+    chosen, stays = followers(cluster)[0], leader(cluster)
+    job = await cluster.start_job(set_managers(chosen))
+    cluster.world.power_cut(chosen)
+    await asyncio.sleep(30)
+    (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert shown.state is JobState.RUNNING
+    await have(cluster, stays)
+    assert (await cluster.job(job)).state is JobState.FAILED
 
 
 def test_remaining_manager_has_the_ca_before_the_shared_copy_is_deleted(
@@ -158,16 +157,14 @@ def test_single_manager_repairs_while_etcd_is_too_slow(voters: int) -> None:
     simulate(body, lambda: SimCluster(voters))
 
 
-def test_slow_etcd_works_with_a_raised_timeout() -> None:
-    async def body(cluster: SimCluster) -> None:
-        cluster.world.shared.limits, cluster.world.shared.delay_s = SharedLimits.of(30), 6
-        await cluster.do(set_managers("h1", "h2", "s1"), 400)
-        await cluster.create()
-        assert "manager-changed" not in await cluster.events()
-        cluster.world.shared.delay_s = 0
-        await cluster.create("w")
-
-    simulate(body, lambda: SimCluster(0))
+@simulated(lambda: SimCluster(0))
+async def test_slow_etcd_works_with_a_raised_timeout(cluster: SimCluster) -> None:
+    cluster.world.shared.limits, cluster.world.shared.delay_s = SharedLimits.of(30), 6
+    await cluster.do(set_managers("h1", "h2", "s1"), 400)
+    await cluster.create()
+    assert "manager-changed" not in await cluster.events()
+    cluster.world.shared.delay_s = 0
+    await cluster.create("w")
 
 
 def test_nobody_leads_before_the_records_are_in_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -214,17 +211,17 @@ def test_member_that_cannot_start_is_named_and_removed(monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize(("new", "left"), [(("s1", "s2"), 4), (("s1", "s2"), 3), ((), 1)])
-def test_late_cancellation_keeps_the_majority(new: tuple[str, ...], left: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        votes = cluster.world.shared.votes
-        job = await cluster.start_job(set_managers(leader(cluster), *new))
-        await cluster.until(
-            "members were removed", 60, lambda: all(map(votes.get, new)) and len(votes) == left
-        )
-        await cancel(cluster, job, "m1", "m2", "m3")
-        assert cluster.world.shared.votes == dict.fromkeys(("m1", "m2", "m3"), True)
-
-    simulate(body, lambda: SimCluster(0, THREE_MANAGERS))
+@simulated(lambda: SimCluster(0, THREE_MANAGERS))
+async def test_late_cancellation_keeps_the_majority(
+    cluster: SimCluster, new: tuple[str, ...], left: int
+) -> None:
+    votes = cluster.world.shared.votes
+    job = await cluster.start_job(set_managers(leader(cluster), *new))
+    await cluster.until(
+        "members were removed", 60, lambda: all(map(votes.get, new)) and len(votes) == left
+    )
+    await cancel(cluster, job, "m1", "m2", "m3")
+    assert cluster.world.shared.votes == dict.fromkeys(("m1", "m2", "m3"), True)
 
 
 def test_change_only_needs_each_host_to_accept_the_managers_once(
@@ -270,14 +267,12 @@ def test_new_manager_asks_for_its_certificate_again_soon(monkeypatch: pytest.Mon
     simulate(body, lambda: CertifiedCluster(0))
 
 
-def test_error_names_the_slow_etcd_and_not_the_last_host_tried() -> None:
-    async def body(cluster: SimCluster) -> None:
-        last = leader(cluster)
-        cluster.world.shared.delay_s = 3
-        await cluster.until("it steps down", 30, lambda: not cluster.members[last].manager.records)
-        for host in (last, "s1"):
-            with pytest.raises(UnreachableError, match=f"on {last}, etcd did not answer") as raised:
-                await cluster.members[host].forward(requests.ShowStatus())
-            assert raised.value.hint
-
-    simulate(body, lambda: SimCluster(0, THREE_MANAGERS))
+@simulated(lambda: SimCluster(0, THREE_MANAGERS))
+async def test_error_names_the_slow_etcd_and_not_the_last_host_tried(cluster: SimCluster) -> None:
+    last = leader(cluster)
+    cluster.world.shared.delay_s = 3
+    await cluster.until("it steps down", 30, lambda: not cluster.members[last].manager.records)
+    for host in (last, "s1"):
+        with pytest.raises(UnreachableError, match=f"on {last}, etcd did not answer") as raised:
+            await cluster.members[host].forward(requests.ShowStatus())
+        assert raised.value.hint

@@ -7,7 +7,8 @@ import pytest
 
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
 from tests.sim.fixtures.managers import have, leader, managers
-from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.fixtures.volumes import attached
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, ExistsError, UnreachableError
@@ -49,58 +50,54 @@ def test_a_write_waits_no_longer_than_ten_seconds(seed: int) -> None:
     simulate(body, lambda: SimCluster(seed, THREE_MANAGERS))
 
 
-def test_refusal_because_of_an_unreachable_host_is_not_mistaken_for_a_lost_answer() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.ask(requests.SetStorageTrust(trusted=True))
-        await cluster.create()
-        dead = next(name for name in ("m1", "m2") if name != leader(cluster))
-        cluster.world.power_cut(dead)
-        await asyncio.sleep(20)
-        request = requests.AttachVolume(volume="v", head=NodeId(dead))
-        for host in (leader(cluster), "s1"):
-            with pytest.raises(UnreachableError, match=f"node {dead} is unreachable"):
-                async with asyncio.timeout(1):
-                    await cluster.members[host].forward(request)
-
-    simulate(body, lambda: SimCluster(1, THREE_MANAGERS))
-
-
-def test_request_during_a_leader_failure_runs_once() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.ask(requests.SetStorageTrust(trusted=True))
-        for number in range(6):
-            name = f"v{number}"
-            lost = leader(cluster)
-            asked = cluster.spawn(
-                cluster.members["s1"].forward(requests.CreateVolume(name=name, size_bytes=16 * MIB))
-            )
-            await asyncio.sleep(0.01 * number)
-            cluster.world.kill_daemon(lost, 10)
-            try:
-                answer = await asked
-            except ExistsError:
-                pytest.fail("it was done twice")
-            assert isinstance(answer, requests.JobStarted)
-            await cluster.job(answer.job)
-            await cluster.delete(name)
-
-    simulate(body, lambda: SimCluster(7, THREE_MANAGERS))
+@simulated(lambda: SimCluster(1, THREE_MANAGERS))
+async def test_refusal_because_of_an_unreachable_host_is_not_mistaken_for_a_lost_answer(
+    cluster: SimCluster,
+) -> None:
+    await cluster.ask(requests.SetStorageTrust(trusted=True))
+    await cluster.create()
+    dead = next(name for name in ("m1", "m2") if name != leader(cluster))
+    cluster.world.power_cut(dead)
+    await asyncio.sleep(20)
+    request = requests.AttachVolume(volume="v", head=NodeId(dead))
+    for host in (leader(cluster), "s1"):
+        with pytest.raises(UnreachableError, match=f"node {dead} is unreachable"):
+            async with asyncio.timeout(1):
+                await cluster.members[host].forward(request)
 
 
-def test_a_leader_that_was_cut_off_is_obeyed_by_nobody() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="m1" if leader(cluster) != "m1" else "m2")
-        before = leader(cluster)
-        cluster.world.freeze(before)
-        await cluster.until("another leads", 15, lambda: leader(cluster) != before)
-        await cluster.create("w")
-        cluster.world.thaw(before)
-        await asyncio.sleep(20)
-        assert await cluster.find("w") is not None
-        status = await cluster.status()
-        assert status.manager == leader(cluster) != NodeId(before)
+@simulated(lambda: SimCluster(7, THREE_MANAGERS))
+async def test_request_during_a_leader_failure_runs_once(cluster: SimCluster) -> None:
+    await cluster.ask(requests.SetStorageTrust(trusted=True))
+    for number in range(6):
+        name = f"v{number}"
+        lost = leader(cluster)
+        asked = cluster.spawn(
+            cluster.members["s1"].forward(requests.CreateVolume(name=name, size_bytes=16 * MIB))
+        )
+        await asyncio.sleep(0.01 * number)
+        cluster.world.kill_daemon(lost, 10)
+        try:
+            answer = await asked
+        except ExistsError:
+            pytest.fail("it was done twice")
+        assert isinstance(answer, requests.JobStarted)
+        await cluster.job(answer.job)
+        await cluster.delete(name)
 
-    simulate(body, lambda: SimCluster(8, THREE_MANAGERS))
+
+@simulated(lambda: SimCluster(8, THREE_MANAGERS))
+async def test_a_leader_that_was_cut_off_is_obeyed_by_nobody(cluster: SimCluster) -> None:
+    await attached(cluster, head="m1" if leader(cluster) != "m1" else "m2")
+    before = leader(cluster)
+    cluster.world.freeze(before)
+    await cluster.until("another leads", 15, lambda: leader(cluster) != before)
+    await cluster.create("w")
+    cluster.world.thaw(before)
+    await asyncio.sleep(20)
+    assert await cluster.find("w") is not None
+    status = await cluster.status()
+    assert status.manager == leader(cluster) != NodeId(before)
 
 
 @pytest.mark.parametrize("seed", long_except(range(3), 0))
@@ -122,50 +119,46 @@ def test_from_one_manager_to_three_and_back(seed: int) -> None:
     simulate(body, lambda: SimCluster(seed))
 
 
-def test_lack_of_a_majority_is_reported_promptly_with_the_missing_hosts() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="m1")
-        cluster.world.power_cut("m2")
-        cluster.world.power_cut("m3")
-        await asyncio.sleep(10)  # whoever led has noticed
-        for host in ("m1", "s1"):
-            began_s = cluster.world.now_s()
-            with pytest.raises(
-                UnreachableError, match=r"no quorum \(reachable: m1; all: m1, m2, m3"
-            ):
-                await cluster.members[host].forward(requests.ShowStatus())
-            assert cluster.world.now_s() - began_s < 15
-        acknowledged = cluster.checker.acknowledged
-        await cluster.until("writes go on", 5, lambda: cluster.checker.acknowledged > acknowledged)
-        cluster.power_on("m2")
-        await cluster.until("it is decided again", 30, lambda: cluster.find("v"))
-
-    simulate(body, lambda: SimCluster(10, THREE_MANAGERS))
+@simulated(lambda: SimCluster(10, THREE_MANAGERS))
+async def test_lack_of_a_majority_is_reported_promptly_with_the_missing_hosts(
+    cluster: SimCluster,
+) -> None:
+    await attached(cluster, head="m1")
+    cluster.world.power_cut("m2")
+    cluster.world.power_cut("m3")
+    await asyncio.sleep(10)  # whoever led has noticed
+    for host in ("m1", "s1"):
+        began_s = cluster.world.now_s()
+        with pytest.raises(UnreachableError, match=r"no quorum \(reachable: m1; all: m1, m2, m3"):
+            await cluster.members[host].forward(requests.ShowStatus())
+        assert cluster.world.now_s() - began_s < 15
+    acknowledged = cluster.checker.acknowledged
+    await cluster.until("writes go on", 5, lambda: cluster.checker.acknowledged > acknowledged)
+    cluster.power_on("m2")
+    await cluster.until("it is decided again", 30, lambda: cluster.find("v"))
 
 
-def test_last_remaining_manager_continues_alone() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="m1")
-        cluster.world.power_cut("m3")
-        with pytest.raises(ConflictError, match="need no recovery"):
+@simulated(lambda: SimCluster(9, THREE_MANAGERS))
+async def test_last_remaining_manager_continues_alone(cluster: SimCluster) -> None:
+    await attached(cluster, head="m1")
+    cluster.world.power_cut("m3")
+    with pytest.raises(ConflictError, match="need no recovery"):
+        await cluster.ask(requests.BeginRecovery(), by="m1")
+    cluster.world.power_cut("m2")
+
+    async def is_accepted() -> bool:
+        with contextlib.suppress(ConflictError):  # until it knows that it leads no longer
             await cluster.ask(requests.BeginRecovery(), by="m1")
-        cluster.world.power_cut("m2")
+            return True
+        return False
 
-        async def is_accepted() -> bool:
-            with contextlib.suppress(ConflictError):  # until it knows that it leads no longer
-                await cluster.ask(requests.BeginRecovery(), by="m1")
-                return True
-            return False
-
-        await cluster.until("it may go on alone", 20, is_accepted)
-        cluster.managers = ["m1"]
-        await asyncio.sleep(5)
-        await cluster.ask(requests.FinishRecovery(without_missing=True), by="m1")
-        await cluster.until("it decides", 60, lambda: cluster.find("v"))
-        await cluster.create("w")
-        cluster.power_on("m2", "m3")
-        await asyncio.sleep(60)
-        assert await managers(cluster) == {"m1"}
-        assert {volume.name for volume in cluster.state().volumes.values()} == {"v", "w"}
-
-    simulate(body, lambda: SimCluster(9, THREE_MANAGERS))
+    await cluster.until("it may go on alone", 20, is_accepted)
+    cluster.managers = ["m1"]
+    await asyncio.sleep(5)
+    await cluster.ask(requests.FinishRecovery(without_missing=True), by="m1")
+    await cluster.until("it decides", 60, lambda: cluster.find("v"))
+    await cluster.create("w")
+    cluster.power_on("m2", "m3")
+    await asyncio.sleep(60)
+    assert await managers(cluster) == {"m1"}
+    assert {volume.name for volume in cluster.state().volumes.values()} == {"v", "w"}

@@ -14,7 +14,8 @@ from tests.sim.cluster import (
     SimCluster,
 )
 from tests.sim.fixtures.disks import SPREAD, is_ok, media_of, says
-from tests.sim.fixtures.volumes import at_the_end, attached, legs_on, simulate
+from tests.sim.fixtures.volumes import at_the_end, attached, legs_on
+from tests.sim.shapes import simulate
 from tests.sim.survey import Watch
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError

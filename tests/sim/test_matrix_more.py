@@ -16,9 +16,9 @@ from tests.sim.fixtures.volumes import (
     attached,
     health,
     legs_on,
-    simulate,
     writing,
 )
+from tests.sim.shapes import simulate, simulated
 from tests.sim.storm import Weather, carry_out, next_request
 from tests.sim.survey import Watch
 from tests.tiers import Select, long_except, sweep
@@ -35,39 +35,37 @@ from vastskyd.simulator.kernel.disks import FakeMedia
 
 
 @pytest.mark.parametrize("off_s", long_except([1.0, 8.0, 100.0], 8.0))
-def test_a_head_that_loses_power_during_writes_has_its_volume_again(off_s: float) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="h1")
-        cluster.world.power_cut("h1")
-        if off_s > 10:
-            await cluster.until("it is said", 12, lambda: health(cluster, "unknown"))
-        await asyncio.sleep(off_s)
-        cluster.power_on("h1")
-        await asyncio.sleep(5)
-        await cluster.until("it is back", 30, cluster.redundant)
-        await at_the_end(cluster, "h1")
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_a_head_that_loses_power_during_writes_has_its_volume_again(
+    cluster: SimCluster, off_s: float
+) -> None:
+    await attached(cluster, head="h1")
+    cluster.world.power_cut("h1")
+    if off_s > 10:
+        await cluster.until("it is said", 12, lambda: health(cluster, "unknown"))
+    await asyncio.sleep(off_s)
+    cluster.power_on("h1")
+    await asyncio.sleep(5)
+    await cluster.until("it is back", 30, cluster.redundant)
+    await at_the_end(cluster, "h1")
 
 
 @pytest.mark.parametrize("hangs_s", [5.0, 60.0])
-def test_a_head_that_hangs_and_finds_its_volume_moved_takes_it_down(hangs_s: float) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="h1")
-        await asyncio.sleep(8)
-        cluster.world.freeze("h1")
-        await asyncio.sleep(hangs_s / 2)
-        job = await cluster.job(
-            await cluster.start_job(requests.FailoverVolume(volume="v", head="h2"))
-        )
-        assert job.state is JobState.DONE, job
-        writing(cluster, "h2")
-        await asyncio.sleep(hangs_s / 2)
-        cluster.world.thaw("h1")
-        await cluster.until("taken down", 30, lambda: not cluster.stacks("h1"))
-        await at_the_end(cluster, "h2")
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_a_head_that_hangs_and_finds_its_volume_moved_takes_it_down(
+    cluster: SimCluster, hangs_s: float
+) -> None:
+    await attached(cluster, head="h1")
+    await asyncio.sleep(8)
+    cluster.world.freeze("h1")
+    await asyncio.sleep(hangs_s / 2)
+    job = await cluster.job(await cluster.start_job(requests.FailoverVolume(volume="v", head="h2")))
+    assert job.state is JobState.DONE, job
+    writing(cluster, "h2")
+    await asyncio.sleep(hangs_s / 2)
+    cluster.world.thaw("h1")
+    await cluster.until("taken down", 30, lambda: not cluster.stacks("h1"))
+    await at_the_end(cluster, "h2")
 
 
 async def _replaced(cluster: SimCluster) -> None:
@@ -133,33 +131,33 @@ async def _with_plan(plan: ScriptedFaults, cluster: SimCluster) -> None:
 
 
 @pytest.mark.parametrize("copies", long_except([2, 3], 2))
-def test_manager_is_down_for_ten_minutes_while_a_leg_dies(copies: int) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, copies, "h1")
-        await asyncio.sleep(8)
-        cluster.world.partition("m")
-        await asyncio.sleep(5)
-        cluster.world.power_cut("s1")
-        await asyncio.sleep(LEG_TIMEOUT_S + 10)
-        before = cluster.checker.acknowledged
-        await asyncio.sleep(580)
-        (shown,) = cluster.members["h1"].local_volumes()
-        if copies == 2:
-            assert cluster.checker.acknowledged == before
-            assert shown.state == "stalled"
-            assert "the leg on s1" in shown.message
-            assert "the manager, which is unreachable" in shown.message
-        else:
-            assert cluster.checker.acknowledged > before + 1000
-            assert (shown.state, shown.message) == ("degraded", "without the leg on s1")
-        cluster.world.heal()
-        await cluster.until("writes go on", 20, lambda: cluster.checker.acknowledged > before)
-        await cluster.until("rebuilt", REBUILD_DELAY_S + 60, cluster.redundant)
-        assert await legs_on(cluster, "s1") == 0
-        cluster.power_on("s1")
-        await at_the_end(cluster, "h1")
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_manager_is_down_for_ten_minutes_while_a_leg_dies(
+    cluster: SimCluster, copies: int
+) -> None:
+    await attached(cluster, copies, "h1")
+    await asyncio.sleep(8)
+    cluster.world.partition("m")
+    await asyncio.sleep(5)
+    cluster.world.power_cut("s1")
+    await asyncio.sleep(LEG_TIMEOUT_S + 10)
+    before = cluster.checker.acknowledged
+    await asyncio.sleep(580)
+    (shown,) = cluster.members["h1"].local_volumes()
+    if copies == 2:
+        assert cluster.checker.acknowledged == before
+        assert shown.state == "stalled"
+        assert "the leg on s1" in shown.message
+        assert "the manager, which is unreachable" in shown.message
+    else:
+        assert cluster.checker.acknowledged > before + 1000
+        assert (shown.state, shown.message) == ("degraded", "without the leg on s1")
+    cluster.world.heal()
+    await cluster.until("writes go on", 20, lambda: cluster.checker.acknowledged > before)
+    await cluster.until("rebuilt", REBUILD_DELAY_S + 60, cluster.redundant)
+    assert await legs_on(cluster, "s1") == 0
+    cluster.power_on("s1")
+    await at_the_end(cluster, "h1")
 
 
 # --- two at once --------------------------------------------------------------------------------
@@ -167,108 +165,97 @@ def test_manager_is_down_for_ten_minutes_while_a_leg_dies(copies: int) -> None:
 
 @pytest.mark.parametrize("copies", long_except([2, 3], 2))
 @pytest.mark.parametrize("other", ["h1", "m"])
-def test_a_storage_host_and(other: str, copies: int) -> None:
+@simulated(spread)
+async def test_a_storage_host_and(cluster: SimCluster, other: str, copies: int) -> None:
     """The head, or the manager."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, copies, "h1")
-        cluster.world.power_cut("s1")
-        cluster.world.power_cut(other)
-        await asyncio.sleep(30)
-        cluster.power_on(other)
-        await cluster.until("it is up, degraded", 60, lambda: health(cluster, "degraded"))
-        cluster.power_on("s1")
-        await cluster.until("redundant", 60, cluster.redundant)
-        await at_the_end(cluster, "h1")
-
-    simulate(body, spread)
+    await attached(cluster, copies, "h1")
+    cluster.world.power_cut("s1")
+    cluster.world.power_cut(other)
+    await asyncio.sleep(30)
+    cluster.power_on(other)
+    await cluster.until("it is up, degraded", 60, lambda: health(cluster, "degraded"))
+    cluster.power_on("s1")
+    await cluster.until("redundant", 60, cluster.redundant)
+    await at_the_end(cluster, "h1")
 
 
-def test_a_disk_fails_during_the_rebuild_of_another() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3, "h1")
-        hosts = cluster.world.hosts
-        first = hosts["s1"].pull("s1-0")
-        await cluster.until("rebuilding", 30, lambda: health(cluster, "rebuilding"))
-        second = hosts["s2"].pull("s2-0")
-        await cluster.until("it is said", 15, lambda: health(cluster, "degraded", "rebuilding"))
-        before = cluster.checker.acknowledged
-        await asyncio.sleep(20)
-        assert cluster.checker.acknowledged > before
-        hosts["s1"].insert(first)
-        hosts["s2"].insert(second)
-        await cluster.until("redundant", 90, cluster.redundant)
-        await at_the_end(cluster, "h1")
-
-    simulate(body, spread)
+@simulated(spread)
+async def test_a_disk_fails_during_the_rebuild_of_another(cluster: SimCluster) -> None:
+    await attached(cluster, 3, "h1")
+    hosts = cluster.world.hosts
+    first = hosts["s1"].pull("s1-0")
+    await cluster.until("rebuilding", 30, lambda: health(cluster, "rebuilding"))
+    second = hosts["s2"].pull("s2-0")
+    await cluster.until("it is said", 15, lambda: health(cluster, "degraded", "rebuilding"))
+    before = cluster.checker.acknowledged
+    await asyncio.sleep(20)
+    assert cluster.checker.acknowledged > before
+    hosts["s1"].insert(first)
+    hosts["s2"].insert(second)
+    await cluster.until("redundant", 90, cluster.redundant)
+    await at_the_end(cluster, "h1")
 
 
 @pytest.mark.parametrize("waited_for", long_except(["s1", "s2", "s3"], "s1"))
 @pytest.mark.parametrize("other", long_except(["s1", "s2", "s3"], "s2"))
-def test_two_of_three_legs_while_the_superblock_of_one_is_waited_for(
-    other: str, waited_for: str
+@simulated(lambda: SimCluster(67))
+async def test_two_of_three_legs_while_the_superblock_of_one_is_waited_for(
+    cluster: SimCluster, other: str, waited_for: str
 ) -> None:
     """The first write after a pause: md keeps its lock while it waits for the superblock of a leg
     that the head may not let go of by itself, so it cannot be told that the other has gone."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=3)
-        await cluster.attach(head="h1")
-        await cluster.checker.write("h1", "v", 0)
-        await asyncio.sleep(2)
-        cluster.world.power_cut(waited_for)
-        await asyncio.sleep(0.01)
-        writing(cluster, "h1")
-        await asyncio.sleep(0.02)
-        if other != waited_for:
-            cluster.world.power_cut(other)
-        before = cluster.checker.acknowledged
-        await cluster.until("writes go on", 9, lambda: cluster.checker.acknowledged > before)
-        cluster.power_on(waited_for)
-        if other != waited_for:
-            cluster.power_on(other)
-        await at_the_end(cluster, "h1")
-
-    simulate(body, lambda: SimCluster(67))
+    await cluster.create(copies=3)
+    await cluster.attach(head="h1")
+    await cluster.checker.write("h1", "v", 0)
+    await asyncio.sleep(2)
+    cluster.world.power_cut(waited_for)
+    await asyncio.sleep(0.01)
+    writing(cluster, "h1")
+    await asyncio.sleep(0.02)
+    if other != waited_for:
+        cluster.world.power_cut(other)
+    before = cluster.checker.acknowledged
+    await cluster.until("writes go on", 9, lambda: cluster.checker.acknowledged > before)
+    cluster.power_on(waited_for)
+    if other != waited_for:
+        cluster.power_on(other)
+    await at_the_end(cluster, "h1")
 
 
-def test_a_rack_is_lost() -> None:
+@simulated(lambda: SimCluster(62, RACKED, racks=RACKS))
+async def test_a_rack_is_lost(cluster: SimCluster) -> None:
     """The legs of a segment are in different ones."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3, "h1")
-        for host in ("a1", "a2"):
-            cluster.world.power_cut(host)
-        await cluster.until("it is said", 12, lambda: health(cluster, "degraded", "stalled"))
-        await asyncio.sleep(5)
-        before = cluster.checker.acknowledged
-        await asyncio.sleep(10)
-        assert cluster.checker.acknowledged > before
-        for host in ("a1", "a2"):
-            cluster.power_on(host)
-        await cluster.until("redundant", 90, cluster.redundant)
-        await at_the_end(cluster, "h1")
-
-    simulate(body, lambda: SimCluster(62, RACKED, racks=RACKS))
+    await attached(cluster, 3, "h1")
+    for host in ("a1", "a2"):
+        cluster.world.power_cut(host)
+    await cluster.until("it is said", 12, lambda: health(cluster, "degraded", "stalled"))
+    await asyncio.sleep(5)
+    before = cluster.checker.acknowledged
+    await asyncio.sleep(10)
+    assert cluster.checker.acknowledged > before
+    for host in ("a1", "a2"):
+        cluster.power_on(host)
+    await cluster.until("redundant", 90, cluster.redundant)
+    await at_the_end(cluster, "h1")
 
 
 # --- room ---------------------------------------------------------------------------------------
 
 
-def test_without_a_spare_it_is_degraded_and_says_so_until_a_disk_is_added() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3)
-        cluster.world.hosts["s1"].pull("s1-0")
-        await cluster.until("it is said", 12, lambda: _says(cluster, "no other storage host"))
-        await asyncio.sleep(60)
-        assert await health(cluster, "degraded")
-        cluster.world.hosts["s1"].insert(FakeMedia("added", 128 * MIB))
-        await cluster.until("it is offered", 15, lambda: _enrolled(cluster, "s1", "added"))
-        await cluster.until("rebuilt on it", 90, cluster.redundant)
-        await cluster.do(requests.RetireDisk(disk="s1:/dev/disk/by-id/s1-0"))
-        await at_the_end(cluster)
-
-    simulate(body, lambda: SimCluster(63))
+@simulated(lambda: SimCluster(63))
+async def test_without_a_spare_it_is_degraded_and_says_so_until_a_disk_is_added(
+    cluster: SimCluster,
+) -> None:
+    await attached(cluster, 3)
+    cluster.world.hosts["s1"].pull("s1-0")
+    await cluster.until("it is said", 12, lambda: _says(cluster, "no other storage host"))
+    await asyncio.sleep(60)
+    assert await health(cluster, "degraded")
+    cluster.world.hosts["s1"].insert(FakeMedia("added", 128 * MIB))
+    await cluster.until("it is offered", 15, lambda: _enrolled(cluster, "s1", "added"))
+    await cluster.until("rebuilt on it", 90, cluster.redundant)
+    await cluster.do(requests.RetireDisk(disk="s1:/dev/disk/by-id/s1-0"))
+    await at_the_end(cluster)
 
 
 async def _says(cluster: SimCluster, words: str) -> bool:
@@ -286,24 +273,24 @@ async def _enrolled(cluster: SimCluster, node: str, serial: str) -> bool:
 # --- deletes ------------------------------------------------------------------------------------
 
 
-def test_a_delete_with_a_dead_node_is_done_and_its_name_is_free_at_once() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        cluster.world.power_cut("s1")
-        await asyncio.sleep(20)
-        began_s = cluster.world.now_s()
-        await cluster.delete()
-        await cluster.create()
-        assert cluster.world.now_s() - began_s < 5
-        assert not await legs_on(cluster, "s1")
-        await cluster.attach()
-        await asyncio.sleep(100)
-        cluster.power_on("s1")
-        await cluster.detach()
-        await cluster.delete()
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(64))
+@simulated(lambda: SimCluster(64))
+async def test_a_delete_with_a_dead_node_is_done_and_its_name_is_free_at_once(
+    cluster: SimCluster,
+) -> None:
+    await cluster.create()
+    cluster.world.power_cut("s1")
+    await asyncio.sleep(20)
+    began_s = cluster.world.now_s()
+    await cluster.delete()
+    await cluster.create()
+    assert cluster.world.now_s() - began_s < 5
+    assert not await legs_on(cluster, "s1")
+    await cluster.attach()
+    await asyncio.sleep(100)
+    cluster.power_on("s1")
+    await cluster.detach()
+    await cluster.delete()
+    await cluster.nothing_left()
 
 
 # --- many ---------------------------------------------------------------------------------------

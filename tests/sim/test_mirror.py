@@ -18,7 +18,7 @@ from tests.sim.fixtures.legs import (
     segment,
     written,
 )
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.model.cluster.records import Layout
 
@@ -36,24 +36,21 @@ async def cut_under_a_write(cluster: SimCluster, grain: int) -> None:
     assert [n for n in range(GRAINS) if one[n] != other[n]] == [grain]
 
 
-def test_after_a_power_cut_only_what_was_written_to_is_copied() -> None:
+@simulated(lambda: Mirrored(61))
+async def test_after_a_power_cut_only_what_was_written_to_is_copied(cluster: SimCluster) -> None:
     """And before that nobody reads it."""
-
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        first, second = sorted(segment(cluster).in_sync())
-        await cut_under_a_write(cluster, 5)
-        before = media_of(cluster, second).done
-        cluster.power_on("h1")
-        host = cluster.world.hosts["h1"]
-        await cluster.until("programs can use it", 60, lambda: host.has_volume("v"))
-        assert media_of(cluster, second).done - before < GRAINS / 2
-        assert content(cluster, first) == content(cluster, second)
-        assert copies_on(cluster, "h1").sync == ""
-        await cluster.until("redundant", 60, cluster.redundant)
-        await cluster.checker.read_all("h1", "v")
-
-    simulate(body, lambda: Mirrored(61))
+    await written(cluster)
+    first, second = sorted(segment(cluster).in_sync())
+    await cut_under_a_write(cluster, 5)
+    before = media_of(cluster, second).done
+    cluster.power_on("h1")
+    host = cluster.world.hosts["h1"]
+    await cluster.until("programs can use it", 60, lambda: host.has_volume("v"))
+    assert media_of(cluster, second).done - before < GRAINS / 2
+    assert content(cluster, first) == content(cluster, second)
+    assert copies_on(cluster, "h1").sync == ""
+    await cluster.until("redundant", 60, cluster.redundant)
+    await cluster.checker.read_all("h1", "v")
 
 
 @pytest.mark.parametrize("seed", long_except(range(1, 9), 1))

@@ -5,11 +5,12 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from tests.sim import shapes
-from tests.sim.backups import BACK_UP, prepare, shown, simulate, succeeds
+from tests.sim import backups, shapes
+from tests.sim.backups import BACK_UP, prepare, shown, succeeds
 from tests.sim.cluster import POLICY, SimCluster
 from tests.sim.fixtures.hosts import still_running
 from tests.sim.health import faults
+from tests.sim.shapes import simulated
 from vastskyd.manager.commands import maintenance
 from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests
@@ -75,39 +76,39 @@ async def is_healthy(cluster: SimCluster) -> bool:
     ],
     ids=["backup", "thin", "parity"],
 )
-def test_request_waits_for_a_late_report(monkeypatch: pytest.MonkeyPatch, change) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        asyncio.get_running_loop().call_later(15, delay_reports(monkeypatch).set)
-        await restart_manager(cluster)
-        await cluster.do(change)
-
-    shapes.simulate(body, three_hosts, limit_s=600)
-
-
-def test_dead_host_delays_placement_for_a_limited_time_and_an_attach_not_at_all() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=3)
-        cluster.world.power_cut("n3")
-        cluster.world.kill_daemon("n1")
-        async with asyncio.timeout(4):
-            await cluster.ask(requests.AttachVolume(volume="v", head="n2"))
-        async with asyncio.timeout(21):
-            await cluster.ask(requests.CreateVolume(name="w", size_bytes=16 * MIB))
-
-    shapes.simulate(body, three_hosts, limit_s=600)
+@simulated(three_hosts, limit_s=600)
+async def test_request_waits_for_a_late_report(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, change
+) -> None:
+    await prepare(cluster)
+    asyncio.get_running_loop().call_later(15, delay_reports(monkeypatch).set)
+    await restart_manager(cluster)
+    await cluster.do(change)
 
 
-def test_schedule_waits_for_a_late_report(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        asyncio.get_running_loop().call_later(28, delay_reports(monkeypatch).set)
-        await restart_manager(cluster)
-        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600, keep=2))
-        await cluster.until("it has a pool", 60, lambda: cluster.state_of("v").pool)
-        assert "snapshot-failed" not in await cluster.events()
+@simulated(three_hosts, limit_s=600)
+async def test_dead_host_delays_placement_for_a_limited_time_and_an_attach_not_at_all(
+    cluster: SimCluster,
+) -> None:
+    await cluster.create(copies=3)
+    cluster.world.power_cut("n3")
+    cluster.world.kill_daemon("n1")
+    async with asyncio.timeout(4):
+        await cluster.ask(requests.AttachVolume(volume="v", head="n2"))
+    async with asyncio.timeout(21):
+        await cluster.ask(requests.CreateVolume(name="w", size_bytes=16 * MIB))
 
-    shapes.simulate(body, three_hosts, limit_s=600)
+
+@simulated(three_hosts, limit_s=600)
+async def test_schedule_waits_for_a_late_report(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await prepare(cluster)
+    asyncio.get_running_loop().call_later(28, delay_reports(monkeypatch).set)
+    await restart_manager(cluster)
+    await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600, keep=2))
+    await cluster.until("it has a pool", 60, lambda: cluster.state_of("v").pool)
+    assert "snapshot-failed" not in await cluster.events()
 
 
 @pytest.mark.parametrize("cause", ["forced attach", "short rebuild delay"])
@@ -130,160 +131,150 @@ def test_legs_of_a_late_host_are_kept(cause: str) -> None:
     shapes.simulate(body, lambda: shapes.converged(1, 3, policy=policy), limit_s=600)
 
 
-def test_first_backup_names_the_missing_report(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        delay_reports(monkeypatch)
-        await restart_manager(cluster)
-        with pytest.raises(ConflictError, match="n3 is connected, but"):
-            await cluster.ask(BACK_UP)
+@simulated(three_hosts, limit_s=600)
+async def test_first_backup_names_the_missing_report(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await prepare(cluster)
+    delay_reports(monkeypatch)
+    await restart_manager(cluster)
+    with pytest.raises(ConflictError, match="n3 is connected, but"):
+        await cluster.ask(BACK_UP)
 
-    shapes.simulate(body, three_hosts, limit_s=600)
 
-
-def test_schedule_names_the_missing_report(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        delay_reports(monkeypatch)
-        await restart_manager(cluster)
-        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600, keep=2))
-        await cluster.until("it is due", 120, lambda: cluster.state_of("v").schedule.failure)
-        assert "n3 is connected, but" in cluster.state_of("v").schedule.failure
-
-    shapes.simulate(body, three_hosts, limit_s=600)
+@simulated(three_hosts, limit_s=600)
+async def test_schedule_names_the_missing_report(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await prepare(cluster)
+    delay_reports(monkeypatch)
+    await restart_manager(cluster)
+    await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=3600, keep=2))
+    await cluster.until("it is due", 120, lambda: cluster.state_of("v").schedule.failure)
+    assert "n3 is connected, but" in cluster.state_of("v").schedule.failure
 
 
 @pytest.mark.parametrize("settings", [{"thin": True}, {"layout": Layout.RAID5}], ids=str)
-def test_restore_keeps_the_kind_of_volume(monkeypatch: pytest.MonkeyPatch, settings) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster, **settings)
-        await cluster.do(BACK_UP)
-        deliver = delay_reports(monkeypatch)
-        await restart_manager(cluster)
-        overdue = await cluster.job(await cluster.start_job(RESTORE))
-        assert overdue.state is JobState.FAILED
-        assert "n3 is connected, but" in overdue.message
-        await restart_manager(cluster)
-        asyncio.get_running_loop().call_later(25, deliver.set)
-        await succeeds(cluster, await cluster.start_job(RESTORE))
-        original, restored = await cluster.volume("v"), await cluster.volume("r")
-        assert (restored.thin, restored.layout) == (original.thin, original.layout)
-
-    shapes.simulate(body, three_hosts, limit_s=600)
+@simulated(three_hosts, limit_s=600)
+async def test_restore_keeps_the_kind_of_volume(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, settings
+) -> None:
+    await prepare(cluster, **settings)
+    await cluster.do(BACK_UP)
+    deliver = delay_reports(monkeypatch)
+    await restart_manager(cluster)
+    overdue = await cluster.job(await cluster.start_job(RESTORE))
+    assert overdue.state is JobState.FAILED
+    assert "n3 is connected, but" in overdue.message
+    await restart_manager(cluster)
+    asyncio.get_running_loop().call_later(25, deliver.set)
+    await succeeds(cluster, await cluster.start_job(RESTORE))
+    original, restored = await cluster.volume("v"), await cluster.volume("r")
+    assert (restored.thin, restored.layout) == (original.thin, original.layout)
 
 
 @pytest.mark.parametrize("begins", ["before the restart", "before the report"])
-def test_maintenance_does_not_end_when_its_host_finds_the_new_manager(
-    monkeypatch: pytest.MonkeyPatch, begins: str
+@simulated(three_hosts, limit_s=600)
+async def test_maintenance_does_not_end_when_its_host_finds_the_new_manager(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, begins: str
 ) -> None:
     """The host was declared safe to switch off, so no second host may be."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=3)
-        maintain = requests.MaintainNode(node="n3", until_back=True)
-        if begins == "before the restart":
-            await cluster.do(maintain)
-        deliver = delay_reports(monkeypatch)
-        await restart_manager(cluster)
-        asyncio.get_running_loop().call_later(10, deliver.set)
-        if begins == "before the report":
-            await cluster.do(maintain)
-        await cluster.until("n3 has reported", 60, lambda: is_healthy(cluster))
-        second = await cluster.start_job(requests.MaintainNode(node="n2"))
-        assert "n3" in await still_running(cluster, second)
-        cluster.world.power_cut("n3")
-        cluster.power_on("n3")
-        await succeeds(cluster, second)
-
-    shapes.simulate(body, three_hosts, limit_s=600)
+    await cluster.create(copies=3)
+    maintain = requests.MaintainNode(node="n3", until_back=True)
+    if begins == "before the restart":
+        await cluster.do(maintain)
+    deliver = delay_reports(monkeypatch)
+    await restart_manager(cluster)
+    asyncio.get_running_loop().call_later(10, deliver.set)
+    if begins == "before the report":
+        await cluster.do(maintain)
+    await cluster.until("n3 has reported", 60, lambda: is_healthy(cluster))
+    second = await cluster.start_job(requests.MaintainNode(node="n2"))
+    assert "n3" in await still_running(cluster, second)
+    cluster.world.power_cut("n3")
+    cluster.power_on("n3")
+    await succeeds(cluster, second)
 
 
 @pytest.mark.parametrize("host", ["n1", "n3"])
-def test_maintenance_ends_if_its_daemon_restarted_with_the_manager(host: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.MaintainNode(node=host, until_back=True))
-        cluster.world.kill_daemon(host)
-        await restart_manager(cluster)
-        await until_resumed(cluster, host)
-
-    shapes.simulate(body, three_hosts, limit_s=600)
+@simulated(three_hosts, limit_s=600)
+async def test_maintenance_ends_if_its_daemon_restarted_with_the_manager(
+    cluster: SimCluster, host: str
+) -> None:
+    await cluster.do(requests.MaintainNode(node=host, until_back=True))
+    cluster.world.kill_daemon(host)
+    await restart_manager(cluster)
+    await until_resumed(cluster, host)
 
 
 @pytest.mark.parametrize("restarts", [True, False])
-def test_maintenance_recorded_by_0_3_0(monkeypatch: pytest.MonkeyPatch, restarts: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        with monkeypatch.context() as older:
-            older.setattr(maintenance, "Maintenance", lambda life, **rest: Maintenance(**rest))
-            older.setattr("vastskyd.manager.service.reconcile", lambda *_: None)
-            await cluster.ask(requests.MaintainNode(node="n3", until_back=True))
-            cluster.world.kill_daemon("n1")
-        if restarts:
-            cluster.world.kill_daemon("n3")
-            await until_resumed(cluster, "n3")
-        else:
-            await cluster.until("kept", 20, lambda: cluster.state().nodes["n3"].maintenance.life)
-
-    shapes.simulate(body, three_hosts, limit_s=600)
-
-
-def test_maintenance_of_a_host_that_is_off_ends_when_it_returns() -> None:
-    async def body(cluster: SimCluster) -> None:
-        cluster.world.power_cut("n3")
-        cluster.world.kill_daemon("n1")
+@simulated(three_hosts, limit_s=600)
+async def test_maintenance_recorded_by_0_3_0(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, restarts: bool
+) -> None:
+    with monkeypatch.context() as older:
+        older.setattr(maintenance, "Maintenance", lambda life, **rest: Maintenance(**rest))
+        older.setattr("vastskyd.manager.service.reconcile", lambda *_: None)
         await cluster.ask(requests.MaintainNode(node="n3", until_back=True))
-        cluster.power_on("n3")
+        cluster.world.kill_daemon("n1")
+    if restarts:
+        cluster.world.kill_daemon("n3")
         await until_resumed(cluster, "n3")
+    else:
+        await cluster.until("kept", 20, lambda: cluster.state().nodes["n3"].maintenance.life)
 
-    shapes.simulate(body, three_hosts, limit_s=600)
+
+@simulated(three_hosts, limit_s=600)
+async def test_maintenance_of_a_host_that_is_off_ends_when_it_returns(cluster: SimCluster) -> None:
+    cluster.world.power_cut("n3")
+    cluster.world.kill_daemon("n1")
+    await cluster.ask(requests.MaintainNode(node="n3", until_back=True))
+    cluster.power_on("n3")
+    await until_resumed(cluster, "n3")
 
 
 @pytest.mark.parametrize("late", ["n2", "n3"], ids=["head", "standby"])
-def test_maintenance_moves_the_volume_despite_a_late_host(late: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        standby = ("n3", "n1")
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, standby=standby))
-        await cluster.attach(head="n2")
-        connect_late(cluster, late, 12)
-        await cluster.do(requests.MaintainNode(node="n2", until_back=True))
-        assert cluster.owner("v") == "n3"
+@simulated(three_hosts, limit_s=600)
+async def test_maintenance_moves_the_volume_despite_a_late_host(
+    cluster: SimCluster, late: str
+) -> None:
+    standby = ("n3", "n1")
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, standby=standby))
+    await cluster.attach(head="n2")
+    connect_late(cluster, late, 12)
+    await cluster.do(requests.MaintainNode(node="n2", until_back=True))
+    assert cluster.owner("v") == "n3"
 
-    shapes.simulate(body, three_hosts, limit_s=600)
 
-
-def test_only_manager_stays_on_until_the_heads_have_reported(
-    monkeypatch: pytest.MonkeyPatch,
+@simulated(three_hosts, limit_s=600)
+async def test_only_manager_stays_on_until_the_heads_have_reported(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A leg may be changing its transport."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=3)
-        await cluster.attach(head="n3")
-        deliver = delay_reports(monkeypatch)
-        await restart_manager(cluster)
-        job = await cluster.start_job(requests.MaintainNode(node="n1"))
-        assert await still_running(cluster, job) == "waiting for n3 to report"
-        deliver.set()
-        await succeeds(cluster, job)
-
-    shapes.simulate(body, three_hosts, limit_s=600)
+    await cluster.create(copies=3)
+    await cluster.attach(head="n3")
+    deliver = delay_reports(monkeypatch)
+    await restart_manager(cluster)
+    job = await cluster.start_job(requests.MaintainNode(node="n1"))
+    assert await still_running(cluster, job) == "waiting for n3 to report"
+    deliver.set()
+    await succeeds(cluster, job)
 
 
-def test_restore_waits_for_a_restarting_host() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster, head="n1")
-        await cluster.do(BACK_UP)
-        cluster.world.kill_daemon("n1")
-        cluster.world.kill_daemon("n2", down_s=28.0)
-        job = await cluster.start_job(RESTORE)
+@backups.simulated()
+async def test_restore_waits_for_a_restarting_host(cluster: SimCluster) -> None:
+    await prepare(cluster, head="n1")
+    await cluster.do(BACK_UP)
+    cluster.world.kill_daemon("n1")
+    cluster.world.kill_daemon("n2", down_s=28.0)
+    job = await cluster.start_job(RESTORE)
 
-        async def waits() -> bool:
-            return "to reconnect" in (await shown(cluster, job)).message
+    async def waits() -> bool:
+        return "to reconnect" in (await shown(cluster, job)).message
 
-        await cluster.until("the job says what it waits for", 15, waits)
-        await succeeds(cluster, job)
-        assert (await cluster.volume("r")).copies == 2
-
-    simulate(body)
+    await cluster.until("the job says what it waits for", 15, waits)
+    await succeeds(cluster, job)
+    assert (await cluster.volume("r")).copies == 2
 
 
 # --- a new leader -------------------------------------------------------------------------------
@@ -325,29 +316,27 @@ def test_volume_of_a_lost_leader_fails_over_within_20_s(
     shapes.simulate(body, three_managers, limit_s=600)
 
 
-def test_new_leader_does_not_fence_a_head_that_another_host_reaches(
-    monkeypatch: pytest.MonkeyPatch,
+@simulated(three_managers, limit_s=600)
+async def test_new_leader_does_not_fence_a_head_that_another_host_reaches(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def body(cluster: SimCluster) -> None:
-        head, *_ = await attach_on_leader(cluster)
-        shared = cluster.world.shared
-        delay_reports(monkeypatch, head)
-        await cluster.world.daemons[head].door.spawn(cluster.members[head].manager.hand_over())
-        await cluster.until("another leads", 30, lambda: shared.leader not in ("", head))
-        cluster.world.network.cut_control(head, shared.leader)
-        await asyncio.sleep(60)
-        assert cluster.attached_on("v") == head
-
-    shapes.simulate(body, three_managers, limit_s=600)
+    head, *_ = await attach_on_leader(cluster)
+    shared = cluster.world.shared
+    delay_reports(monkeypatch, head)
+    await cluster.world.daemons[head].door.spawn(cluster.members[head].manager.hand_over())
+    await cluster.until("another leads", 30, lambda: shared.leader not in ("", head))
+    cluster.world.network.cut_control(head, shared.leader)
+    await asyncio.sleep(60)
+    assert cluster.attached_on("v") == head
 
 
-def test_leader_that_has_just_started_gives_a_head_time_to_connect() -> None:
-    async def body(cluster: SimCluster) -> None:
-        head, *others = await attach_on_leader(cluster)
-        cluster.world.kill_daemon(head, down_s=25.0)
-        for name in others:
-            cluster.world.kill_daemon(name)
-        await cluster.until("all have reported", 60, lambda: is_healthy(cluster))
-        assert cluster.attached_on("v") == head
-
-    shapes.simulate(body, three_managers, limit_s=600)
+@simulated(three_managers, limit_s=600)
+async def test_leader_that_has_just_started_gives_a_head_time_to_connect(
+    cluster: SimCluster,
+) -> None:
+    head, *others = await attach_on_leader(cluster)
+    cluster.world.kill_daemon(head, down_s=25.0)
+    for name in others:
+        cluster.world.kill_daemon(name)
+    await cluster.until("all have reported", 60, lambda: is_healthy(cluster))
+    assert cluster.attached_on("v") == head

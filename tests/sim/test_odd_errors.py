@@ -7,7 +7,8 @@ import logging
 import pytest
 
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.fixtures.volumes import attached
+from tests.sim.shapes import simulated
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.errors import DeviceError, FailedError
 from vastskyd.ports import watchdog
@@ -43,27 +44,25 @@ class OddFor:
 @pytest.mark.parametrize(
     ("host", "point"), [(host, point) for host, points in POINTS.items() for point in points]
 )
-def test_unexpected_error_stops_no_loop(host: str, point: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        life = cluster.world.daemons[host]
-        cluster.world.plan = plan = OddFor(host, point)
-        cluster.world.hosts[host].kernel.notify(disks=True)
-        said: tuple[str, ...] = ()
-        for _ in range(60):
-            await asyncio.sleep(1)
-            said = said or cluster.members[host].progress.problems()
-        assert plan.times > 5  # it is tried again,
-        assert plan.times < 400  # and not in a busy loop
-        assert "as the simulation wants it; retrying" in said[0]
-        told = (await cluster.status()).problems
-        assert any(each.startswith(f"node {host}: ") for each in told), told
-        plan.mended = True
-        await asyncio.sleep(watchdog.PROBLEM_EXPIRY_S + watchdog.RETRY_MAX_S)
-        assert cluster.members[host].progress.problems() == ()
-        assert cluster.world.daemons[host] is life
-
-    simulate(body, lambda: SimCluster(1, APART))
+@simulated(lambda: SimCluster(1, APART))
+async def test_unexpected_error_stops_no_loop(cluster: SimCluster, host: str, point: str) -> None:
+    await attached(cluster)
+    life = cluster.world.daemons[host]
+    cluster.world.plan = plan = OddFor(host, point)
+    cluster.world.hosts[host].kernel.notify(disks=True)
+    said: tuple[str, ...] = ()
+    for _ in range(60):
+        await asyncio.sleep(1)
+        said = said or cluster.members[host].progress.problems()
+    assert plan.times > 5  # it is tried again,
+    assert plan.times < 400  # and not in a busy loop
+    assert "as the simulation wants it; retrying" in said[0]
+    told = (await cluster.status()).problems
+    assert any(each.startswith(f"node {host}: ") for each in told), told
+    plan.mended = True
+    await asyncio.sleep(watchdog.PROBLEM_EXPIRY_S + watchdog.RETRY_MAX_S)
+    assert cluster.members[host].progress.problems() == ()
+    assert cluster.world.daemons[host] is life
 
 
 class LoopClock(SystemClock):
@@ -150,36 +149,31 @@ def test_each_error_location_is_logged_once_with_its_traceback(
     loop.run(main())
 
 
-def test_connection_is_retried_after_an_unexpected_error() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        cluster.world.plan = plan = OddFor("h1", "nbd.connect")
-        for host in cluster.world.hosts.values():
-            for served in list(host.servers):
-                host.kill_export_server(served)
-        await asyncio.sleep(30)
-        assert plan.times > 1
-        plan.mended = True
-        await cluster.until("all is well", 120, cluster.redundant)
-
-    simulate(body, lambda: SimCluster(1, APART))
+@simulated(lambda: SimCluster(1, APART))
+async def test_connection_is_retried_after_an_unexpected_error(cluster: SimCluster) -> None:
+    await attached(cluster)
+    cluster.world.plan = plan = OddFor("h1", "nbd.connect")
+    for host in cluster.world.hosts.values():
+        for served in list(host.servers):
+            host.kill_export_server(served)
+    await asyncio.sleep(30)
+    assert plan.times > 1
+    plan.mended = True
+    await cluster.until("all is well", 120, cluster.redundant)
 
 
-def test_disks_that_cannot_be_listed_are_not_missing() -> None:
+@simulated(lambda: SimCluster(1, APART))
+async def test_disks_that_cannot_be_listed_are_not_missing(cluster: SimCluster) -> None:
     """Neither while vastskyd runs, nor after it was started anew."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        before = {disk.id: disk.state for disk in cluster.state().disks.values()}
-        cluster.world.plan = plan = OddFor("s1", "disks.list")
-        cluster.world.hosts["s1"].kernel.notify(disks=True)
-        await asyncio.sleep(60)
-        cluster.world.kill_daemon("s1")
-        await asyncio.sleep(600)
-        assert {disk.id: disk.state for disk in cluster.state().disks.values()} == before
-        (said,) = cluster.members["s1"].progress.problems()
-        assert said.startswith("disks cannot be listed: ")
-        plan.mended = True
-        await cluster.until("all is well", 60, cluster.redundant)
-
-    simulate(body, lambda: SimCluster(1, APART))
+    await attached(cluster)
+    before = {disk.id: disk.state for disk in cluster.state().disks.values()}
+    cluster.world.plan = plan = OddFor("s1", "disks.list")
+    cluster.world.hosts["s1"].kernel.notify(disks=True)
+    await asyncio.sleep(60)
+    cluster.world.kill_daemon("s1")
+    await asyncio.sleep(600)
+    assert {disk.id: disk.state for disk in cluster.state().disks.values()} == before
+    (said,) = cluster.members["s1"].progress.problems()
+    assert said.startswith("disks cannot be listed: ")
+    plan.mended = True
+    await cluster.until("all is well", 60, cluster.redundant)

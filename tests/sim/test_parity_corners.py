@@ -13,7 +13,7 @@ from tests.sim.fixtures.layout_changes import RAID1, RAID5, check_geometry, new,
 from tests.sim.fixtures.legs import flip
 from tests.sim.fixtures.releases import run_older
 from tests.sim.parity import create_parity, fill, hosts_of, parity_cluster
-from tests.sim.shapes import converged, simulate
+from tests.sim.shapes import converged, simulate, simulated
 from vastskyd.manager.rebuild.settings import with_settings
 from vastskyd.manager.rules.legs import migration
 from vastskyd.manager.service import Manager
@@ -34,49 +34,48 @@ async def without_raid456(cluster: SimCluster, host: str) -> None:
     await asyncio.sleep(10)
 
 
-def test_maintenance_is_refused_for_a_host_with_more_legs_than_may_fail() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.DISK))
-        await create_parity(cluster, legs=4)
-        assert hosts_of(cluster, cluster.state_of("v").segments[0]).count("n2") == 2
-        said = await refusal(cluster, maintain("n2"), ConflictError)
-        assert "--force" in said
-        assert "--copies" not in said
-        assert "v is unavailable" in (await cluster.do(maintain("n2", force=True))).message
-
-    simulate(body, lambda: converged(1, 2, disks=2))
+@simulated(lambda: converged(1, 2, disks=2))
+async def test_maintenance_is_refused_for_a_host_with_more_legs_than_may_fail(
+    cluster: SimCluster,
+) -> None:
+    await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.DISK))
+    await create_parity(cluster, legs=4)
+    assert hosts_of(cluster, cluster.state_of("v").segments[0]).count("n2") == 2
+    said = await refusal(cluster, maintain("n2"), ConflictError)
+    assert "--force" in said
+    assert "--copies" not in said
+    assert "v is unavailable" in (await cluster.do(maintain("n2", force=True))).message
 
 
 @pytest.mark.parametrize("has_dropped", [False, True], ids=["current", "stale"])
-def test_a_dead_head_is_removed_only_after_the_other_legs_were_checked(has_dropped: bool) -> None:
+@simulated(lambda: parity_cluster(2, 4))
+async def test_a_dead_head_is_removed_only_after_the_other_legs_were_checked(
+    cluster: SimCluster, has_dropped: bool
+) -> None:
     """Its leg is needed if it had dropped another one without reporting that."""
-
-    async def body(cluster: SimCluster) -> None:
-        await create_parity(cluster, legs=4)
-        journal = hosts_of(cluster, cluster.state_of("v").journals[0])
-        head = next(host for host in journal if host != "n1")
-        dropped = next(host for host in ("n1", "n2", "n3", "n4") if host not in journal)
-        await cluster.attach(head=head)
+    await create_parity(cluster, legs=4)
+    journal = hosts_of(cluster, cluster.state_of("v").journals[0])
+    head = next(host for host in journal if host != "n1")
+    dropped = next(host for host in ("n1", "n2", "n3", "n4") if host not in journal)
+    await cluster.attach(head=head)
+    await fill(cluster)
+    if has_dropped:
+        cluster.world.network.cut_control(head, "n1")
+        for network in range(len(cluster.world.hosts[head].addresses)):
+            cluster.world.network.cut_data(head, dropped, network)
         await fill(cluster)
-        if has_dropped:
-            cluster.world.network.cut_control(head, "n1")
-            for network in range(len(cluster.world.hosts[head].addresses)):
-                cluster.world.network.cut_data(head, dropped, network)
-            await fill(cluster)
-            assert len(cluster.state_of("v").segments[0].in_sync()) == 4
-        cluster.world.power_cut(head)
-        cluster.world.heal()
-        await asyncio.sleep(40)
-        removal = requests.RemoveNode(node=NodeId(head))
-        assert "volume failover v" in await refusal(cluster, removal, ConflictError)
-        if has_dropped:
-            cluster.power_on(head)
-        await cluster.do(requests.FailoverVolume(volume="v", head=NodeId("n1")), 300)
-        await cluster.checker.read_all("n1", "v")
-        if not has_dropped:
-            await cluster.ask(removal)
-
-    simulate(body, lambda: parity_cluster(2, 4))
+        assert len(cluster.state_of("v").segments[0].in_sync()) == 4
+    cluster.world.power_cut(head)
+    cluster.world.heal()
+    await asyncio.sleep(40)
+    removal = requests.RemoveNode(node=NodeId(head))
+    assert "volume failover v" in await refusal(cluster, removal, ConflictError)
+    if has_dropped:
+        cluster.power_on(head)
+    await cluster.do(requests.FailoverVolume(volume="v", head=NodeId("n1")), 300)
+    await cluster.checker.read_all("n1", "v")
+    if not has_dropped:
+        await cluster.ask(removal)
 
 
 def test_a_move_does_not_hide_a_mismatch() -> None:
@@ -143,66 +142,58 @@ def test_an_older_host_with_a_leg_prevents_a_conversion(monkeypatch: pytest.Monk
     simulate(body, lambda: parity_cluster(4, 4))
 
 
-def test_a_standby_head_needs_raid456() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await without_raid456(cluster, "n3")
-        standby = (NodeId("n3"),)
-        await create_parity(cluster, "p")
-        await create_parity(cluster, layout=RAID1, standby=standby)
-        for request in (
-            new(standby=standby),
-            requests.SetStandby(volume="p", heads=standby),
-            to(RAID5),
-        ):
-            assert "on n3: `modprobe raid456`" in await refusal(cluster, request, ConflictError)
-
-    simulate(body, parity_cluster)
+@simulated(parity_cluster)
+async def test_a_standby_head_needs_raid456(cluster: SimCluster) -> None:
+    await without_raid456(cluster, "n3")
+    standby = (NodeId("n3"),)
+    await create_parity(cluster, "p")
+    await create_parity(cluster, layout=RAID1, standby=standby)
+    for request in (
+        new(standby=standby),
+        requests.SetStandby(volume="p", heads=standby),
+        to(RAID5),
+    ):
+        assert "on n3: `modprobe raid456`" in await refusal(cluster, request, ConflictError)
 
 
-def test_a_head_without_raid456_restores_a_mirror() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await create_parity(cluster)
-        await cluster.attach(head="n1")
-        await backups.write(cluster, *range(backups.GRAINS))
-        await backups.add_target(cluster)
-        await cluster.do(backups.BACK_UP, 900)
-        await without_raid456(cluster, "n3")
-        job = await cluster.do(requests.RestoreBackup(backup="v", name="r", head="n3"), 300)
-        assert "it had 3 legs of layout raid5" in job.message
-        check_geometry(cluster, RAID1, 2, "r")
-
-    backups.simulate(body, lambda: parity_cluster(36, disk_bytes=256 * MIB))
+@backups.simulated(lambda: parity_cluster(36, disk_bytes=256 * MIB))
+async def test_a_head_without_raid456_restores_a_mirror(cluster: SimCluster) -> None:
+    await create_parity(cluster)
+    await cluster.attach(head="n1")
+    await backups.write(cluster, *range(backups.GRAINS))
+    await backups.add_target(cluster)
+    await cluster.do(backups.BACK_UP, 900)
+    await without_raid456(cluster, "n3")
+    job = await cluster.do(requests.RestoreBackup(backup="v", name="r", head="n3"), 300)
+    assert "it had 3 legs of layout raid5" in job.message
+    check_geometry(cluster, RAID1, 2, "r")
 
 
-def test_a_rebuild_drops_auto_legs_of_a_mirror() -> None:
+@simulated(parity_cluster)
+async def test_a_rebuild_drops_auto_legs_of_a_mirror(cluster: SimCluster) -> None:
     """The disks of different segments can disagree if some were offline during a change."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create("v")
-        volume = cluster.state_of("v")
-        stale = msgspec.structs.replace(volume, auto_legs=True)
-        assert not with_settings(volume, stale, (), None, (), has_missing_disk=True)[0].auto_legs
-
-    simulate(body, parity_cluster)
+    await cluster.create("v")
+    volume = cluster.state_of("v")
+    stale = msgspec.structs.replace(volume, auto_legs=True)
+    assert not with_settings(volume, stale, (), None, (), has_missing_disk=True)[0].auto_legs
 
 
 @pytest.mark.parametrize("is_partition", [False, True], ids=["disks", "partitions"])
-def test_the_heads_own_legs_have_no_cached_writes(is_partition: bool) -> None:
+@simulated(lambda: parity_cluster(1, 1, disks=3))
+async def test_the_heads_own_legs_have_no_cached_writes(
+    cluster: SimCluster, is_partition: bool
+) -> None:
     """md releases journal entries while it flushes the legs, not afterwards."""
-
-    async def body(cluster: SimCluster) -> None:
-        media = cluster.world.hosts["n1"].media
-        for number, each in enumerate(media):
-            each.cache = WriteCache()
-            each.drive = f"/dev/sd{number}" if is_partition else ""
-        cluster.world.kill_daemon("n1")
-        await asyncio.sleep(20)
-        await create_parity(cluster, legs=3)
-        await cluster.attach(head="n1")
-        await fill(cluster, step=2)
-        assert [each.cache is not None for each in media] == [is_partition] * 3
-        assert bool(cluster.world.hosts["n1"].servers) == is_partition
-        await cluster.checker.read_all("n1", "v")
-        await cluster.detach()
-
-    simulate(body, lambda: parity_cluster(1, 1, disks=3))
+    media = cluster.world.hosts["n1"].media
+    for number, each in enumerate(media):
+        each.cache = WriteCache()
+        each.drive = f"/dev/sd{number}" if is_partition else ""
+    cluster.world.kill_daemon("n1")
+    await asyncio.sleep(20)
+    await create_parity(cluster, legs=3)
+    await cluster.attach(head="n1")
+    await fill(cluster, step=2)
+    assert [each.cache is not None for each in media] == [is_partition] * 3
+    assert bool(cluster.world.hosts["n1"].servers) == is_partition
+    await cluster.checker.read_all("n1", "v")
+    await cluster.detach()

@@ -18,6 +18,7 @@ from tests.sim.fixtures.parity_faults import (
     journal,
     power_off,
     run,
+    simulated,
     verify,
     with_journal_apart,
     written,
@@ -57,21 +58,19 @@ def test_lost_host_is_replaced_in_the_segment_and_its_journal(*, attached: bool)
 
 
 @pytest.mark.long
-def test_stale_leg_is_kept_while_nothing_can_be_rebuilt() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, legs=3)
-        before, (first, second, _) = extents(data(cluster)), hosts_of(cluster, data(cluster))
-        await power_off(cluster, first)
-        await fill(cluster, step=3)
-        await cluster.until("it is out", 40, lambda: len(data(cluster).in_sync()) == 2)
-        await power_off(cluster, second)
-        await asyncio.sleep(2 * REBUILD_DELAY_S)
-        assert extents(data(cluster)) == before
-        assert len(data(cluster).in_sync()) == 2
-        cluster.power_on(first, second)
-        await verify(cluster)
-
-    run(body, hosts=4)
+@simulated(hosts=4)
+async def test_stale_leg_is_kept_while_nothing_can_be_rebuilt(cluster: SimCluster) -> None:
+    await written(cluster, legs=3)
+    before, (first, second, _) = extents(data(cluster)), hosts_of(cluster, data(cluster))
+    await power_off(cluster, first)
+    await fill(cluster, step=3)
+    await cluster.until("it is out", 40, lambda: len(data(cluster).in_sync()) == 2)
+    await power_off(cluster, second)
+    await asyncio.sleep(2 * REBUILD_DELAY_S)
+    assert extents(data(cluster)) == before
+    assert len(data(cluster).in_sync()) == 2
+    cluster.power_on(first, second)
+    await verify(cluster)
 
 
 # --- attaching --------------------------------------------------------------------------------
@@ -102,118 +101,109 @@ def test_attach_waits_for_the_data_legs_even_by_force(*, force: bool) -> None:
 
 
 @pytest.mark.long
-def test_forced_attach_keeps_a_leg_that_turns_out_to_be_needed() -> None:
+@simulated()
+async def test_forced_attach_keeps_a_leg_that_turns_out_to_be_needed(cluster: SimCluster) -> None:
     """The head dropped a leg and died before the manager heard of it."""
-
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, head="h2")
-        (stale,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
-        needed = hosts_of(cluster, journal(cluster))[0]
-        cluster.world.kill_daemon("h1", down_s=90)
-        await power_off(cluster, stale)
-        await fill(cluster, step=3)
-        await power_off(cluster, "h2", needed)
-        cluster.power_on(stale)
-        await asyncio.sleep(90)
-        assert len(data(cluster).in_sync()) == 3
-        await failed_attach(cluster, "h1", force=True)
-        assert not data(cluster).in_state(LegState.FAILED)
-        cluster.power_on(needed, "h2")
-        await asyncio.sleep(30)
-        await verify(cluster)
-
-    run(body)
+    await written(cluster, head="h2")
+    (stale,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
+    needed = hosts_of(cluster, journal(cluster))[0]
+    cluster.world.kill_daemon("h1", down_s=90)
+    await power_off(cluster, stale)
+    await fill(cluster, step=3)
+    await power_off(cluster, "h2", needed)
+    cluster.power_on(stale)
+    await asyncio.sleep(90)
+    assert len(data(cluster).in_sync()) == 3
+    await failed_attach(cluster, "h1", force=True)
+    assert not data(cluster).in_state(LegState.FAILED)
+    cluster.power_on(needed, "h2")
+    await asyncio.sleep(30)
+    await verify(cluster)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("pair", [(0, 1), (1, 3)])
-def test_raid6_fails_over_without_two_hosts_of_its_journal(pair: tuple[int, int]) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, RAID6, head="h2", standby=("h1",))
-        lost = [hosts_of(cluster, journal(cluster))[each] for each in pair]
-        await power_off(cluster, "h2", *lost)
-        await cluster.until("it has failed over", 90, lambda: cluster.attached_on("v") == "h1")
-        await cluster.checker.read_all("h1", "v")
-        await fill(cluster, step=3)
-        cluster.power_on("h2", *lost)
-        await verify(cluster)
+@simulated(hosts=5)
+async def test_raid6_fails_over_without_two_hosts_of_its_journal(
+    cluster: SimCluster, pair: tuple[int, int]
+) -> None:
+    await written(cluster, RAID6, head="h2", standby=("h1",))
+    lost = [hosts_of(cluster, journal(cluster))[each] for each in pair]
+    await power_off(cluster, "h2", *lost)
+    await cluster.until("it has failed over", 90, lambda: cluster.attached_on("v") == "h1")
+    await cluster.checker.read_all("h1", "v")
+    await fill(cluster, step=3)
+    cluster.power_on("h2", *lost)
+    await verify(cluster)
 
-    run(body, hosts=5)
 
-
-def test_lost_journal_needs_force_and_the_parity_is_rewritten() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_journal_apart(cluster)
-        index = journal(cluster).index
-        await power_off(cluster, "h2", "j1", "j2")
-        flip(cluster, 0, 1, 0)  # this row's parity, as after a write that reached only one leg
-        job = await failed_attach(cluster, "h1")
-        assert "the journal of segment 0 has 0 of 2" in job.message
-        assert "--force" in job.message
-        await cluster.attach(head="h1", force=True)
-        assert journal(cluster).index == index
-        assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
-        cluster.power_on("h2", "j1", "j2")
-        await verify(cluster)
-
-    run(body, rotating=True)
+@simulated(rotating=True)
+async def test_lost_journal_needs_force_and_the_parity_is_rewritten(cluster: SimCluster) -> None:
+    await with_journal_apart(cluster)
+    index = journal(cluster).index
+    await power_off(cluster, "h2", "j1", "j2")
+    flip(cluster, 0, 1, 0)  # this row's parity, as after a write that reached only one leg
+    job = await failed_attach(cluster, "h1")
+    assert "the journal of segment 0 has 0 of 2" in job.message
+    assert "--force" in job.message
+    await cluster.attach(head="h1", force=True)
+    assert journal(cluster).index == index
+    assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
+    cluster.power_on("h2", "j1", "j2")
+    await verify(cluster)
 
 
 @pytest.mark.long
-def test_journal_lost_under_a_running_head() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_journal_apart(cluster)
-        await power_off(cluster, "j1", "j2")
-        await asyncio.sleep(2 * REBUILD_DELAY_S)
-        assert len(journal(cluster).in_sync()) == 2
-        await cluster.detach()
-        await cluster.attach(head="h2", force=True)
-        await fill(cluster, step=3)
-        cluster.power_on("j1", "j2")
-        await verify(cluster)
-
-    run(body, rotating=True)
+@simulated(rotating=True)
+async def test_journal_lost_under_a_running_head(cluster: SimCluster) -> None:
+    await with_journal_apart(cluster)
+    await power_off(cluster, "j1", "j2")
+    await asyncio.sleep(2 * REBUILD_DELAY_S)
+    assert len(journal(cluster).in_sync()) == 2
+    await cluster.detach()
+    await cluster.attach(head="h2", force=True)
+    await fill(cluster, step=3)
+    cluster.power_on("j1", "j2")
+    await verify(cluster)
 
 
 @pytest.mark.long
-def test_forced_attach_does_not_replay_a_journal_that_may_be_stale() -> None:
-    async def body(cluster: SimCluster) -> None:
-        hosts = await with_journal_apart(cluster, RAID6)
-        before = extents(journal(cluster))
-        cluster.world.kill_daemon("h1", down_s=90)
-        await power_off(cluster, hosts[0])
-        await fill(cluster, step=3)
-        await power_off(cluster, "h2", *hosts[1:])
-        cluster.power_on(hosts[0])
-        await asyncio.sleep(120)
-        assert "has 1 of 4" in (await failed_attach(cluster, "h1")).message
-        await cluster.attach(head="h1", force=True)
-        assert not before & extents(journal(cluster))
-        cluster.power_on("h2", *hosts[1:])
-        await verify(cluster)
-
-    run(body, hosts=5, rotating=True)
+@simulated(hosts=5, rotating=True)
+async def test_forced_attach_does_not_replay_a_journal_that_may_be_stale(
+    cluster: SimCluster,
+) -> None:
+    hosts = await with_journal_apart(cluster, RAID6)
+    before = extents(journal(cluster))
+    cluster.world.kill_daemon("h1", down_s=90)
+    await power_off(cluster, hosts[0])
+    await fill(cluster, step=3)
+    await power_off(cluster, "h2", *hosts[1:])
+    cluster.power_on(hosts[0])
+    await asyncio.sleep(120)
+    assert "has 1 of 4" in (await failed_attach(cluster, "h1")).message
+    await cluster.attach(head="h1", force=True)
+    assert not before & extents(journal(cluster))
+    cluster.power_on("h2", *hosts[1:])
+    await verify(cluster)
 
 
 # --- scrubs -----------------------------------------------------------------------------------
 
 
-def test_scrub_rewrites_the_parity_only_on_request() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
-        flip(cluster, 0, 1, 3 * MIB)
-        for _ in range(2):
-            job = await cluster.do(requests.ScrubVolume(volume="v"))
-            assert "`vastskyctl volume scrub v --rewrite-parity`" in job.message
-            assert data(cluster).undecided_bytes
-        assert any("does not match" in each for each in (await cluster.status()).problems)
-        job = await cluster.do(requests.ScrubVolume(volume="v", rewrite_parity=True))
-        assert "recomputed" in job.message
-        assert not data(cluster).undecided_bytes
-        assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
-
-    run(body)
+@simulated()
+async def test_scrub_rewrites_the_parity_only_on_request(cluster: SimCluster) -> None:
+    await written(cluster)
+    assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
+    flip(cluster, 0, 1, 3 * MIB)
+    for _ in range(2):
+        job = await cluster.do(requests.ScrubVolume(volume="v"))
+        assert "`vastskyctl volume scrub v --rewrite-parity`" in job.message
+        assert data(cluster).undecided_bytes
+    assert any("does not match" in each for each in (await cluster.status()).problems)
+    job = await cluster.do(requests.ScrubVolume(volume="v", rewrite_parity=True))
+    assert "recomputed" in job.message
+    assert not data(cluster).undecided_bytes
+    assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
 
 
 # --- removing disks and hosts -----------------------------------------------------------------
@@ -239,78 +229,68 @@ def test_retired_disk_loses_its_legs_without_loss_of_redundancy(*, attached: boo
 
 
 @pytest.mark.long
-def test_failing_disk_is_emptied_once_there_is_space() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        disk, before = disk_of(cluster, data(cluster)), data(cluster).legs
-        await cluster.ask(requests.FailDisk(disk=disk))
-        await asyncio.sleep(30)
-        assert cluster.state().disks[disk].state is DiskState.FAILING
-        assert data(cluster).legs == before
-        assert any("no other storage host" in p for p in (await cluster.status()).problems)
-        await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
-        await cluster.until("it is empty", 200, lambda: not any(cluster.state().legs_on(disk)))
-        await verify(cluster)
-
-    run(body)
+@simulated()
+async def test_failing_disk_is_emptied_once_there_is_space(cluster: SimCluster) -> None:
+    await written(cluster)
+    disk, before = disk_of(cluster, data(cluster)), data(cluster).legs
+    await cluster.ask(requests.FailDisk(disk=disk))
+    await asyncio.sleep(30)
+    assert cluster.state().disks[disk].state is DiskState.FAILING
+    assert data(cluster).legs == before
+    assert any("no other storage host" in p for p in (await cluster.status()).problems)
+    await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
+    await cluster.until("it is empty", 200, lambda: not any(cluster.state().legs_on(disk)))
+    await verify(cluster)
 
 
 @pytest.mark.long
-def test_legs_that_share_a_host_are_moved_apart() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        await cluster.detach()
-        host = cluster.world.hosts["s3"]
-        cluster.world.move_disk(host.pull(host.media[0].serial), "s2")
-        await cluster.until(
-            "it moved", 60, lambda: hosts_of(cluster, data(cluster)).count("s2") == 2
-        )
-        await cluster.attach(head="h1")
-        await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
-        await cluster.until("apart", 200, lambda: len(set(hosts_of(cluster, data(cluster)))) == 3)
-        await verify(cluster)
-
-    run(body)
+@simulated()
+async def test_legs_that_share_a_host_are_moved_apart(cluster: SimCluster) -> None:
+    await written(cluster)
+    await cluster.detach()
+    host = cluster.world.hosts["s3"]
+    cluster.world.move_disk(host.pull(host.media[0].serial), "s2")
+    await cluster.until("it moved", 60, lambda: hosts_of(cluster, data(cluster)).count("s2") == 2)
+    await cluster.attach(head="h1")
+    await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
+    await cluster.until("apart", 200, lambda: len(set(hosts_of(cluster, data(cluster)))) == 3)
+    await verify(cluster)
 
 
 @pytest.mark.long
-def test_dead_host_is_removed_only_if_the_others_have_the_data() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        await cluster.detach()
-        (first,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
-        second = hosts_of(cluster, journal(cluster))[0]
-        await power_off(cluster, first, second)
-        await asyncio.sleep(40)
-        await cluster.ask(requests.RemoveNode(node=NodeId(first)))
-        with pytest.raises(ConflictError, match="data of v that the other hosts cannot restore"):
-            await cluster.ask(requests.RemoveNode(node=NodeId(second)))
-        cluster.power_on(second)
-        await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
-        await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
-        await cluster.attach(head="h2")
-        await cluster.checker.read_all("h2", "v")
-
-    run(body)
+@simulated()
+async def test_dead_host_is_removed_only_if_the_others_have_the_data(cluster: SimCluster) -> None:
+    await written(cluster)
+    await cluster.detach()
+    (first,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
+    second = hosts_of(cluster, journal(cluster))[0]
+    await power_off(cluster, first, second)
+    await asyncio.sleep(40)
+    await cluster.ask(requests.RemoveNode(node=NodeId(first)))
+    with pytest.raises(ConflictError, match="data of v that the other hosts cannot restore"):
+        await cluster.ask(requests.RemoveNode(node=NodeId(second)))
+    cluster.power_on(second)
+    await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=256 * MIB)
+    await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
+    await cluster.attach(head="h2")
+    await cluster.checker.read_all("h2", "v")
 
 
 @pytest.mark.long
-def test_last_host_of_a_journal_is_not_removed() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_journal_apart(cluster)
-        await cluster.detach()
-        await power_off(cluster, "j1", "j2")
-        await asyncio.sleep(40)
-        await cluster.ask(requests.RemoveNode(node=NodeId("j1")))
-        with pytest.raises(ConflictError) as refusal:
-            await cluster.ask(requests.RemoveNode(node=NodeId("j2")))
-        assert "--force" in refusal.value.hint
-        await cluster.attach(head="h1", force=True)
-        await cluster.checker.read_all("h1", "v")
-        await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
+@simulated(rotating=True)
+async def test_last_host_of_a_journal_is_not_removed(cluster: SimCluster) -> None:
+    await with_journal_apart(cluster)
+    await cluster.detach()
+    await power_off(cluster, "j1", "j2")
+    await asyncio.sleep(40)
+    await cluster.ask(requests.RemoveNode(node=NodeId("j1")))
+    with pytest.raises(ConflictError) as refusal:
         await cluster.ask(requests.RemoveNode(node=NodeId("j2")))
-
-    run(body, rotating=True)
+    assert "--force" in refusal.value.hint
+    await cluster.attach(head="h1", force=True)
+    await cluster.checker.read_all("h1", "v")
+    await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
+    await cluster.ask(requests.RemoveNode(node=NodeId("j2")))
 
 
 # --- maintenance ------------------------------------------------------------------------------
@@ -340,54 +320,48 @@ def test_next_host_waits_for_the_rebuild(layout: Layout, hosts: int) -> None:
 
 
 @pytest.mark.long
-def test_host_is_not_released_while_another_leg_is_lost() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster)
-        (other,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
-        await power_off(cluster, other)
-        job = await cluster.start_job(maintain(hosts_of(cluster, journal(cluster))[0]))
-        await asyncio.sleep(60)
-        (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
-        assert shown.state is JobState.RUNNING
-        assert "too few other legs of v are in sync and reachable" in shown.message
-        assert other in shown.message
-        cluster.power_on(other)
-        assert (await cluster.job(job)).state is JobState.DONE
-        assert is_whole(cluster)
-
-    run(body)
+@simulated()
+async def test_host_is_not_released_while_another_leg_is_lost(cluster: SimCluster) -> None:
+    await written(cluster)
+    (other,) = set(hosts_of(cluster, data(cluster))) - set(hosts_of(cluster, journal(cluster)))
+    await power_off(cluster, other)
+    job = await cluster.start_job(maintain(hosts_of(cluster, journal(cluster))[0]))
+    await asyncio.sleep(60)
+    (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert shown.state is JobState.RUNNING
+    assert "too few other legs of v are in sync and reachable" in shown.message
+    assert other in shown.message
+    cluster.power_on(other)
+    assert (await cluster.job(job)).state is JobState.DONE
+    assert is_whole(cluster)
 
 
 @pytest.mark.long
-def test_two_hosts_of_the_new_legs_are_not_both_released() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, Layout.RAID1)
-        for host in cluster.world.hosts.values():
-            for media in host.media:
-                media.slow_s = 0.3
-        await cluster.start_job(requests.SetLayout(volume="v", layout=RAID5, legs=6))
-        await cluster.until("it is being copied", 30, lambda: data(cluster).change)
-        volume = cluster.state_of("v")
-        used = {host for each in volume.stored_segments() for host in hosts_of(cluster, each)}
-        first, second, *_ = sorted({f"s{n}" for n in range(1, 7)} - used)
-        await cluster.do(maintain(first))
-        job = await cluster.start_job(maintain(second))
-        assert data(cluster).parity is None
-        await cluster.until("they took over", 200, lambda: data(cluster).parity)
-        assert cluster.state().jobs[job.id].state is JobState.RUNNING
-
-    run(body, hosts=6)
+@simulated(hosts=6)
+async def test_two_hosts_of_the_new_legs_are_not_both_released(cluster: SimCluster) -> None:
+    await written(cluster, Layout.RAID1)
+    for host in cluster.world.hosts.values():
+        for media in host.media:
+            media.slow_s = 0.3
+    await cluster.start_job(requests.SetLayout(volume="v", layout=RAID5, legs=6))
+    await cluster.until("it is being copied", 30, lambda: data(cluster).change)
+    volume = cluster.state_of("v")
+    used = {host for each in volume.stored_segments() for host in hosts_of(cluster, each)}
+    first, second, *_ = sorted({f"s{n}" for n in range(1, 7)} - used)
+    await cluster.do(maintain(first))
+    job = await cluster.start_job(maintain(second))
+    assert data(cluster).parity is None
+    await cluster.until("they took over", 200, lambda: data(cluster).parity)
+    assert cluster.state().jobs[job.id].state is JobState.RUNNING
 
 
 @pytest.mark.long
-def test_evacuated_host_keeps_no_leg() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, legs=3, size_bytes=32 * MIB)
-        host = hosts_of(cluster, journal(cluster))[0]
-        job = await cluster.do(maintain(host, empty=True), within_s=400)
-        assert "rebuilt in full" not in job.message
-        parts = cluster.state_of("v").stored_segments()
-        assert not any(host in hosts_of(cluster, each) for each in parts)
-        await verify(cluster)
-
-    run(body, hosts=4)
+@simulated(hosts=4)
+async def test_evacuated_host_keeps_no_leg(cluster: SimCluster) -> None:
+    await written(cluster, legs=3, size_bytes=32 * MIB)
+    host = hosts_of(cluster, journal(cluster))[0]
+    job = await cluster.do(maintain(host, empty=True), within_s=400)
+    assert "rebuilt in full" not in job.message
+    parts = cluster.state_of("v").stored_segments()
+    assert not any(host in hosts_of(cluster, each) for each in parts)
+    await verify(cluster)

@@ -16,6 +16,7 @@ from tests.sim.fixtures.parity_faults import (
     journal,
     power_off,
     run,
+    simulated,
     verify,
     with_journal_apart,
     written,
@@ -114,57 +115,51 @@ def test_recovery_with_a_host_down(*, attached: bool, has_journal: bool) -> None
 
 
 @pytest.mark.long
-def test_recovery_without_any_leg_of_a_journal() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await with_journal_apart(cluster)
-        await cluster.detach()
-        await power_off(cluster, "j1", "j2")
-        await lose(cluster)
-        found = await recover(cluster, without=("j1", "j2"))
-        assert "volume v: no leg of the journal of segment 0" in found.missing
-        await cluster.attach(head="h2", force=True)
-        await cluster.checker.read_all("h2", "v")
-        await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
-
-    run(body, rotating=True)
+@simulated(rotating=True)
+async def test_recovery_without_any_leg_of_a_journal(cluster: SimCluster) -> None:
+    await with_journal_apart(cluster)
+    await cluster.detach()
+    await power_off(cluster, "j1", "j2")
+    await lose(cluster)
+    found = await recover(cluster, without=("j1", "j2"))
+    assert "volume v: no leg of the journal of segment 0" in found.missing
+    await cluster.attach(head="h2", force=True)
+    await cluster.checker.read_all("h2", "v")
+    await cluster.until("it is repaired", 200, lambda: is_whole(cluster))
 
 
 @pytest.mark.long
-def test_disk_of_a_recovered_idle_volume_is_retired() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, legs=3)
-        await cluster.detach()
-        await lose(cluster)
-        await recover(cluster)
-        journals = hosts_of(cluster, journal(cluster))
-        leg = next(n for n, h in enumerate(hosts_of(cluster, data(cluster))) if h not in journals)
-        await cluster.do(requests.RetireDisk(disk=disk_of(cluster, data(cluster), leg)), 300)
-        await verify(cluster)
-
-    run(body, hosts=4)
+@simulated(hosts=4)
+async def test_disk_of_a_recovered_idle_volume_is_retired(cluster: SimCluster) -> None:
+    await written(cluster, legs=3)
+    await cluster.detach()
+    await lose(cluster)
+    await recover(cluster)
+    journals = hosts_of(cluster, journal(cluster))
+    leg = next(n for n, h in enumerate(hosts_of(cluster, data(cluster))) if h not in journals)
+    await cluster.do(requests.RetireDisk(disk=disk_of(cluster, data(cluster), leg)), 300)
+    await verify(cluster)
 
 
 @pytest.mark.long
-def test_records_lost_with_a_snapshot_and_an_unfinished_clone() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await written(cluster, head="h2")
-        await cluster.do(requests.CreateSnapshot(volume="v", name="before"))
-        await cluster.start_job(requests.CloneVolume(volume="v", name="clone"))
+@simulated()
+async def test_records_lost_with_a_snapshot_and_an_unfinished_clone(cluster: SimCluster) -> None:
+    await written(cluster, head="h2")
+    await cluster.do(requests.CreateSnapshot(volume="v", name="before"))
+    await cluster.start_job(requests.CloneVolume(volume="v", name="clone"))
 
-        def is_copying() -> bool:
-            has_legs = any(each.change for each in cluster.state_of("clone").segments)
-            return has_legs and not cluster.state().indexes.in_work
+    def is_copying() -> bool:
+        has_legs = any(each.change for each in cluster.state_of("clone").segments)
+        return has_legs and not cluster.state().indexes.in_work
 
-        await cluster.until("the clone is being copied", 60, is_copying)
-        before = await lose(cluster)
-        assert not (await recover(cluster)).missing
-        assert shape_of(cluster.state_of("v")) == shape_of(before.volume("v"))
-        await cluster.until("the clone is complete", 300, lambda: cluster.redundant("clone"))
-        await cluster.attach("clone", "h1")
-        for number, grain in cluster.checker.grains["v"].items():
-            assert await cluster.world.hosts["h1"].read("clone", number) == grain.acked
-
-    run(body)
+    await cluster.until("the clone is being copied", 60, is_copying)
+    before = await lose(cluster)
+    assert not (await recover(cluster)).missing
+    assert shape_of(cluster.state_of("v")) == shape_of(before.volume("v"))
+    await cluster.until("the clone is complete", 300, lambda: cluster.redundant("clone"))
+    await cluster.attach("clone", "h1")
+    for number, grain in cluster.checker.grains["v"].items():
+        assert await cluster.world.hosts["h1"].read("clone", number) == grain.acked
 
 
 CHANGES = {

@@ -19,6 +19,7 @@ from tests.sim.fixtures.parity_arrays import (
     reported,
     run,
     scrub,
+    simulated,
     verify,
     without,
 )
@@ -150,36 +151,34 @@ def test_a_leg_fails_during_the_replay(seed: int, returns: bool) -> None:
 
 
 @pytest.mark.long
-def test_a_rebuilt_leg_counts_although_the_manager_has_not_recorded_it() -> None:
-    async def body(cluster: SimCluster) -> None:
-        head, _, other = by_role(cluster)
-        await without(cluster, other)
-        cluster.power_on(other)
-        await cluster.until("rebuilding", 60, lambda: array_of(cluster, head).window)
-        cluster.world.network.cut_control("m1", head)
-        await cluster.until("rebuilt", 60, lambda: not array_of(cluster, head).degraded())
-        refuse_data(cluster, head)
-        await fill(cluster)
-        assert array_of(cluster, head).degraded()
-        cluster.world.power_cut(head)
-        cluster.world.heal()
-        await fail_over(cluster)
-
-    run(body)
+@simulated()
+async def test_a_rebuilt_leg_counts_although_the_manager_has_not_recorded_it(
+    cluster: SimCluster,
+) -> None:
+    head, _, other = by_role(cluster)
+    await without(cluster, other)
+    cluster.power_on(other)
+    await cluster.until("rebuilding", 60, lambda: array_of(cluster, head).window)
+    cluster.world.network.cut_control("m1", head)
+    await cluster.until("rebuilt", 60, lambda: not array_of(cluster, head).degraded())
+    refuse_data(cluster, head)
+    await fill(cluster)
+    assert array_of(cluster, head).degraded()
+    cluster.world.power_cut(head)
+    cluster.world.heal()
+    await fail_over(cluster)
 
 
 @pytest.mark.long
-def test_a_leg_that_returns_within_the_longer_timeout_is_kept() -> None:
-    async def body(cluster: SimCluster) -> None:
-        writers, segment = Writers(cluster), cluster.state_of("v").segments[0]
-        cluster.world.partition(by_role(cluster)[-1])
-        await asyncio.sleep(PARITY_TIMEOUT_S - 4)
-        cluster.world.heal()
-        await writers.progress()
-        await writers.stop()
-        assert cluster.state_of("v").segments[0] == segment
-
-    run(body)
+@simulated()
+async def test_a_leg_that_returns_within_the_longer_timeout_is_kept(cluster: SimCluster) -> None:
+    writers, segment = Writers(cluster), cluster.state_of("v").segments[0]
+    cluster.world.partition(by_role(cluster)[-1])
+    await asyncio.sleep(PARITY_TIMEOUT_S - 4)
+    cluster.world.heal()
+    await writers.progress()
+    await writers.stop()
+    assert cluster.state_of("v").segments[0] == segment
 
 
 ORDERS = [(Layout.RAID5, order) for order in permutations(range(3), 2)]
@@ -247,62 +246,59 @@ def test_a_stale_leg_makes_the_new_head_wait_for_another(seed: int) -> None:
 
 
 @pytest.mark.parametrize("after_s", long_except((0, 10, 17, 18, 19, 21, 25)))
-def test_the_old_head_lives_and_drops_a_leg_while_it_is_fenced(after_s: float) -> None:
-    async def body(cluster: SimCluster) -> None:
-        head, _, dropped = by_role(cluster)
-        world, writers = cluster.world, Writers(cluster)
-        for network in range(len(world.hosts[head].addresses)):
-            world.network.cut_data(head, dropped, network)
-        await asyncio.sleep(after_s)
-        await cluster.do(requests.FailoverVolume(volume="v", head="m1"))
-        await writers.stop()
-        await cluster.until("the old head has stopped", 30, lambda: not cluster.stacks(head))
-        world.heal()
-        await verify(cluster)
-
-    run(body)
+@simulated()
+async def test_the_old_head_lives_and_drops_a_leg_while_it_is_fenced(
+    cluster: SimCluster, after_s: float
+) -> None:
+    head, _, dropped = by_role(cluster)
+    world, writers = cluster.world, Writers(cluster)
+    for network in range(len(world.hosts[head].addresses)):
+        world.network.cut_data(head, dropped, network)
+    await asyncio.sleep(after_s)
+    await cluster.do(requests.FailoverVolume(volume="v", head="m1"))
+    await writers.stop()
+    await cluster.until("the old head has stopped", 30, lambda: not cluster.stacks(head))
+    world.heal()
+    await verify(cluster)
 
 
 @pytest.mark.long
-def test_a_head_that_stops_by_force_records_no_failures() -> None:
+@simulated()
+async def test_a_head_that_stops_by_force_records_no_failures(cluster: SimCluster) -> None:
     """The legs still accept writes, as when a host shuts down."""
-
-    async def body(cluster: SimCluster) -> None:
-        head, _, gone = by_role(cluster)
-        world, writers = cluster.world, Writers(cluster)
-        world.kill_daemon(head, down_s=600)
-        world.power_cut(gone)
-        await asyncio.sleep(10)
-        ports, began_s = world.ports(head), world.now_s()
-        await HeadShutdown(ports.kernel, ports.clock).run()
-        assert world.now_s() - began_s < GENTLY_S
-        assert not parity_arrays(cluster, head)
-        await writers.stop()
-        world.power_cut(head)
-        cluster.power_on(head, gone)
-        await cluster.until("assembled", 60, lambda: cluster.checker.write(head, "v", 0))
-        await verify(cluster)
-        assert "leg-lost" not in await cluster.events()
-
-    run(body)
+    head, _, gone = by_role(cluster)
+    world, writers = cluster.world, Writers(cluster)
+    world.kill_daemon(head, down_s=600)
+    world.power_cut(gone)
+    await asyncio.sleep(10)
+    ports, began_s = world.ports(head), world.now_s()
+    await HeadShutdown(ports.kernel, ports.clock).run()
+    assert world.now_s() - began_s < GENTLY_S
+    assert not parity_arrays(cluster, head)
+    await writers.stop()
+    world.power_cut(head)
+    cluster.power_on(head, gone)
+    await cluster.until("assembled", 60, lambda: cluster.checker.write(head, "v", 0))
+    await verify(cluster)
+    assert "leg-lost" not in await cluster.events()
 
 
 @pytest.mark.parametrize("pool", long_except((False, True)))
 @pytest.mark.parametrize("gone", [(1,), (2,), (1, 2)])
-def test_detach_while_hosts_are_down(gone: tuple[int, ...], pool: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        if pool:
-            await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
-        hosts = [by_role(cluster)[number] for number in gone]
-        for host in hosts:
-            cluster.world.power_cut(host)
-        await cluster.detach()
-        cluster.power_on(*hosts)
-        await asyncio.sleep(5)
-        await cluster.attach("v", "m1")
-        await verify(cluster)
-
-    run(body)
+@simulated()
+async def test_detach_while_hosts_are_down(
+    cluster: SimCluster, gone: tuple[int, ...], pool: bool
+) -> None:
+    if pool:
+        await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+    hosts = [by_role(cluster)[number] for number in gone]
+    for host in hosts:
+        cluster.world.power_cut(host)
+    await cluster.detach()
+    cluster.power_on(*hosts)
+    await asyncio.sleep(5)
+    await cluster.attach("v", "m1")
+    await verify(cluster)
 
 
 @pytest.mark.parametrize("layout", long_except(_HOSTS))
@@ -365,16 +361,14 @@ def test_a_pool_on_parity_survives_a_power_cut(seed: int) -> None:
     run(body, seed)
 
 
-def test_a_scrub_rewrites_parity_only_on_request() -> None:
-    async def body(cluster: SimCluster) -> None:
-        media, first = locate(cluster, cluster.state_of("v").segments[0].legs[0].extent)
-        media.data[first + 3] = 12345
-        assert await scrub(cluster)
-        assert await scrub(cluster)
-        assert not await scrub(cluster, rewrite_parity=True)
-        assert not await scrub(cluster)
-
-    run(body)
+@simulated()
+async def test_a_scrub_rewrites_parity_only_on_request(cluster: SimCluster) -> None:
+    media, first = locate(cluster, cluster.state_of("v").segments[0].legs[0].extent)
+    media.data[first + 3] = 12345
+    assert await scrub(cluster)
+    assert await scrub(cluster)
+    assert not await scrub(cluster, rewrite_parity=True)
+    assert not await scrub(cluster)
 
 
 @pytest.mark.parametrize("seed", long_except(range(5)))
@@ -401,34 +395,34 @@ def test_a_copy_that_restarts_on_torn_rows_gets_right_parity(seed: int) -> None:
 
 
 @pytest.mark.parametrize("lost", long_except(("leg", "journal copy", "journal")))
-def test_writes_continue_when_the_target_of_a_copy_loses_hosts(lost: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.detach()
-        await cluster.attach("v", "m1")
-        sources, writers = by_role(cluster), Writers(cluster)
-        job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.RAID5, legs=4))
-        await cluster.until(
-            "copying", 60, lambda: sum(each.writable for each in parity_arrays(cluster, "m1")) == 2
-        )
-        volume = cluster.state_of("v")
-        change = volume.segments[0].change
-        assert change is not None
-        journal = hosts_of(cluster, volume.journals[-1])
-        legs = hosts_of(cluster, msgspec.structs.replace(volume.segments[0], legs=change.legs))
-        hosts = {
-            "leg": [host for host in legs if host not in journal][:1],
-            "journal copy": journal[:1],
-            "journal": journal,
-        }[lost]
-        assert sum(host in sources for host in hosts) <= 1
-        for host in hosts:
-            cluster.world.power_cut(host)
-        await asyncio.sleep(1)
-        await writers.progress(within_s=PARITY_TIMEOUT_S + 15)
-        cluster.power_on(*hosts)
-        assert not (await cluster.job(job)).error_code
-        await writers.stop()
-        assert not writers.errors
-        await verify(cluster)
-
-    run(body, hosts=7)
+@simulated(hosts=7)
+async def test_writes_continue_when_the_target_of_a_copy_loses_hosts(
+    cluster: SimCluster, lost: str
+) -> None:
+    await cluster.detach()
+    await cluster.attach("v", "m1")
+    sources, writers = by_role(cluster), Writers(cluster)
+    job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.RAID5, legs=4))
+    await cluster.until(
+        "copying", 60, lambda: sum(each.writable for each in parity_arrays(cluster, "m1")) == 2
+    )
+    volume = cluster.state_of("v")
+    change = volume.segments[0].change
+    assert change is not None
+    journal = hosts_of(cluster, volume.journals[-1])
+    legs = hosts_of(cluster, msgspec.structs.replace(volume.segments[0], legs=change.legs))
+    hosts = {
+        "leg": [host for host in legs if host not in journal][:1],
+        "journal copy": journal[:1],
+        "journal": journal,
+    }[lost]
+    assert sum(host in sources for host in hosts) <= 1
+    for host in hosts:
+        cluster.world.power_cut(host)
+    await asyncio.sleep(1)
+    await writers.progress(within_s=PARITY_TIMEOUT_S + 15)
+    cluster.power_on(*hosts)
+    assert not (await cluster.job(job)).error_code
+    await writers.stop()
+    assert not writers.errors
+    await verify(cluster)

@@ -4,7 +4,7 @@ import pytest
 
 from tests.sim.fixtures.pools import OLD, used
 from tests.sim.fixtures.snapshots import HEAD
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.units import MIB

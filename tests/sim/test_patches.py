@@ -7,7 +7,6 @@ import pytest
 from tests.sim import season, shapes, storm
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.releases import run_older
-from tests.sim.full_pass import compared
 from tests.sim.sharing import TWO_HOSTS
 from vastskyd.manager.derived import desired_state_builder
 from vastskyd.manager.service import Manager
@@ -25,8 +24,7 @@ def _always_patch(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def run(body: Any) -> None:
-    with compared():
-        shapes.simulate(body, lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
+    shapes.simulate(body, lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
 
 
 def deletes(patch: PatchDesiredState | PatchReport) -> bool:
@@ -95,9 +93,8 @@ def test_patches_match_under_random_faults(monkeypatch: pytest.MonkeyPatch, seed
 
     monkeypatch.setattr(agent, "report_patch", remembered)
     monkeypatch.setattr(Manager, "_take_report", checked)
-    with compared():
-        storm.run(seed, None)
-        for mode in season.Mode:
-            whole.clear()
-            season.run(seed, mode, 0.5)
+    storm.run(seed, None)
+    for mode in season.Mode:
+        whole.clear()
+        season.run(seed, mode, 0.5)
     assert matches == {True}

@@ -7,9 +7,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.pools import TWO_STORES, attach_idle, spacious, stall
 from tests.sim.fixtures.snapshots import HEAD, delay_next_step, fail_steps, make, message_of
-from tests.sim.fixtures.volumes import simulate
-from tests.sim.shapes import converged
-from tests.sim.shapes import simulate as simulate_shape
+from tests.sim.shapes import converged, simulate, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.errors import DeviceError, NoSpaceError, UnreachableError
@@ -29,84 +27,76 @@ def other_head(cluster: SimCluster) -> str:
 
 
 @pytest.mark.parametrize("is_attached", [True, False])
-def test_attach_waits_while_a_large_source_gets_its_pool(is_attached: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=256 * GIB), 3600)
-        if is_attached:
-            await cluster.attach(head="n1")
-        for host in cluster.world.hosts.values():
-            host.media[0].zero_bytes_s = 3 * MIB  # for more than 500 MiB of thin metadata
-        jobs = await clone_and_attach(cluster, "n2")
-        await asyncio.sleep(ATTACH_TIMEOUT_S + 10)
-        view = await cluster.volume("w")
-        assert view.clone_pending
-        assert not view.clone_obstacle
-        assert "it waits for its snapshot of volume v" in view.message
-        for job in jobs:
-            message = await message_of(cluster, job)
-            assert message == (
-                "source v: preparing extents on n1, n2; 1.1 GiB remaining to be zeroed"
-            )
-        attach = await cluster.job(jobs[1])
-        assert attach.state is JobState.DONE, attach.message
-        assert not (await cluster.volume("w")).clone_pending
-
-    simulate_shape(body, lambda: converged(1, 2, disks=1, disk_bytes=1024 * GIB))
+@simulated(lambda: converged(1, 2, disks=1, disk_bytes=1024 * GIB))
+async def test_attach_waits_while_a_large_source_gets_its_pool(
+    cluster: SimCluster, is_attached: bool
+) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=256 * GIB), 3600)
+    if is_attached:
+        await cluster.attach(head="n1")
+    for host in cluster.world.hosts.values():
+        host.media[0].zero_bytes_s = 3 * MIB  # for more than 500 MiB of thin metadata
+    jobs = await clone_and_attach(cluster, "n2")
+    await asyncio.sleep(ATTACH_TIMEOUT_S + 10)
+    view = await cluster.volume("w")
+    assert view.clone_pending
+    assert not view.clone_obstacle
+    assert "it waits for its snapshot of volume v" in view.message
+    for job in jobs:
+        message = await message_of(cluster, job)
+        assert message == ("source v: preparing extents on n1, n2; 1.1 GiB remaining to be zeroed")
+    attach = await cluster.job(jobs[1])
+    assert attach.state is JobState.DONE, attach.message
+    assert not (await cluster.volume("w")).clone_pending
 
 
-def test_attach_waits_for_a_slow_snapshot() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        delay_next_step(cluster, ATTACH_TIMEOUT_S + 30)
-        jobs = await clone_and_attach(cluster, other_head(cluster))
-        await asyncio.sleep(ATTACH_TIMEOUT_S + 10)
-        for job in jobs:
-            expected = f"source v: waiting for {HEAD} to update the thin pool"
-            assert await message_of(cluster, job) == expected
-        assert (await cluster.job(jobs[1])).state is JobState.DONE
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_attach_waits_for_a_slow_snapshot(cluster: SimCluster) -> None:
+    await attach_idle(cluster)
+    delay_next_step(cluster, ATTACH_TIMEOUT_S + 30)
+    jobs = await clone_and_attach(cluster, other_head(cluster))
+    await asyncio.sleep(ATTACH_TIMEOUT_S + 10)
+    for job in jobs:
+        expected = f"source v: waiting for {HEAD} to update the thin pool"
+        assert await message_of(cluster, job) == expected
+    assert (await cluster.job(jobs[1])).state is JobState.DONE
 
 
-def test_clone_has_no_write_that_follows_the_end_of_pending() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        source, head = cluster.world.hosts[HEAD], other_head(cluster)
-        assert await cluster.checker.write(HEAD, "v", 0)
-        before = await source.read("v", 0)
-        delay_next_step(cluster, 20.0)
-        await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+@simulated(spacious)
+async def test_clone_has_no_write_that_follows_the_end_of_pending(cluster: SimCluster) -> None:
+    await attach_idle(cluster)
+    source, head = cluster.world.hosts[HEAD], other_head(cluster)
+    assert await cluster.checker.write(HEAD, "v", 0)
+    before = await source.read("v", 0)
+    delay_next_step(cluster, 20.0)
+    await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
 
-        async def exists() -> bool:
-            return not (await cluster.volume("w")).clone_pending
+    async def exists() -> bool:
+        return not (await cluster.volume("w")).clone_pending
 
-        await cluster.until("the snapshot exists", 60, exists)
-        assert await cluster.checker.write(HEAD, "v", 0)
-        await cluster.attach("w", head)
-        assert await cluster.world.hosts[head].read("w", 0) == before != await source.read("v", 0)
-
-    simulate(body, spacious)
+    await cluster.until("the snapshot exists", 60, exists)
+    assert await cluster.checker.write(HEAD, "v", 0)
+    await cluster.attach("w", head)
+    assert await cluster.world.hosts[head].read("w", 0) == before != await source.read("v", 0)
 
 
 @pytest.mark.parametrize("fault", ["head", "step"])
-def test_attach_fails_with_the_fault_of_the_source(fault: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        fail_steps(cluster, 1000)
-        _, job = await clone_and_attach(cluster, other_head(cluster))
-        if fault == "head":
-            cluster.world.power_cut(HEAD)
-        async with asyncio.timeout(2 * ATTACH_TIMEOUT_S):
-            job = await cluster.job(job)
-        assert job.state is JobState.FAILED
-        reason = f"its head {HEAD} is unreachable" if fault == "head" else "pools.take_step"
-        assert "its source v is unavailable: " in job.message
-        assert reason in job.message
-        assert "volume show v" in job.hint
-        assert job.error_code == (UnreachableError if fault == "head" else DeviceError).code
-        assert reason in (await cluster.volume("w")).clone_obstacle
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_attach_fails_with_the_fault_of_the_source(cluster: SimCluster, fault: str) -> None:
+    await attach_idle(cluster)
+    fail_steps(cluster, 1000)
+    _, job = await clone_and_attach(cluster, other_head(cluster))
+    if fault == "head":
+        cluster.world.power_cut(HEAD)
+    async with asyncio.timeout(2 * ATTACH_TIMEOUT_S):
+        job = await cluster.job(job)
+    assert job.state is JobState.FAILED
+    reason = f"its head {HEAD} is unreachable" if fault == "head" else "pools.take_step"
+    assert "its source v is unavailable: " in job.message
+    assert reason in job.message
+    assert "volume show v" in job.hint
+    assert job.error_code == (UnreachableError if fault == "head" else DeviceError).code
+    assert reason in (await cluster.volume("w")).clone_obstacle
 
 
 def test_attach_fails_when_the_pool_of_the_source_fills() -> None:

@@ -15,7 +15,8 @@ from tests.sim.fixtures.snapshots import (
     message_of,
     take,
 )
-from tests.sim.fixtures.volumes import at_the_end, simulate
+from tests.sim.fixtures.volumes import at_the_end
+from tests.sim.shapes import simulated
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError, NoSpaceError
@@ -41,141 +42,127 @@ async def only_snapshot(cluster: SimCluster) -> views.SnapshotView:
 @pytest.mark.parametrize(
     "request_", [take(), requests.CloneVolume(volume="v", name="w")], ids=["snapshot", "clone"]
 )
-def test_volume_is_not_resized_before_an_earlier_snapshot(request_: Record) -> None:
+@simulated(spacious)
+async def test_volume_is_not_resized_before_an_earlier_snapshot(
+    cluster: SimCluster, request_: Record
+) -> None:
     """The snapshot has the size at its request, and would truncate a file system that has grown."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attach_thin(cluster, 2, 40 * MIB)
-        fail_steps(cluster, 12)
-        job = await cluster.start_job(request_)
-        step = cluster.state_of("v").pool.last
-        await cluster.do(requests.GrowVolume(volume="v", size_bytes=80 * MIB))
-        assert all(each.number > step for each in cluster.state_of("v").pool.steps)
-        assert (await cluster.job(job)).state is JobState.DONE
-
-    simulate(body, spacious)
+    await attach_thin(cluster, 2, 40 * MIB)
+    fail_steps(cluster, 12)
+    job = await cluster.start_job(request_)
+    step = cluster.state_of("v").pool.last
+    await cluster.do(requests.GrowVolume(volume="v", size_bytes=80 * MIB))
+    assert all(each.number > step for each in cluster.state_of("v").pool.steps)
+    assert (await cluster.job(job)).state is JobState.DONE
 
 
-def test_snapshot_is_pending_until_it_exists() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        delay_next_step(cluster, 20.0)
-        job = await cluster.start_job(take())
-        assert (await only_snapshot(cluster)).pending
-        assert "preparing extents" in await message_of(cluster, job)
-        await cluster.until("it has space", 20, lambda: cluster.state_of("v").pool.mapped)
-        await asyncio.sleep(10)
-        assert (await only_snapshot(cluster)).pending
-        assert HEAD in await message_of(cluster, job)
-        assert "snapshot-created" not in await cluster.events()
-        assert await cluster.checker.write(HEAD, "v", 0)
-        written_s = wall_s()
-        assert (await cluster.job(job)).state is JobState.DONE
-        snapshot = await only_snapshot(cluster)
-        assert not snapshot.pending
-        assert written_s < snapshot.made_s <= wall_s()
-        assert (await cluster.events()).count("snapshot-created") == 1
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_snapshot_is_pending_until_it_exists(cluster: SimCluster) -> None:
+    await attach_idle(cluster)
+    delay_next_step(cluster, 20.0)
+    job = await cluster.start_job(take())
+    assert (await only_snapshot(cluster)).pending
+    assert "preparing extents" in await message_of(cluster, job)
+    await cluster.until("it has space", 20, lambda: cluster.state_of("v").pool.mapped)
+    await asyncio.sleep(10)
+    assert (await only_snapshot(cluster)).pending
+    assert HEAD in await message_of(cluster, job)
+    assert "snapshot-created" not in await cluster.events()
+    assert await cluster.checker.write(HEAD, "v", 0)
+    written_s = wall_s()
+    assert (await cluster.job(job)).state is JobState.DONE
+    snapshot = await only_snapshot(cluster)
+    assert not snapshot.pending
+    assert written_s < snapshot.made_s <= wall_s()
+    assert (await cluster.events()).count("snapshot-created") == 1
 
 
-def test_pending_snapshot_is_no_rollback_target() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        job = await cluster.start_job(take())
-        with pytest.raises(ConflictError, match="does not exist yet"):
-            await cluster.ask(requests.RollBackVolume(volume="v", snapshot="monday"))
-        await cluster.job(job)
-        assert not (await only_snapshot(cluster)).pending
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_pending_snapshot_is_no_rollback_target(cluster: SimCluster) -> None:
+    await cluster.create()
+    job = await cluster.start_job(take())
+    with pytest.raises(ConflictError, match="does not exist yet"):
+        await cluster.ask(requests.RollBackVolume(volume="v", snapshot="monday"))
+    await cluster.job(job)
+    assert not (await only_snapshot(cluster)).pending
 
 
-def test_snapshot_of_a_stalled_volume_is_refused() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        await make(cluster)
-        await stall(cluster)
-        for request in (take("two"), requests.CloneVolume(volume="v", name="w")):
-            with pytest.raises(NoSpaceError, match="is full, and cannot grow"):
-                await cluster.ask(request)
-        await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
-        await cluster.until("writes continue", 30, lambda: not busy(cluster))
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, tight)
+@simulated(tight)
+async def test_snapshot_of_a_stalled_volume_is_refused(cluster: SimCluster) -> None:
+    await attach_idle(cluster)
+    await make(cluster)
+    await stall(cluster)
+    for request in (take("two"), requests.CloneVolume(volume="v", name="w")):
+        with pytest.raises(NoSpaceError, match="is full, and cannot grow"):
+            await cluster.ask(request)
+    await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
+    await cluster.until("writes continue", 30, lambda: not busy(cluster))
+    await at_the_end(cluster, HEAD)
 
 
-def test_pending_snapshot_fails_when_its_pool_fills() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        await make(cluster)
-        delay_next_step(cluster, 20.0)
-        job = await cluster.start_job(take("two"))
-        await stall(cluster)
-        async with asyncio.timeout(30):
-            assert (await cluster.job(job)).error_code == NoSpaceError.code
-        await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
-        await cluster.until("writes continue", 60, lambda: not busy(cluster))
-        assert not (await cluster.volume("v")).snapshots
-        await at_the_end(cluster, HEAD)
-
-    simulate(body, tight)
+@simulated(tight)
+async def test_pending_snapshot_fails_when_its_pool_fills(cluster: SimCluster) -> None:
+    await attach_idle(cluster)
+    await make(cluster)
+    delay_next_step(cluster, 20.0)
+    job = await cluster.start_job(take("two"))
+    await stall(cluster)
+    async with asyncio.timeout(30):
+        assert (await cluster.job(job)).error_code == NoSpaceError.code
+    await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
+    await cluster.until("writes continue", 60, lambda: not busy(cluster))
+    assert not (await cluster.volume("v")).snapshots
+    await at_the_end(cluster, HEAD)
 
 
-def test_schedule_reports_once_that_it_cannot_create_a_snapshot() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        await make(cluster)
-        await stall(cluster)
-        await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=60))
-        await asyncio.sleep(130)
-        assert "gets no snapshots by its schedule: its pool is full" in await problems(cluster)
-        assert (await cluster.events()).count("snapshot-failed") == 1
-        await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
+@simulated(tight)
+async def test_schedule_reports_once_that_it_cannot_create_a_snapshot(cluster: SimCluster) -> None:
+    await attach_idle(cluster)
+    await make(cluster)
+    await stall(cluster)
+    await cluster.ask(requests.SetSnapshotSchedule(volume="v", every_s=60))
+    await asyncio.sleep(130)
+    assert "gets no snapshots by its schedule: its pool is full" in await problems(cluster)
+    assert (await cluster.events()).count("snapshot-failed") == 1
+    await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
 
-        async def is_created() -> bool:
-            return (await cluster.events()).count("snapshot-created") == 2
+    async def is_created() -> bool:
+        return (await cluster.events()).count("snapshot-created") == 2
 
-        await cluster.until("the schedule continues", 60, is_created)
-        assert "gets no snapshots" not in await problems(cluster)
-
-    simulate(body, tight)
+    await cluster.until("the schedule continues", 60, is_created)
+    assert "gets no snapshots" not in await problems(cluster)
 
 
-def test_deletion_passes_a_clone_that_waits_for_space() -> None:
+@simulated(tight)
+async def test_deletion_passes_a_clone_that_waits_for_space(cluster: SimCluster) -> None:
     """The snapshot is attached, and has to be detached first."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.join("s3", *TWO_STORES["s1"][0], disks=1, disk_bytes=64 * MIB)
-        await attach_idle(cluster)
-        await make(cluster)
-        await cluster.do(requests.AttachSnapshot(volume="v", snapshot="monday"))
-        delay_next_step(cluster, 20.0)
-        clone = await cluster.start_job(requests.CloneVolume(volume="v", name="w", copies=1))
-        await stall(cluster)
-        await cluster.do(requests.DetachSnapshot(volume="v", snapshot="monday"), 60)
-        await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
-        await cluster.until("writes continue", 30, lambda: not busy(cluster))
-        async with asyncio.timeout(120):
-            assert (await cluster.job(clone)).state is JobState.DONE
-
-    simulate(body, tight)
+    await cluster.join("s3", *TWO_STORES["s1"][0], disks=1, disk_bytes=64 * MIB)
+    await attach_idle(cluster)
+    await make(cluster)
+    await cluster.do(requests.AttachSnapshot(volume="v", snapshot="monday"))
+    delay_next_step(cluster, 20.0)
+    clone = await cluster.start_job(requests.CloneVolume(volume="v", name="w", copies=1))
+    await stall(cluster)
+    await cluster.do(requests.DetachSnapshot(volume="v", snapshot="monday"), 60)
+    await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
+    await cluster.until("writes continue", 30, lambda: not busy(cluster))
+    async with asyncio.timeout(120):
+        assert (await cluster.job(clone)).state is JobState.DONE
 
 
-def test_snapshot_keeps_its_time_when_the_manager_learns_of_it_late() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        await make(cluster, "first")
-        delay_next_step(cluster, 5.0)
-        requested_s = wall_s()
-        job = await cluster.start_job(take())
-        await asyncio.sleep(2)
-        cluster.world.power_cut(cluster.manager)
-        await asyncio.sleep(60)
-        cluster.power_on(cluster.manager)
-        await cluster.job(job)
-        made_s = (await cluster.volume("v")).snapshots[1].made_s
-        assert requested_s + 5 <= made_s < requested_s + 10
-
-    simulate(body, spacious)
+@simulated(spacious)
+async def test_snapshot_keeps_its_time_when_the_manager_learns_of_it_late(
+    cluster: SimCluster,
+) -> None:
+    await attach_idle(cluster)
+    await make(cluster, "first")
+    delay_next_step(cluster, 5.0)
+    requested_s = wall_s()
+    job = await cluster.start_job(take())
+    await asyncio.sleep(2)
+    cluster.world.power_cut(cluster.manager)
+    await asyncio.sleep(60)
+    cluster.power_on(cluster.manager)
+    await cluster.job(job)
+    made_s = (await cluster.volume("v")).snapshots[1].made_s
+    assert requested_s + 5 <= made_s < requested_s + 10

@@ -8,6 +8,7 @@ from tests.sim import shapes
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import SLOW_POLICY, slow_clones
 from tests.sim.hypervisors import SimHost
+from tests.sim.shapes import simulated
 from tests.sim.sharing import HEADS, TWO_HOSTS
 from vastskyd.drivers.proxmox import handle
 from vastskyd.model.api import requests
@@ -35,16 +36,16 @@ async def start_guest(cluster: SimCluster) -> None:
 @pytest.mark.parametrize(
     "activation", [("claim",), ("share",), ("share", "a")], ids=["guest", "template", "snapshot"]
 )
-def test_disk_of_a_dead_node_is_activated_on_another(activation: tuple[str, ...]) -> None:
-    async def main(cluster: SimCluster) -> None:
-        await start_guest(cluster)
-        with pytest.raises(BusyError, match="is in use"):
-            await call(cluster, "h2", "claim")
-        cluster.world.power_cut("h1")
-        await call(cluster, "h2", *activation)
-        assert await cluster.checker.read("h2", "v", 0)
-
-    shapes.simulate(main, lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
+@simulated(lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
+async def test_disk_of_a_dead_node_is_activated_on_another(
+    cluster: SimCluster, activation: tuple[str, ...]
+) -> None:
+    await start_guest(cluster)
+    with pytest.raises(BusyError, match="is in use"):
+        await call(cluster, "h2", "claim")
+    cluster.world.power_cut("h1")
+    await call(cluster, "h2", *activation)
+    assert await cluster.checker.read("h2", "v", 0)
 
 
 @pytest.mark.default_cases("source")
@@ -71,46 +72,42 @@ def test_disk_of_a_dead_node_is_deleted(shape: Shape, dead: str) -> None:
 @pytest.mark.default_cases("recovered")
 @pytest.mark.parametrize("first", ["h1", "h2"], ids=["recovered", "elsewhere"])
 @slow_clones
-def test_linked_clone_outlives_the_node_with_its_template(first: str) -> None:
-    async def main(cluster: SimCluster) -> None:
-        options = {"shared": True, "for_guest": True, "labels": ("proxmox=s",)}
-        await cluster.do(requests.CreateVolume(name="base", size_bytes=16 * MIB, **options))
-        await handle(SimHost(cluster, "h1"), "share", "base")
-        await cluster.world.hosts["h1"].write("base", 15, 7)
-        await cluster.start_job(requests.CloneVolume(volume="base", name="v"))
-        await call(cluster, first, "claim")
-        cluster.world.power_cut("h1")
-        async with asyncio.timeout(75):  # the HA manager starts a guest only twice on a node
-            await handle(SimHost(cluster, "h2"), "claim", "v")
-            assert await cluster.world.hosts["h2"].read("v", 15) == 7
-
-    shapes.simulate(main, lambda: SimCluster(1, HEADS, disk_bytes=GIB, policy=SLOW_POLICY))
-
-
-def test_release_waits_for_qemu_to_exit() -> None:
-    async def main(cluster: SimCluster) -> None:
-        await start_guest(cluster)
-        await call(cluster, "h2", "migrate")
-        cluster.world.hosts["h2"].mount("v", "target")
-        await asyncio.wait_for(call(cluster, "h2", "unshare"), 5)
-        with pytest.raises(BusyError, match="in use on h2"):
-            await call(cluster, "h2", "release")
-        releasing = cluster.spawn(call(cluster, "h2", "release"))
-        await asyncio.sleep(5)
-        cluster.world.hosts["h2"].unmount("v", "target")
-        await releasing
-        assert [user.node for user in (await cluster.volume("v")).users] == ["h1"]
-
-    shapes.simulate(main, lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
+@simulated(lambda: SimCluster(1, HEADS, disk_bytes=GIB, policy=SLOW_POLICY))
+async def test_linked_clone_outlives_the_node_with_its_template(
+    cluster: SimCluster, first: str
+) -> None:
+    options = {"shared": True, "for_guest": True, "labels": ("proxmox=s",)}
+    await cluster.do(requests.CreateVolume(name="base", size_bytes=16 * MIB, **options))
+    await handle(SimHost(cluster, "h1"), "share", "base")
+    await cluster.world.hosts["h1"].write("base", 15, 7)
+    await cluster.start_job(requests.CloneVolume(volume="base", name="v"))
+    await call(cluster, first, "claim")
+    cluster.world.power_cut("h1")
+    async with asyncio.timeout(75):  # the HA manager starts a guest only twice on a node
+        await handle(SimHost(cluster, "h2"), "claim", "v")
+        assert await cluster.world.hosts["h2"].read("v", 15) == 7
 
 
-def test_active_disk_is_activated_without_the_manager() -> None:
-    async def main(cluster: SimCluster) -> None:
-        await start_guest(cluster)
-        cluster.world.power_cut("m")
-        await call(cluster, "h1", "claim")
-        for host, operation in (("h2", "claim"), ("h1", "migrate")):
-            with pytest.raises(UnreachableError):
-                await handle(SimHost(cluster, host), operation, "v")
+@simulated(lambda: SimCluster(1, TWO_HOSTS, disk_bytes=GIB))
+async def test_release_waits_for_qemu_to_exit(cluster: SimCluster) -> None:
+    await start_guest(cluster)
+    await call(cluster, "h2", "migrate")
+    cluster.world.hosts["h2"].mount("v", "target")
+    await asyncio.wait_for(call(cluster, "h2", "unshare"), 5)
+    with pytest.raises(BusyError, match="in use on h2"):
+        await call(cluster, "h2", "release")
+    releasing = cluster.spawn(call(cluster, "h2", "release"))
+    await asyncio.sleep(5)
+    cluster.world.hosts["h2"].unmount("v", "target")
+    await releasing
+    assert [user.node for user in (await cluster.volume("v")).users] == ["h1"]
 
-    shapes.simulate(main, lambda: SimCluster(1, HEADS, disk_bytes=GIB))
+
+@simulated(lambda: SimCluster(1, HEADS, disk_bytes=GIB))
+async def test_active_disk_is_activated_without_the_manager(cluster: SimCluster) -> None:
+    await start_guest(cluster)
+    cluster.world.power_cut("m")
+    await call(cluster, "h1", "claim")
+    for host, operation in (("h2", "claim"), ("h1", "migrate")):
+        with pytest.raises(UnreachableError):
+            await handle(SimHost(cluster, host), operation, "v")

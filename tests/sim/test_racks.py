@@ -5,9 +5,9 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.protection import has_problems, hosts
 from tests.sim.fixtures.rebalancing import KINDS, REBALANCE, second_run_moves_nothing
-from tests.sim.fixtures.volumes import simulate
 from tests.sim.moves import plan
 from tests.sim.served import problem_kinds
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.units import MIB
@@ -43,15 +43,13 @@ def test_rebalancing_separates_the_legs(kind: str) -> None:
     simulate(body, lambda: hosts(5 if kind == "raid5" else 3, disk_bytes=512 * MIB))
 
 
-def test_a_rack_without_suitable_disks_is_no_alternative() -> None:
-    async def body(cluster: SimCluster) -> None:
-        for node in ("n1", "n2"):
-            disk = cluster.state().disks_of(node)[0].id
-            await cluster.ask(requests.SetDiskClass(disk=disk, disk_class="fast"))
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, disk_class="fast"))
-        await cluster.create("three", 16 * MIB, copies=3)
-        await set_racks(cluster, {"n1": "a", "n2": "a", "n3": "b"})
-        assert not await problem_kinds(cluster)
-        assert not (await plan(cluster)).legs
-
-    simulate(body, lambda: hosts(3))
+@simulated(lambda: hosts(3))
+async def test_a_rack_without_suitable_disks_is_no_alternative(cluster: SimCluster) -> None:
+    for node in ("n1", "n2"):
+        disk = cluster.state().disks_of(node)[0].id
+        await cluster.ask(requests.SetDiskClass(disk=disk, disk_class="fast"))
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, disk_class="fast"))
+    await cluster.create("three", 16 * MIB, copies=3)
+    await set_racks(cluster, {"n1": "a", "n2": "a", "n3": "b"})
+    assert not await problem_kinds(cluster)
+    assert not (await plan(cluster)).legs

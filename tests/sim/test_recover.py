@@ -7,8 +7,9 @@ import pytest
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, Shape, SimCluster
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import heard, lose, recover, says_so, writes_go_on
-from tests.sim.fixtures.volumes import at_the_end, attached, health, simulate, writing
+from tests.sim.fixtures.volumes import at_the_end, attached, health, writing
 from tests.sim.health import faults
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests
@@ -67,28 +68,25 @@ def in_doubt(cluster: SimCluster, name: str) -> bool:
     return any(segment.in_doubt for segment in cluster.state_of(name).segments)
 
 
-def test_nothing_is_touched_by_a_manager_without_records() -> None:
+@simulated(lambda: SimCluster(3, TOGETHER))
+async def test_nothing_is_touched_by_a_manager_without_records(cluster: SimCluster) -> None:
     """Not even when every daemon begins anew meanwhile."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "n2")
-        await lose(cluster)
-        stood = {name: cluster.stacks(name) for name in cluster.world.hosts}
-        servers = {h.name: list(h.servers) for h in cluster.world.hosts.values()}
-        for name in list(cluster.world.hosts):
-            cluster.world.kill_daemon(name)
-        await asyncio.sleep(60)
-        await writes_go_on(cluster)
-        assert {name: cluster.stacks(name) for name in cluster.world.hosts} == stood
-        assert {h.name: list(h.servers) for h in cluster.world.hosts.values()} == servers
-        with pytest.raises(ConflictError, match="no records"):
-            await cluster.ask(requests.ListVolumes())
-        await recover(cluster)
-        await writes_go_on(cluster)
-        assert {name: cluster.stacks(name) for name in cluster.world.hosts} == stood
-        await at_the_end(cluster, "n2")
-
-    simulate(body, lambda: SimCluster(3, TOGETHER))
+    await attached(cluster, 2, "n2")
+    await lose(cluster)
+    stood = {name: cluster.stacks(name) for name in cluster.world.hosts}
+    servers = {h.name: list(h.servers) for h in cluster.world.hosts.values()}
+    for name in list(cluster.world.hosts):
+        cluster.world.kill_daemon(name)
+    await asyncio.sleep(60)
+    await writes_go_on(cluster)
+    assert {name: cluster.stacks(name) for name in cluster.world.hosts} == stood
+    assert {h.name: list(h.servers) for h in cluster.world.hosts.values()} == servers
+    with pytest.raises(ConflictError, match="no records"):
+        await cluster.ask(requests.ListVolumes())
+    await recover(cluster)
+    await writes_go_on(cluster)
+    assert {name: cluster.stacks(name) for name in cluster.world.hosts} == stood
+    await at_the_end(cluster, "n2")
 
 
 @pytest.mark.parametrize("seed", long_except(range(3), 0))
@@ -162,208 +160,191 @@ def legs_there(cluster: SimCluster, node: str) -> bool:
 
 @pytest.mark.parametrize("when", ["held", "degraded"])
 @pytest.mark.parametrize("copies", long_except([2, 3], 2))
-def test_records_lost_while_a_leg_was_offline(copies: int, when: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, copies, "h2")
-        cluster.world.power_cut("s2")
-        if when == "degraded":
-            await writes_go_on(cluster, 60)
-        await lose(cluster)
-        cluster.power_on("s2")
-        found = await recover(cluster)
-        assert not found.missing
+@simulated(lambda: SimCluster(23))
+async def test_records_lost_while_a_leg_was_offline(
+    cluster: SimCluster, copies: int, when: str
+) -> None:
+    await attached(cluster, copies, "h2")
+    cluster.world.power_cut("s2")
+    if when == "degraded":
         await writes_go_on(cluster, 60)
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(23))
-
-
-def test_a_head_that_died_before_the_recovery_has_its_volume_back() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3, "h2")
-        cluster.world.power_cut("h2")
-        await asyncio.sleep(LEG_TIMEOUT_S)
-        await lose(cluster)
-        cluster.power_on("h2")
-        await recover(cluster)
-        await cluster.until("attached", 60, lambda: cluster.attached_on("v") == "h2")
-        for task in cluster.checker.tasks:
-            task.cancel()
-        writing(cluster, "h2")
-        await writes_go_on(cluster)
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(5))
+    await lose(cluster)
+    cluster.power_on("s2")
+    found = await recover(cluster)
+    assert not found.missing
+    await writes_go_on(cluster, 60)
+    await at_the_end(cluster, "h2")
 
 
-def test_head_cut_off_from_the_manager_keeps_its_volume() -> None:
+@simulated(lambda: SimCluster(5))
+async def test_a_head_that_died_before_the_recovery_has_its_volume_back(
+    cluster: SimCluster,
+) -> None:
+    await attached(cluster, 3, "h2")
+    cluster.world.power_cut("h2")
+    await asyncio.sleep(LEG_TIMEOUT_S)
+    await lose(cluster)
+    cluster.power_on("h2")
+    await recover(cluster)
+    await cluster.until("attached", 60, lambda: cluster.attached_on("v") == "h2")
+    for task in cluster.checker.tasks:
+        task.cancel()
+    writing(cluster, "h2")
+    await writes_go_on(cluster)
+    await at_the_end(cluster, "h2")
+
+
+@simulated(lambda: SimCluster(5))
+async def test_head_cut_off_from_the_manager_keeps_its_volume(cluster: SimCluster) -> None:
     """It is in use there all the time: the export servers say so."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "h2")
-        await lose(cluster)
-        cluster.world.network.cut_control("h1", "h2")
-        await recover(cluster, without=("h2",))
-        volume = cluster.state_of("v")
-        assert volume.attachment is not None
-        assert (volume.attachment.head, volume.attachment.state) == (
-            "h2",
-            AttachmentState.ATTACHED,
-        )
-        await asyncio.sleep(REBUILD_DELAY_S + 10)
-        await writes_go_on(cluster)
-        cluster.world.heal()
-        await asyncio.sleep(5)
-        await writes_go_on(cluster)
-        await cluster.ask(requests.BeginRecovery())
-        await recover(cluster)
-        await writes_go_on(cluster)
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(5))
+    await attached(cluster, 2, "h2")
+    await lose(cluster)
+    cluster.world.network.cut_control("h1", "h2")
+    await recover(cluster, without=("h2",))
+    volume = cluster.state_of("v")
+    assert volume.attachment is not None
+    assert (volume.attachment.head, volume.attachment.state) == (
+        "h2",
+        AttachmentState.ATTACHED,
+    )
+    await asyncio.sleep(REBUILD_DELAY_S + 10)
+    await writes_go_on(cluster)
+    cluster.world.heal()
+    await asyncio.sleep(5)
+    await writes_go_on(cluster)
+    await cluster.ask(requests.BeginRecovery())
+    await recover(cluster)
+    await writes_go_on(cluster)
+    await at_the_end(cluster, "h2")
 
 
-def test_storage_host_cut_off_from_the_manager_keeps_serving() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3, "h2")
-        await lose(cluster)
-        cluster.world.network.cut_control("h1", "s1")
-        await recover(cluster, without=("s1",))
-        await cluster.until("sure of it", 20, lambda: not in_doubt(cluster, "v"))
-        await asyncio.sleep(REBUILD_DELAY_S + 10)
-        await writes_go_on(cluster)
-        assert {leg.state for _, _, leg in cluster.state().legs()} == {LegState.IN_SYNC}
-        cluster.world.heal()
-        await asyncio.sleep(5)
-        await cluster.ask(requests.BeginRecovery())
-        await recover(cluster)
-        assert not {"leg-lost", "leg-replaced"} & set(await cluster.events())
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(5))
+@simulated(lambda: SimCluster(5))
+async def test_storage_host_cut_off_from_the_manager_keeps_serving(cluster: SimCluster) -> None:
+    await attached(cluster, 3, "h2")
+    await lose(cluster)
+    cluster.world.network.cut_control("h1", "s1")
+    await recover(cluster, without=("s1",))
+    await cluster.until("sure of it", 20, lambda: not in_doubt(cluster, "v"))
+    await asyncio.sleep(REBUILD_DELAY_S + 10)
+    await writes_go_on(cluster)
+    assert {leg.state for _, _, leg in cluster.state().legs()} == {LegState.IN_SYNC}
+    cluster.world.heal()
+    await asyncio.sleep(5)
+    await cluster.ask(requests.BeginRecovery())
+    await recover(cluster)
+    assert not {"leg-lost", "leg-replaced"} & set(await cluster.events())
+    await at_the_end(cluster, "h2")
 
 
-def test_move_in_progress_is_not_undone() -> None:
+@simulated(lambda: SimCluster(9))
+async def test_move_in_progress_is_not_undone(cluster: SimCluster) -> None:
     """The head that is fenced stays so: its volume goes where it is attached next."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "h1")
-        cluster.world.partition("h2", "s1", "s2", "s3")
-        store = cluster.world.stores["h1"]
-        before = cluster.state_of("v").epoch
-        await asyncio.sleep(1)
-        cluster.world.heal()
-        await cluster.until("online", 20, lambda: health(cluster, "redundant"))
-        await cluster.start_job(requests.FailoverVolume(volume="v", head="h2"))
-        await asyncio.sleep(0.05)
-        cluster.world.kill_daemon("h1")
-        store.lose()
-        await cluster.until("the manager says so", 20, lambda: says_so(cluster))
-        await recover(cluster)
-        assert cluster.state_of("v").epoch >= before
-        if not cluster.owner("v"):
-            await cluster.attach(head="h2")
-        head = cluster.owner("v")
-        await cluster.until("attached", 60, lambda: cluster.attached_on("v") == head)
-        for task in cluster.checker.tasks:
-            task.cancel()
-        await cluster.checker.read_all(head, "v")
-        await at_the_end(cluster, head)
-
-    simulate(body, lambda: SimCluster(9))
+    await attached(cluster, 2, "h1")
+    cluster.world.partition("h2", "s1", "s2", "s3")
+    store = cluster.world.stores["h1"]
+    before = cluster.state_of("v").epoch
+    await asyncio.sleep(1)
+    cluster.world.heal()
+    await cluster.until("online", 20, lambda: health(cluster, "redundant"))
+    await cluster.start_job(requests.FailoverVolume(volume="v", head="h2"))
+    await asyncio.sleep(0.05)
+    cluster.world.kill_daemon("h1")
+    store.lose()
+    await cluster.until("the manager says so", 20, lambda: says_so(cluster))
+    await recover(cluster)
+    assert cluster.state_of("v").epoch >= before
+    if not cluster.owner("v"):
+        await cluster.attach(head="h2")
+    head = cluster.owner("v")
+    await cluster.until("attached", 60, lambda: cluster.attached_on("v") == head)
+    for task in cluster.checker.tasks:
+        task.cancel()
+    await cluster.checker.read_all(head, "v")
+    await at_the_end(cluster, head)
 
 
-def test_a_deleted_volume_does_not_come_back() -> None:
+@simulated(lambda: SimCluster(9))
+async def test_a_deleted_volume_does_not_come_back(cluster: SimCluster) -> None:
     """A host was away when it was deleted, and is back for the recovery."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create("gone", copies=3)
-        await cluster.create("kept", copies=2)
-        cluster.world.power_cut("s1")
-        await asyncio.sleep(10)
-        await cluster.delete("gone")
-        await asyncio.sleep(20)
-        before = await lose(cluster)
-        assert any(extent.disk for extent in before.extents.values())
-        cluster.power_on("s1")
-        found = await recover(cluster)
-        assert [volume.name for volume in found.volumes] == ["kept"]
-        await cluster.delete("kept")
-        await cluster.nothing_left()
-
-    simulate(body, lambda: SimCluster(9))
+    await cluster.create("gone", copies=3)
+    await cluster.create("kept", copies=2)
+    cluster.world.power_cut("s1")
+    await asyncio.sleep(10)
+    await cluster.delete("gone")
+    await asyncio.sleep(20)
+    before = await lose(cluster)
+    assert any(extent.disk for extent in before.extents.values())
+    cluster.power_on("s1")
+    found = await recover(cluster)
+    assert [volume.name for volume in found.volumes] == ["kept"]
+    await cluster.delete("kept")
+    await cluster.nothing_left()
 
 
-def test_a_replaced_leg_does_not_come_back() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "h2")
-        cluster.world.power_cut("s1")
-        await cluster.until("replaced", 120, lambda: not legs_there(cluster, "s1"))
-        await cluster.until("redundant", 120, cluster.redundant)
-        before = await lose(cluster)
-        cluster.power_on("s1")
-        await recover(cluster)
-        assert legs(cluster.state()) == legs(before)
-        await writes_go_on(cluster)
-        await cluster.until("wiped", 60, lambda: not released(cluster))
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(13))
+@simulated(lambda: SimCluster(13))
+async def test_a_replaced_leg_does_not_come_back(cluster: SimCluster) -> None:
+    await attached(cluster, 2, "h2")
+    cluster.world.power_cut("s1")
+    await cluster.until("replaced", 120, lambda: not legs_there(cluster, "s1"))
+    await cluster.until("redundant", 120, cluster.redundant)
+    before = await lose(cluster)
+    cluster.power_on("s1")
+    await recover(cluster)
+    assert legs(cluster.state()) == legs(before)
+    await writes_go_on(cluster)
+    await cluster.until("wiped", 60, lambda: not released(cluster))
+    await at_the_end(cluster, "h2")
 
 
 def released(cluster: SimCluster) -> list[str]:
     return [e.id for e in cluster.state().extents.values() if e.state == "released"]
 
 
-def test_forced_recovery_continues_without_missing_hosts() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=2)
-        await cluster.attach(head="h2")
-        for number in range(20):
-            assert await cluster.checker.write("h2", "v", number)
-        await cluster.detach()
-        away = next(name for name in ("s1", "s2", "s3") if legs_there(cluster, name))
-        cluster.world.power_cut(away)
-        await lose(cluster)
-        await recover(cluster, without=(away,))
-        await cluster.attach(head="h2", force=True)
-        await cluster.checker.read_all("h2", "v")
-        await cluster.until("rebuilt elsewhere", 120, cluster.redundant)
-        cluster.power_on(away)
-        await asyncio.sleep(5)
-        await cluster.ask(requests.BeginRecovery())
-        await recover(cluster)
-        states = {leg.state for _, _, leg in cluster.state().legs()}
-        assert states == {LegState.IN_SYNC}
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(2))
+@simulated(lambda: SimCluster(2))
+async def test_forced_recovery_continues_without_missing_hosts(cluster: SimCluster) -> None:
+    await cluster.create(copies=2)
+    await cluster.attach(head="h2")
+    for number in range(20):
+        assert await cluster.checker.write("h2", "v", number)
+    await cluster.detach()
+    away = next(name for name in ("s1", "s2", "s3") if legs_there(cluster, name))
+    cluster.world.power_cut(away)
+    await lose(cluster)
+    await recover(cluster, without=(away,))
+    await cluster.attach(head="h2", force=True)
+    await cluster.checker.read_all("h2", "v")
+    await cluster.until("rebuilt elsewhere", 120, cluster.redundant)
+    cluster.power_on(away)
+    await asyncio.sleep(5)
+    await cluster.ask(requests.BeginRecovery())
+    await recover(cluster)
+    states = {leg.state for _, _, leg in cluster.state().legs()}
+    assert states == {LegState.IN_SYNC}
+    await at_the_end(cluster, "h2")
 
 
 @pytest.mark.parametrize("lost", [False, True])
-def test_recovery_without_disk_space_changes_nothing(lost: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "h2")
-        before = cluster.state()
-        if lost:
-            await lose(cluster, damaged=True)
-        else:
-            await cluster.ask(requests.BeginRecovery())
-        cluster.world.full_stores["h1"] = None
-        with pytest.raises(NoSpaceError, match="new records"):
-            await recover(cluster)
-        await writes_go_on(cluster)
-        assert not cluster.world.stores["h1"].kept
-        cluster.world.full_stores.clear()
-        if lost:
-            await recover(cluster)
-        else:
-            cluster.world.kill_daemon("h1")  # and with a restart the old ones count
-            await cluster.until("it is back", 60, lambda: is_back(cluster))
-        assert legs(cluster.state()) == legs(before)
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(4))
+@simulated(lambda: SimCluster(4))
+async def test_recovery_without_disk_space_changes_nothing(cluster: SimCluster, lost: bool) -> None:
+    await attached(cluster, 2, "h2")
+    before = cluster.state()
+    if lost:
+        await lose(cluster, damaged=True)
+    else:
+        await cluster.ask(requests.BeginRecovery())
+    cluster.world.full_stores["h1"] = None
+    with pytest.raises(NoSpaceError, match="new records"):
+        await recover(cluster)
+    await writes_go_on(cluster)
+    assert not cluster.world.stores["h1"].kept
+    cluster.world.full_stores.clear()
+    if lost:
+        await recover(cluster)
+    else:
+        cluster.world.kill_daemon("h1")  # and with a restart the old ones count
+        await cluster.until("it is back", 60, lambda: is_back(cluster))
+    assert legs(cluster.state()) == legs(before)
+    await at_the_end(cluster, "h2")
 
 
 POINTS = ("store.renew", "store.renew.aside", "store.renew.done")
@@ -391,71 +372,65 @@ def test_manager_dies_while_it_rebuilds_its_records(point: str) -> None:
     simulate(body, lambda: SimCluster(4, plan=plan))
 
 
-def test_a_database_that_cannot_be_read_for_a_while_needs_no_recovery() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 2, "h2")
-        store = cluster.world.stores["h1"]
-        store.unreadable = "disk I/O error"
-        cluster.world.kill_daemon("h1")
-        await cluster.until("the manager says so", 20, lambda: says_so(cluster))
-        store.unreadable = ""
-        await cluster.until("it is back", 60, lambda: is_back(cluster))
-        await writes_go_on(cluster)
-        assert not store.kept
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(4))
+@simulated(lambda: SimCluster(4))
+async def test_a_database_that_cannot_be_read_for_a_while_needs_no_recovery(
+    cluster: SimCluster,
+) -> None:
+    await attached(cluster, 2, "h2")
+    store = cluster.world.stores["h1"]
+    store.unreadable = "disk I/O error"
+    cluster.world.kill_daemon("h1")
+    await cluster.until("the manager says so", 20, lambda: says_so(cluster))
+    store.unreadable = ""
+    await cluster.until("it is back", 60, lambda: is_back(cluster))
+    await writes_go_on(cluster)
+    assert not store.kept
+    await at_the_end(cluster, "h2")
 
 
 async def is_back(cluster: SimCluster) -> bool:
     return not faults(await cluster.status())
 
 
-def test_repeated_recovery_gives_the_same_records() -> None:
+@simulated(lambda: SimCluster(4))
+async def test_repeated_recovery_gives_the_same_records(cluster: SimCluster) -> None:
     """A recovery of records that are whole changes nothing."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, 3, "h2")
-        await cluster.create("idle")
-        await cluster.ask(requests.SetStandby(volume="idle", heads=(NodeId("h1"),)))
-        before = cluster.state()
-        for _ in range(3):
-            await cluster.ask(requests.BeginRecovery())
-            await recover(cluster)
-            await writes_go_on(cluster)
-            assert legs(cluster.state()) == legs(before)
-        assert len(cluster.world.stores["h1"].kept) == 3
-        assert cluster.state_of("idle").standby == ("h1",)
-        assert "standby-set" in await cluster.events()
-        await cluster.delete("idle")
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(4))
-
-
-def test_restored_backup_supplies_what_disks_do_not_store() -> None:
-    """It is older than the disks: these count for all that they know."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
-        await cluster.ask(requests.SetClusterTransport(transport=Transport.ISCSI))
-        store = cluster.world.stores[cluster.manager]
-        backup = store.load()
-        await cluster.create("later")
-        events = len(await cluster.events())
-        await lose(cluster)
-        cluster.world.kill_daemon(cluster.manager)
-        store.restored = backup
-        await cluster.until("the manager says so", 20, lambda: says_so(cluster))
+    await attached(cluster, 3, "h2")
+    await cluster.create("idle")
+    await cluster.ask(requests.SetStandby(volume="idle", heads=(NodeId("h1"),)))
+    before = cluster.state()
+    for _ in range(3):
+        await cluster.ask(requests.BeginRecovery())
         await recover(cluster)
-        state = cluster.state()
-        assert {volume.name for volume in state.volumes.values()} == {"v", "later"}
-        assert state.volume("v").standby == (NodeId("h2"),)
-        assert state.the_cluster().transport is Transport.ISCSI
-        assert 0 < len(state.events) <= events
-        assert not store.restored
-        await cluster.delete("later")
-        await at_the_end(cluster)
+        await writes_go_on(cluster)
+        assert legs(cluster.state()) == legs(before)
+    assert len(cluster.world.stores["h1"].kept) == 3
+    assert cluster.state_of("idle").standby == ("h1",)
+    assert "standby-set" in await cluster.events()
+    await cluster.delete("idle")
+    await at_the_end(cluster, "h2")
 
-    simulate(body, lambda: SimCluster(31, APART, encryption=Encryption.NONE))
+
+@simulated(lambda: SimCluster(31, APART, encryption=Encryption.NONE))
+async def test_restored_backup_supplies_what_disks_do_not_store(cluster: SimCluster) -> None:
+    """It is older than the disks: these count for all that they know."""
+    await attached(cluster)
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
+    await cluster.ask(requests.SetClusterTransport(transport=Transport.ISCSI))
+    store = cluster.world.stores[cluster.manager]
+    backup = store.load()
+    await cluster.create("later")
+    events = len(await cluster.events())
+    await lose(cluster)
+    cluster.world.kill_daemon(cluster.manager)
+    store.restored = backup
+    await cluster.until("the manager says so", 20, lambda: says_so(cluster))
+    await recover(cluster)
+    state = cluster.state()
+    assert {volume.name for volume in state.volumes.values()} == {"v", "later"}
+    assert state.volume("v").standby == (NodeId("h2"),)
+    assert state.the_cluster().transport is Transport.ISCSI
+    assert 0 < len(state.events) <= events
+    assert not store.restored
+    await cluster.delete("later")
+    await at_the_end(cluster)

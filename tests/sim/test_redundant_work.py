@@ -6,41 +6,37 @@ import pytest
 
 from tests.sim.cluster import APART, SimCluster
 from tests.sim.parity import hosts_of
-from tests.sim.shapes import simulate
+from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.units import MIB
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_a_leg_without_a_path_is_suspended_unless_its_volume_is_shared(shared):
-    async def body(cluster):
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=shared))
-        await cluster.attach("v", "h2")
-        stores = hosts_of(cluster, cluster.state_of("v").segments[0])
-        for store in stores:
-            cluster.world.power_cut(store)
-        write = asyncio.ensure_future(cluster.checker.write("h2", "v", 0))
-        await asyncio.sleep(20)
-        blocks = cluster.world.hosts["h2"].kernel.blocks.values()
-        assert not write.done()
-        assert any(getattr(block, "suspended", False) for block in blocks) != shared
-        for store in stores:
-            cluster.power_on(store)
-        assert await asyncio.wait_for(write, 120)
-
-    simulate(body, lambda: SimCluster(1, APART))
+@simulated(lambda: SimCluster(1, APART))
+async def test_a_leg_without_a_path_is_suspended_unless_its_volume_is_shared(cluster, shared):
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=shared))
+    await cluster.attach("v", "h2")
+    stores = hosts_of(cluster, cluster.state_of("v").segments[0])
+    for store in stores:
+        cluster.world.power_cut(store)
+    write = asyncio.ensure_future(cluster.checker.write("h2", "v", 0))
+    await asyncio.sleep(20)
+    blocks = cluster.world.hosts["h2"].kernel.blocks.values()
+    assert not write.done()
+    assert any(getattr(block, "suspended", False) for block in blocks) != shared
+    for store in stores:
+        cluster.power_on(store)
+    assert await asyncio.wait_for(write, 120)
 
 
-def test_bitmap_marks_last_longer_except_during_a_sync():
-    async def body(cluster):
-        await cluster.create("v", 8 * MIB)
-        await cluster.attach("v", "h2")
-        blocks = cluster.world.hosts["h2"].kernel.blocks.values()
-        (array,) = (block for block in blocks if hasattr(block, "bitmap_delay_s"))
-        assert array.bitmap_delay_s == 60
-        array.set_rate(100)
-        await cluster.start_job(requests.ScrubVolume(volume="v"))
-        await cluster.until("the scrub runs", 30, lambda: array.bitmap_delay_s == 5)
-        await cluster.until("it has ended", 60, lambda: array.bitmap_delay_s == 60)
-
-    simulate(body, lambda: SimCluster(1, APART))
+@simulated(lambda: SimCluster(1, APART))
+async def test_bitmap_marks_last_longer_except_during_a_sync(cluster):
+    await cluster.create("v", 8 * MIB)
+    await cluster.attach("v", "h2")
+    blocks = cluster.world.hosts["h2"].kernel.blocks.values()
+    (array,) = (block for block in blocks if hasattr(block, "bitmap_delay_s"))
+    assert array.bitmap_delay_s == 60
+    array.set_rate(100)
+    await cluster.start_job(requests.ScrubVolume(volume="v"))
+    await cluster.until("the scrub runs", 30, lambda: array.bitmap_delay_s == 5)
+    await cluster.until("it has ended", 60, lambda: array.bitmap_delay_s == 60)

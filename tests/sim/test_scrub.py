@@ -11,8 +11,9 @@ from tests.sim.fixtures.hosts import still_running
 from tests.sim.fixtures.legs import all_equal, data, flip, leg_of, scrub
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
-from tests.sim.fixtures.volumes import legs_on, simulate
+from tests.sim.fixtures.volumes import legs_on
 from tests.sim.parity import parity_cluster
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -143,20 +144,18 @@ async def undecided(cluster: SimCluster) -> None:
 
 
 @pytest.mark.parametrize("records", long_except(["kept", "lost"], "lost"))
-def test_copy_of_an_undecided_leg_has_no_vote(records: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await undecided(cluster)
-        await cluster.do(requests.SetCopies(volume="v", copies=3))
-        if records == "lost":
-            await lose(cluster)
-            await recover(cluster)
-        before = data(cluster)
-        assert "no majority" in (await scrub(cluster)).message
-        assert data(cluster) == before
-        assert await cluster.checker.write("h1", "v", 0)
-        assert (await scrub(cluster)).message == "no difference in 8.0 MiB"
-
-    simulate(body, lambda: SimCluster(1))
+@simulated(lambda: SimCluster(1))
+async def test_copy_of_an_undecided_leg_has_no_vote(cluster: SimCluster, records: str) -> None:
+    await undecided(cluster)
+    await cluster.do(requests.SetCopies(volume="v", copies=3))
+    if records == "lost":
+        await lose(cluster)
+        await recover(cluster)
+    before = data(cluster)
+    assert "no majority" in (await scrub(cluster)).message
+    assert data(cluster) == before
+    assert await cluster.checker.write("h1", "v", 0)
+    assert (await scrub(cluster)).message == "no difference in 8.0 MiB"
 
 
 def test_older_head_gets_no_scrub_that_it_would_decide_by_vote(monkeypatch) -> None:
@@ -174,46 +173,44 @@ def test_older_head_gets_no_scrub_that_it_would_decide_by_vote(monkeypatch) -> N
     simulate(body, lambda: SimCluster(1))
 
 
-def test_no_change_drops_one_of_two_undecided_copies() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await undecided(cluster)
-        for request in (
-            requests.SetCopies(volume="v", copies=1),
-            requests.SetLayout(volume="v", layout=Layout.MIRROR),
-        ):
-            with pytest.raises(ConflictError, match="the right one could be dropped"):
-                await cluster.ask(request)
-        legs = cluster.state_of("v").segments[0].legs
-        await cluster.join("n2", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
-        await asyncio.sleep(60)
-        assert cluster.state_of("v").segments[0].legs == legs
-        await cluster.do(
-            requests.ScrubVolume(volume="v", keep=cluster.state().extents[legs[1].extent].disk)
-        )
-        await cluster.until("the copies are separated", 60, lambda: legs_on(cluster, "n2"))
-
-    simulate(body, lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))
+@simulated(lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))
+async def test_no_change_drops_one_of_two_undecided_copies(cluster: SimCluster) -> None:
+    await undecided(cluster)
+    for request in (
+        requests.SetCopies(volume="v", copies=1),
+        requests.SetLayout(volume="v", layout=Layout.MIRROR),
+    ):
+        with pytest.raises(ConflictError, match="the right one could be dropped"):
+            await cluster.ask(request)
+    legs = cluster.state_of("v").segments[0].legs
+    await cluster.join("n2", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
+    await asyncio.sleep(60)
+    assert cluster.state_of("v").segments[0].legs == legs
+    await cluster.do(
+        requests.ScrubVolume(volume="v", keep=cluster.state().extents[legs[1].extent].disk)
+    )
+    await cluster.until("the copies are separated", 60, lambda: legs_on(cluster, "n2"))
 
 
-def test_kept_copy_must_be_unambiguous(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=8 * MIB)
-        await cluster.attach(head="n1")
-        before, state = data(cluster), cluster.state()
-        right = state.disk_of(leg_of(cluster, 0, 1)[0])
-        (empty,) = (disk for disk in state.disks if not state.extents_on(disk))
-        flip(cluster, 0, 0, 9000)
-        for keep, why in (("n1", "several copies"), (empty, "no in-sync copy"), ("n9", "no node")):
-            with pytest.raises((ConflictError, NotFoundError), match=why):
-                await cluster.ask(requests.ScrubVolume(volume="v", keep=keep))
-        await cluster.do(requests.ScrubVolume(volume="v", keep=f"n1:{right.path}"))
-        assert data(cluster) == before
-        run_older(monkeypatch, {"n1"}, "0.4.0")
-        await asyncio.sleep(60)
-        with pytest.raises(ConflictError, match="not supported on n1"):
-            await cluster.ask(requests.ScrubVolume(volume="v", keep=right.id))
-
-    simulate(body, lambda: parity_cluster(1, 1, disks=3))
+@simulated(lambda: parity_cluster(1, 1, disks=3))
+async def test_kept_copy_must_be_unambiguous(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.create(size_bytes=8 * MIB)
+    await cluster.attach(head="n1")
+    before, state = data(cluster), cluster.state()
+    right = state.disk_of(leg_of(cluster, 0, 1)[0])
+    (empty,) = (disk for disk in state.disks if not state.extents_on(disk))
+    flip(cluster, 0, 0, 9000)
+    for keep, why in (("n1", "several copies"), (empty, "no in-sync copy"), ("n9", "no node")):
+        with pytest.raises((ConflictError, NotFoundError), match=why):
+            await cluster.ask(requests.ScrubVolume(volume="v", keep=keep))
+    await cluster.do(requests.ScrubVolume(volume="v", keep=f"n1:{right.path}"))
+    assert data(cluster) == before
+    run_older(monkeypatch, {"n1"}, "0.4.0")
+    await asyncio.sleep(60)
+    with pytest.raises(ConflictError, match="not supported on n1"):
+        await cluster.ask(requests.ScrubVolume(volume="v", keep=right.id))
 
 
 def test_three_different_copies_have_no_majority() -> None:

@@ -5,7 +5,7 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.services import ADDRESS, IQN, serve
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, InvalidError
 
@@ -31,38 +31,34 @@ UNUSABLE = {
 }
 
 
-def test_repeated_serve_keeps_what_is_not_given() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        with pytest.raises(ConflictError, match="is not served"):
-            await serve(cluster, initiators=())
-        first = await serve(cluster, address=ADDRESS)
-        await cluster.ask(requests.RenameVolume(volume="v", name="w"))
-        record = cluster.state_of("w")
-        for initiators in ((IQN,), ()):
-            again = requests.ServeVolume(volume="w", initiators=initiators)
-            assert await cluster.ask(again) == msgspec.structs.replace(first, changed=False)
-            assert cluster.state_of("w").serving == record.serving
-        assert await cluster.ask(requests.ServeVolume(volume="w", initiators=(OTHER,))) == first
-        view = await cluster.volume("w")
-        assert (view.initiators, view.served_address) == ((OTHER,), ADDRESS)
-        await cluster.ask(requests.ServeVolume(volume="w", initiators=(), no_address=True))
-        view = await cluster.volume("w")
-        assert (view.initiators, view.served_address) == ((OTHER,), "")
-
-    simulate(body, lambda: SimCluster(1))
+@simulated(lambda: SimCluster(1))
+async def test_repeated_serve_keeps_what_is_not_given(cluster: SimCluster) -> None:
+    await cluster.create()
+    with pytest.raises(ConflictError, match="is not served"):
+        await serve(cluster, initiators=())
+    first = await serve(cluster, address=ADDRESS)
+    await cluster.ask(requests.RenameVolume(volume="v", name="w"))
+    record = cluster.state_of("w")
+    for initiators in ((IQN,), ()):
+        again = requests.ServeVolume(volume="w", initiators=initiators)
+        assert await cluster.ask(again) == msgspec.structs.replace(first, changed=False)
+        assert cluster.state_of("w").serving == record.serving
+    assert await cluster.ask(requests.ServeVolume(volume="w", initiators=(OTHER,))) == first
+    view = await cluster.volume("w")
+    assert (view.initiators, view.served_address) == ((OTHER,), ADDRESS)
+    await cluster.ask(requests.ServeVolume(volume="w", initiators=(), no_address=True))
+    view = await cluster.volume("w")
+    assert (view.initiators, view.served_address) == ((OTHER,), "")
 
 
-def test_unusable_addresses_are_refused() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        for address, reason in UNUSABLE.items():
-            with pytest.raises(InvalidError, match=reason):
-                await serve(cluster, address=address)
-        with pytest.raises(InvalidError, match="cannot be combined"):
-            await serve(cluster, address=ADDRESS, no_address=True)
-        for address in ("192.0.2.0/31", "192.0.2.255/23", "169.254.3.4/16", "2001:db8::ffff/112"):
+@simulated(lambda: SimCluster(2))
+async def test_unusable_addresses_are_refused(cluster: SimCluster) -> None:
+    await cluster.create()
+    for address, reason in UNUSABLE.items():
+        with pytest.raises(InvalidError, match=reason):
             await serve(cluster, address=address)
-            assert (await cluster.volume("v")).served_address == address
-
-    simulate(body, lambda: SimCluster(2))
+    with pytest.raises(InvalidError, match="cannot be combined"):
+        await serve(cluster, address=ADDRESS, no_address=True)
+    for address in ("192.0.2.0/31", "192.0.2.255/23", "169.254.3.4/16", "2001:db8::ffff/112"):
+        await serve(cluster, address=address)
+        assert (await cluster.volume("v")).served_address == address

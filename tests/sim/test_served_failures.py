@@ -22,7 +22,7 @@ from tests.sim.served import (
     steps_on,
     until_state,
 )
-from tests.sim.shapes import simulate
+from tests.sim.shapes import simulate, simulated
 from tests.sim.storm import PLAIN_LAYOUTS
 from tests.tiers import long_except
 from vastskyd.head.shutdown import AT_MOST_S, GENTLY_S, HeadShutdown
@@ -60,185 +60,170 @@ async def held_write(cluster: SimCluster) -> asyncio.Task[str]:
 
 
 @pytest.mark.long
-def test_the_services_follow_power_cuts_there_and_back() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster, "n2")
-        await mounted(cluster, "n2", "w", address="192.0.2.11/24", units=())
-        await cluster.ask(requests.SetStandby(volume="w", heads=()))
-        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("n3"), N2)))
-        for lost, other in (("n2", "n3"), ("n3", "n2")):
-            assert await client_write(cluster, lost, 1, 5) == "success"
-            cluster.world.power_cut(lost)
-            await cluster.until("moved", 20, lambda on=other: steps_on(cluster, on).reachable)
-            assert await cluster.world.hosts[other].read("v", 1) == 5
-            cluster.power_on(lost)
-            await cluster.until("redundant", 60, cluster.redundant)
-            assert served_on(cluster, lost) is None
-        await until_state(cluster, "serving", "w")
-
-    simulate(body, lambda: hosts(3))
+@simulated(lambda: hosts(3))
+async def test_the_services_follow_power_cuts_there_and_back(cluster: SimCluster) -> None:
+    await mounted(cluster, "n2")
+    await mounted(cluster, "n2", "w", address="192.0.2.11/24", units=())
+    await cluster.ask(requests.SetStandby(volume="w", heads=()))
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("n3"), N2)))
+    for lost, other in (("n2", "n3"), ("n3", "n2")):
+        assert await client_write(cluster, lost, 1, 5) == "success"
+        cluster.world.power_cut(lost)
+        await cluster.until("moved", 20, lambda on=other: steps_on(cluster, on).reachable)
+        assert await cluster.world.hosts[other].read("v", 1) == 5
+        cluster.power_on(lost)
+        await cluster.until("redundant", 60, cluster.redundant)
+        assert served_on(cluster, lost) is None
+    await until_state(cluster, "serving", "w")
 
 
 @pytest.mark.long
-def test_one_of_two_volumes_moves() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        await mounted(cluster, name="w", address="192.0.2.11/24", units=())
-        staying = steps_on(cluster, "n2", "w")
-        starts = staying.starts
-        steps_on(cluster, "n2").programs.append("bash (pid 7)")
-        await cluster.do(requests.FailoverVolume(volume="v", head=N1))
-        await until_state(cluster, "serving")
-        await cluster.until("n2 lets go", 30, lambda: served_on(cluster, "n2") is None)
-        assert (staying.reachable, staying.starts) == (True, starts)
-
-    simulate(body, hosts)
+@simulated(hosts)
+async def test_one_of_two_volumes_moves(cluster: SimCluster) -> None:
+    await mounted(cluster)
+    await mounted(cluster, name="w", address="192.0.2.11/24", units=())
+    staying = steps_on(cluster, "n2", "w")
+    starts = staying.starts
+    steps_on(cluster, "n2").programs.append("bash (pid 7)")
+    await cluster.do(requests.FailoverVolume(volume="v", head=N1))
+    await until_state(cluster, "serving")
+    await cluster.until("n2 lets go", 30, lambda: served_on(cluster, "n2") is None)
+    assert (staying.reachable, staying.starts) == (True, starts)
 
 
-def test_a_fenced_head_cuts_its_clients_off_before_it_fails_io() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        faults = cluster.world.plan.faults
-        faults["volumes.stop"] = faults["volumes.disconnect"] = Fault(FaultKind.FAIL)
-        write = await held_write(cluster)
-        await cluster.ask(requests.FailoverVolume(volume="v", head=N1))
-        await asyncio.sleep(30)
-        assert not write.done(), "the I/O stays held while the clients cannot be cut off"
-        del faults["volumes.disconnect"]
-        assert await write == "nothing"
-        await asyncio.sleep(10)
-        assert "stay mounted" in (await problem_kinds(cluster))["node-fails"]
-        faults.clear()
-        await cluster.until("unmounted", RETRY_MAX_S + 5, lambda: not served_on(cluster, "n2"))
-
-    simulate(body, hosts)
+@simulated(hosts)
+async def test_a_fenced_head_cuts_its_clients_off_before_it_fails_io(cluster: SimCluster) -> None:
+    await mounted(cluster)
+    faults = cluster.world.plan.faults
+    faults["volumes.stop"] = faults["volumes.disconnect"] = Fault(FaultKind.FAIL)
+    write = await held_write(cluster)
+    await cluster.ask(requests.FailoverVolume(volume="v", head=N1))
+    await asyncio.sleep(30)
+    assert not write.done(), "the I/O stays held while the clients cannot be cut off"
+    del faults["volumes.disconnect"]
+    assert await write == "nothing"
+    await asyncio.sleep(10)
+    assert "stay mounted" in (await problem_kinds(cluster))["node-fails"]
+    faults.clear()
+    await cluster.until("unmounted", RETRY_MAX_S + 5, lambda: not served_on(cluster, "n2"))
 
 
-def test_no_io_fails_while_a_volume_is_served() -> None:
+@simulated(hosts)
+async def test_no_io_fails_while_a_volume_is_served(cluster: SimCluster) -> None:
     """The invariant in the fake device-mapper is the only check."""
-
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        cluster.world.plan.faults["volumes.stop"] = Fault(FaultKind.DELAY, 5.0)
-        await cluster.do(requests.FailoverVolume(volume="v", head=N1))
-        await cluster.until("n2 lets go", 30, lambda: not cluster.stacks("n2"))
-
-    simulate(body, hosts)
+    await mounted(cluster)
+    cluster.world.plan.faults["volumes.stop"] = Fault(FaultKind.DELAY, 5.0)
+    await cluster.do(requests.FailoverVolume(volume="v", head=N1))
+    await cluster.until("n2 lets go", 30, lambda: not cluster.stacks("n2"))
 
 
-def test_a_start_in_progress_does_not_undo_the_fence() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.attach(head="n2")
-        cluster.world.hosts["n2"].mount("v")  # delays the removal of the device
-        cluster.world.plan.faults["volumes.serve"] = Fault(FaultKind.DELAY, 1.0)
-        await serve(cluster, address=ADDRESS)
-        await asyncio.sleep(0.5)
-        await cluster.ask(requests.FailoverVolume(volume="v", head=N1))
-        for _ in range(3000):
-            await asyncio.sleep(0.001)
-            assert not kernel_of(cluster, "n2").steps
-
-    simulate(body, hosts)
+@simulated(hosts)
+async def test_a_start_in_progress_does_not_undo_the_fence(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.attach(head="n2")
+    cluster.world.hosts["n2"].mount("v")  # delays the removal of the device
+    cluster.world.plan.faults["volumes.serve"] = Fault(FaultKind.DELAY, 1.0)
+    await serve(cluster, address=ADDRESS)
+    await asyncio.sleep(0.5)
+    await cluster.ask(requests.FailoverVolume(volume="v", head=N1))
+    for _ in range(3000):
+        await asyncio.sleep(0.001)
+        assert not kernel_of(cluster, "n2").steps
 
 
-def test_an_isolated_head_withdraws_the_address_until_its_writes_resume() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        await cluster.ask(requests.SetStandby(volume="v", heads=()))
-        steps = steps_on(cluster, "n2")
-        cluster.world.partition("n2")
-        write = cluster.spawn(client_write(cluster, "n2", 0, 77))
-        took_s = await cluster.until("withdrawn", 15, lambda: not steps.reachable)
-        assert took_s >= 6.0
-        await asyncio.sleep(20)
-        assert steps.running
-        assert not steps.reachable
-        assert not write.done()
-        cluster.world.heal()
-        assert await write == "success"
-        await cluster.until("announced again", 5, lambda: steps.reachable)
-        assert not cluster.world.plan.times("stop")
-
-    simulate(body, hosts)
+@simulated(hosts)
+async def test_an_isolated_head_withdraws_the_address_until_its_writes_resume(
+    cluster: SimCluster,
+) -> None:
+    await mounted(cluster)
+    await cluster.ask(requests.SetStandby(volume="v", heads=()))
+    steps = steps_on(cluster, "n2")
+    cluster.world.partition("n2")
+    write = cluster.spawn(client_write(cluster, "n2", 0, 77))
+    took_s = await cluster.until("withdrawn", 15, lambda: not steps.reachable)
+    assert took_s >= 6.0
+    await asyncio.sleep(20)
+    assert steps.running
+    assert not steps.reachable
+    assert not write.done()
+    cluster.world.heal()
+    assert await write == "success"
+    await cluster.until("announced again", 5, lambda: steps.reachable)
+    assert not cluster.world.plan.times("stop")
 
 
 @pytest.mark.long
-def test_an_isolated_head_acknowledges_nothing_that_its_successor_lacks() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        cluster.world.partition("n2")
-        write = cluster.spawn(client_write(cluster, "n2", 0, 77))
-        await cluster.until("n1 serves it", 30, lambda: steps_on(cluster, "n1").reachable)
-        await cluster.until("n2 does not", 2, lambda: not steps_on(cluster, "n2").reachable)
-        cluster.world.heal()
-        assert await write == "nothing"
-        await cluster.until("n2 lets go", 30, lambda: served_on(cluster, "n2") is None)
-
-    simulate(body, hosts)
-
-
-def test_losing_the_manager_the_daemon_or_one_leg_stops_nothing() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        steps, calls = steps_on(cluster, "n2"), cluster.world.plan
-        calls.seen.clear()
-        cluster.world.kill_daemon("n1", down_s=30)
-        await asyncio.sleep(40)
-        cluster.world.kill_daemon("n2")
-        await asyncio.sleep(10)
-        assert (await service(cluster)).state == "serving"
-        legs = cluster.state_of("v").segments
-        assert any(cluster.state().disk_of(leg.extent).node == "n3" for s in legs for leg in s.legs)
-        cluster.world.power_cut("n3")
-        await asyncio.sleep(30)
-        assert steps.reachable
-        assert {call for _, call, _ in calls.seen if "." not in call} == {
-            "served", "status", "initiators"
-        }  # fmt: skip
-
-    simulate(body, lambda: hosts(3))
+@simulated(hosts)
+async def test_an_isolated_head_acknowledges_nothing_that_its_successor_lacks(
+    cluster: SimCluster,
+) -> None:
+    await mounted(cluster)
+    cluster.world.partition("n2")
+    write = cluster.spawn(client_write(cluster, "n2", 0, 77))
+    await cluster.until("n1 serves it", 30, lambda: steps_on(cluster, "n1").reachable)
+    await cluster.until("n2 does not", 2, lambda: not steps_on(cluster, "n2").reachable)
+    cluster.world.heal()
+    assert await write == "nothing"
+    await cluster.until("n2 lets go", 30, lambda: served_on(cluster, "n2") is None)
 
 
-def test_a_failed_unit_is_a_problem_and_is_retried_less_and_less_often() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        calls = cluster.world.plan
-        calls.seen.clear()
-        kernel_of(cluster, "n2").broken_units.add(UNIT)
-        steps_on(cluster, "n2").running = False
-        assert (await until_state(cluster, "failed", within_s=POLL_S + 1)).problem
-        await asyncio.sleep(300)
-        message = (await problem_kinds(cluster))["service-failed"]
-        assert message == f"volume v is not served on n2: {UNIT} has failed"
-        assert cluster.attached_on("v") == "n2"
-        pauses = [round(later - earlier) for earlier, later in pairwise(calls.times("serve"))]
-        assert pauses == [1, 2, 4, 8, 16, 32, 60, 60, 60]
-        await serve(cluster, units=(OTHER_UNIT,))
-        assert (await service(cluster)).state == "starting"
-        await until_state(cluster, "serving", within_s=1)
-        assert (await cluster.status()).health == "ok"
-
-    simulate(body, hosts)
+@simulated(lambda: hosts(3))
+async def test_losing_the_manager_the_daemon_or_one_leg_stops_nothing(cluster: SimCluster) -> None:
+    await mounted(cluster)
+    steps, calls = steps_on(cluster, "n2"), cluster.world.plan
+    calls.seen.clear()
+    cluster.world.kill_daemon("n1", down_s=30)
+    await asyncio.sleep(40)
+    cluster.world.kill_daemon("n2")
+    await asyncio.sleep(10)
+    assert (await service(cluster)).state == "serving"
+    legs = cluster.state_of("v").segments
+    assert any(cluster.state().disk_of(leg.extent).node == "n3" for s in legs for leg in s.legs)
+    cluster.world.power_cut("n3")
+    await asyncio.sleep(30)
+    assert steps.reachable
+    assert {call for _, call, _ in calls.seen if "." not in call} == {
+        "served", "status", "initiators"
+    }  # fmt: skip
 
 
-def test_a_stuck_volume_delays_no_other() -> None:
-    async def body(cluster: SimCluster) -> None:
-        for name in "vw":
-            await cluster.create(name)
-            await cluster.attach(name, "n2")
-        faults = cluster.world.plan.faults
-        faults["volumes.serve"] = Fault(FaultKind.DELAY, 200.0)
-        await serve(cluster)
-        await asyncio.sleep(1)
-        faults.clear()
-        await serve(cluster, "w")
-        await until_state(cluster, "serving", "w", within_s=1)
-        await cluster.do(requests.DetachVolume(volume="w"), 5)
-        assert (await service(cluster)).state == "starting"
-        await cluster.do(requests.DetachVolume(volume="v"), 5)
+@simulated(hosts)
+async def test_a_failed_unit_is_a_problem_and_is_retried_less_and_less_often(
+    cluster: SimCluster,
+) -> None:
+    await mounted(cluster)
+    calls = cluster.world.plan
+    calls.seen.clear()
+    kernel_of(cluster, "n2").broken_units.add(UNIT)
+    steps_on(cluster, "n2").running = False
+    assert (await until_state(cluster, "failed", within_s=POLL_S + 1)).problem
+    await asyncio.sleep(300)
+    message = (await problem_kinds(cluster))["service-failed"]
+    assert message == f"volume v is not served on n2: {UNIT} has failed"
+    assert cluster.attached_on("v") == "n2"
+    pauses = [round(later - earlier) for earlier, later in pairwise(calls.times("serve"))]
+    assert pauses == [1, 2, 4, 8, 16, 32, 60, 60, 60]
+    await serve(cluster, units=(OTHER_UNIT,))
+    assert (await service(cluster)).state == "starting"
+    await until_state(cluster, "serving", within_s=1)
+    assert (await cluster.status()).health == "ok"
 
-    simulate(body, hosts)
+
+@simulated(hosts)
+async def test_a_stuck_volume_delays_no_other(cluster: SimCluster) -> None:
+    for name in "vw":
+        await cluster.create(name)
+        await cluster.attach(name, "n2")
+    faults = cluster.world.plan.faults
+    faults["volumes.serve"] = Fault(FaultKind.DELAY, 200.0)
+    await serve(cluster)
+    await asyncio.sleep(1)
+    faults.clear()
+    await serve(cluster, "w")
+    await until_state(cluster, "serving", "w", within_s=1)
+    await cluster.do(requests.DetachVolume(volume="w"), 5)
+    assert (await service(cluster)).state == "starting"
+    await cluster.do(requests.DetachVolume(volume="v"), 5)
 
 
 POINTS = [
@@ -268,57 +253,54 @@ def test_a_fault_at_each_step(kind: FaultKind, point: str, number: int) -> None:
 
 
 @pytest.mark.parametrize("has_legs", [True, False], ids=["working", "leg-lost"])
-def test_a_shutdown_unmounts_and_removes_the_volume(has_legs: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        world = cluster.world
-        write = None if has_legs else await held_write(cluster)
-        world.kill_daemon("n2", down_s=1000)
-        await asyncio.sleep(0 if has_legs else 4)
-        ports, began_s = world.ports("n2"), world.now_s()
-        await HeadShutdown(ports.kernel, ports.clock).run()
-        assert world.now_s() - began_s < (GENTLY_S if has_legs else AT_MOST_S)
-        assert not kernel_of(cluster, "n2").served
-        assert await ports.kernel.md.arrays() == ()
-        assert write is None or await write == "nothing"
+@simulated(hosts)
+async def test_a_shutdown_unmounts_and_removes_the_volume(
+    cluster: SimCluster, has_legs: bool
+) -> None:
+    await mounted(cluster)
+    world = cluster.world
+    write = None if has_legs else await held_write(cluster)
+    world.kill_daemon("n2", down_s=1000)
+    await asyncio.sleep(0 if has_legs else 4)
+    ports, began_s = world.ports("n2"), world.now_s()
+    await HeadShutdown(ports.kernel, ports.clock).run()
+    assert world.now_s() - began_s < (GENTLY_S if has_legs else AT_MOST_S)
+    assert not kernel_of(cluster, "n2").served
+    assert await ports.kernel.md.arrays() == ()
+    assert write is None or await write == "nothing"
 
-    simulate(body, hosts)
 
-
-def test_a_volume_that_was_only_disconnected_is_served_again() -> None:
+@simulated(hosts)
+async def test_a_volume_that_was_only_disconnected_is_served_again(cluster: SimCluster) -> None:
     """As when a shutdown is aborted after its first step."""
-
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        cut = steps_on(cluster, "n2")
-        target = cluster.world.ports("n2").kernel.volume_target
-        await target.disconnect(cluster.state_of("v").id)
-        await cluster.until("served again", 2 * POLL_S, lambda: steps_on(cluster, "n2").reachable)
-        assert steps_on(cluster, "n2") is not cut
-
-    simulate(body, hosts)
+    await mounted(cluster)
+    cut = steps_on(cluster, "n2")
+    target = cluster.world.ports("n2").kernel.volume_target
+    await target.disconnect(cluster.state_of("v").id)
+    await cluster.until("served again", 2 * POLL_S, lambda: steps_on(cluster, "n2").reachable)
+    assert steps_on(cluster, "n2") is not cut
 
 
 @pytest.mark.parametrize("layout", long_except(PLAIN_LAYOUTS, Layout.LINEAR))
-def test_an_unmount_gets_the_legs_that_it_waits_for(layout: Layout) -> None:
-    async def body(cluster: SimCluster) -> None:
-        copies = 1 if layout is Layout.LINEAR else 2
-        request = requests.CreateVolume(name="v", size_bytes=16 * MIB, copies=copies, layout=layout)
-        await cluster.do(request)
-        await serve(cluster)
-        await cluster.attach(head="h2")
-        await until_state(cluster, "serving")
-        pairs = [(store, network) for store in ("s1", "s2", "s3") for network in range(2)]
-        for store, network in pairs:
-            cluster.world.network.cut_data("h2", store, network)
-        detach = await cluster.start_job(requests.DetachVolume(volume="v"))
-        await asyncio.sleep(30)
-        assert served_on(cluster, "h2")
-        assert (await service(cluster)).state == "stopped"
-        cluster.world.heal()
-        assert (await cluster.job(detach)).state == "done"
-
-    simulate(body, lambda: SimCluster(1))
+@simulated(lambda: SimCluster(1))
+async def test_an_unmount_gets_the_legs_that_it_waits_for(
+    cluster: SimCluster, layout: Layout
+) -> None:
+    copies = 1 if layout is Layout.LINEAR else 2
+    request = requests.CreateVolume(name="v", size_bytes=16 * MIB, copies=copies, layout=layout)
+    await cluster.do(request)
+    await serve(cluster)
+    await cluster.attach(head="h2")
+    await until_state(cluster, "serving")
+    pairs = [(store, network) for store in ("s1", "s2", "s3") for network in range(2)]
+    for store, network in pairs:
+        cluster.world.network.cut_data("h2", store, network)
+    detach = await cluster.start_job(requests.DetachVolume(volume="v"))
+    await asyncio.sleep(30)
+    assert served_on(cluster, "h2")
+    assert (await service(cluster)).state == "stopped"
+    cluster.world.heal()
+    assert (await cluster.job(detach)).state == "done"
 
 
 GLITCHES = {
@@ -358,23 +340,23 @@ def test_a_transient_observation_stops_nothing(
 
 
 @pytest.mark.parametrize("is_isolated", [True, False], ids=["isolated", "manager-down"])
-def test_a_daemon_without_a_desired_state_withdraws_only_for_held_writes(is_isolated: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await mounted(cluster)
-        await cluster.ask(requests.SetStandby(volume="v", heads=()))
-        steps = steps_on(cluster, "n2")
-        if is_isolated:
-            cluster.world.partition("n2")
-        else:
-            cluster.world.kill_daemon("n1", down_s=30)
-        cluster.world.kill_daemon("n2")
-        write = cluster.spawn(client_write(cluster, "n2", 0, 77))
-        await asyncio.sleep(20)
-        assert (steps.running, steps.reachable) == (True, not is_isolated)
-        cluster.world.heal()
-        await write
-        await until_state(cluster, "serving")
-        assert steps.reachable
-        assert not cluster.world.plan.times("stop")
-
-    simulate(body, hosts)
+@simulated(hosts)
+async def test_a_daemon_without_a_desired_state_withdraws_only_for_held_writes(
+    cluster: SimCluster, is_isolated: bool
+) -> None:
+    await mounted(cluster)
+    await cluster.ask(requests.SetStandby(volume="v", heads=()))
+    steps = steps_on(cluster, "n2")
+    if is_isolated:
+        cluster.world.partition("n2")
+    else:
+        cluster.world.kill_daemon("n1", down_s=30)
+    cluster.world.kill_daemon("n2")
+    write = cluster.spawn(client_write(cluster, "n2", 0, 77))
+    await asyncio.sleep(20)
+    assert (steps.running, steps.reachable) == (True, not is_isolated)
+    cluster.world.heal()
+    await write
+    await until_state(cluster, "serving")
+    assert steps.reachable
+    assert not cluster.world.plan.times("stop")

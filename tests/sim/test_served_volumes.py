@@ -8,7 +8,8 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.recovery import HOSTS
 from tests.sim.fixtures.services import ADDRESS, IQN, serve
-from tests.sim.fixtures.volumes import at_the_end, simulate, writing
+from tests.sim.fixtures.volumes import at_the_end, writing
+from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
@@ -22,50 +23,46 @@ def served_on(cluster: SimCluster, head: str) -> tuple[str, ...]:
     return tuple(name for each in served for name in each.serving.initiators)
 
 
-def test_a_served_volume_moves_to_another_head() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        found = await serve(cluster, address=ADDRESS)
-        assert found.portals == ("192.0.2.10:3260",)
-        await cluster.attach()
-        writing(cluster, "h1")
-        await cluster.until("h1 serves it", 5, lambda: _is(served_on(cluster, "h1") == (IQN,)))
-        kernel = cluster.world.hosts["h1"].kernel
-        (volume,) = kernel.served
-        kernel.initiators[volume] = (IQN,)
-        with pytest.raises(AssertionError, match=f"in use: used by {IQN} over iSCSI"):
-            await cluster.detach()
-        kernel.initiators.clear()
-        await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("h2")))
-        await cluster.until("h2 serves it", 30, lambda: _is(served_on(cluster, "h2") == (IQN,)))
-        await cluster.until("h1 does not", 30, lambda: _is(not served_on(cluster, "h1")))
-        assert await serve(cluster, address=ADDRESS) == msgspec.structs.replace(
-            found, changed=False
-        )
-        await cluster.ask(requests.StopServing(volume="v"))
-        await cluster.until("nobody does", 10, lambda: _is(not served_on(cluster, "h2")))
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(31))
+@simulated(lambda: SimCluster(31))
+async def test_a_served_volume_moves_to_another_head(cluster: SimCluster) -> None:
+    await cluster.create()
+    found = await serve(cluster, address=ADDRESS)
+    assert found.portals == ("192.0.2.10:3260",)
+    await cluster.attach()
+    writing(cluster, "h1")
+    await cluster.until("h1 serves it", 5, lambda: _is(served_on(cluster, "h1") == (IQN,)))
+    kernel = cluster.world.hosts["h1"].kernel
+    (volume,) = kernel.served
+    kernel.initiators[volume] = (IQN,)
+    with pytest.raises(AssertionError, match=f"in use: used by {IQN} over iSCSI"):
+        await cluster.detach()
+    kernel.initiators.clear()
+    await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("h2")))
+    await cluster.until("h2 serves it", 30, lambda: _is(served_on(cluster, "h2") == (IQN,)))
+    await cluster.until("h1 does not", 30, lambda: _is(not served_on(cluster, "h1")))
+    assert await serve(cluster, address=ADDRESS) == msgspec.structs.replace(found, changed=False)
+    await cluster.ask(requests.StopServing(volume="v"))
+    await cluster.until("nobody does", 10, lambda: _is(not served_on(cluster, "h2")))
+    await at_the_end(cluster, "h2")
 
 
 @pytest.mark.parametrize("address", [ADDRESS, ""], ids=["floating", "no-address"])
-def test_failover_needs_the_network_only_for_a_floating_address(address: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        standby = cluster.world.hosts["h1"].kernel
-        standby.networks = ("198.51.100.0/24",)
-        await cluster.create()
-        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h1"),)))
-        await serve(cluster, address=address)
-        await cluster.attach(head="h2")
-        cluster.world.power_cut("h2")
-        if address:
-            await asyncio.sleep(60)
-            assert cluster.state_of("v").attachment.head == "h2"
-            standby.networks = ("192.0.2.0/24",)
-        await cluster.until("h1 serves it", 60, lambda: served_on(cluster, "h1"))
-
-    simulate(body, lambda: SimCluster(1))
+@simulated(lambda: SimCluster(1))
+async def test_failover_needs_the_network_only_for_a_floating_address(
+    cluster: SimCluster, address: str
+) -> None:
+    standby = cluster.world.hosts["h1"].kernel
+    standby.networks = ("198.51.100.0/24",)
+    await cluster.create()
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h1"),)))
+    await serve(cluster, address=address)
+    await cluster.attach(head="h2")
+    cluster.world.power_cut("h2")
+    if address:
+        await asyncio.sleep(60)
+        assert cluster.state_of("v").attachment.head == "h2"
+        standby.networks = ("192.0.2.0/24",)
+    await cluster.until("h1 serves it", 60, lambda: served_on(cluster, "h1"))
 
 
 async def _is(truth: bool) -> bool:
@@ -73,48 +70,42 @@ async def _is(truth: bool) -> bool:
 
 
 @pytest.mark.parametrize("name", ["win1", "iqn.1991-05.com/../x", "iqn.x", ""])
-def test_invalid_initiator_names(name: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        with pytest.raises(InvalidError):
-            await serve(cluster, initiators=(name,))
-
-    simulate(body, lambda: SimCluster(32))
+@simulated(lambda: SimCluster(32))
+async def test_invalid_initiator_names(cluster: SimCluster, name: str) -> None:
+    await cluster.create()
+    with pytest.raises(InvalidError):
+        await serve(cluster, initiators=(name,))
 
 
-def test_addresses_already_in_use() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.create("w")
-        own = cluster.world.hosts["h1"].addresses[0]
-        with pytest.raises(ConflictError, match="a host's own"):
-            await serve(cluster, address=f"{own}/24")
-        with pytest.raises(InvalidError, match="prefix length"):
-            await serve(cluster, address="192.0.2.10")
-        await serve(cluster, address=ADDRESS)
-        with pytest.raises(ConflictError, match="volume v has the address"):
-            await cluster.ask(
-                requests.ServeVolume(volume="w", initiators=(IQN,), address="192.0.2.10/25")
-            )
-
-    simulate(body, lambda: SimCluster(33))
+@simulated(lambda: SimCluster(33))
+async def test_addresses_already_in_use(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.create("w")
+    own = cluster.world.hosts["h1"].addresses[0]
+    with pytest.raises(ConflictError, match="a host's own"):
+        await serve(cluster, address=f"{own}/24")
+    with pytest.raises(InvalidError, match="prefix length"):
+        await serve(cluster, address="192.0.2.10")
+    await serve(cluster, address=ADDRESS)
+    with pytest.raises(ConflictError, match="volume v has the address"):
+        await cluster.ask(
+            requests.ServeVolume(volume="w", initiators=(IQN,), address="192.0.2.10/25")
+        )
 
 
-def test_serving_failure_blocks_nothing_else() -> None:
-    async def body(cluster: SimCluster) -> None:
-        kernel = cluster.world.hosts["h1"].kernel
-        for name in ("v", "w"):
-            await cluster.create(name)
-            await cluster.ask(requests.ServeVolume(volume=name, initiators=(IQN,)))
-        first = min(cluster.state().volumes)
-        kernel.unservable.add(first)
-        await cluster.attach("v")
-        await cluster.attach("w")
-        await cluster.until("the other is served", 20, lambda: _is(len(kernel.served) == 1))
-        kernel.unservable.clear()
-        await cluster.until("both are served", 20, lambda: _is(len(kernel.served) == 2))
-
-    simulate(body, lambda: SimCluster(34))
+@simulated(lambda: SimCluster(34))
+async def test_serving_failure_blocks_nothing_else(cluster: SimCluster) -> None:
+    kernel = cluster.world.hosts["h1"].kernel
+    for name in ("v", "w"):
+        await cluster.create(name)
+        await cluster.ask(requests.ServeVolume(volume=name, initiators=(IQN,)))
+    first = min(cluster.state().volumes)
+    kernel.unservable.add(first)
+    await cluster.attach("v")
+    await cluster.attach("w")
+    await cluster.until("the other is served", 20, lambda: _is(len(kernel.served) == 1))
+    kernel.unservable.clear()
+    await cluster.until("both are served", 20, lambda: _is(len(kernel.served) == 2))
 
 
 class SlowRemoval:
@@ -124,24 +115,23 @@ class SlowRemoval:
         return Fault(FaultKind.DELAY, 10.0) if point == "volumes.stop" else None
 
 
-def test_a_fenced_head_disconnects_its_clients_before_their_writes_complete() -> None:
+@simulated(lambda: SimCluster(35, HOSTS, SlowRemoval()))
+async def test_a_fenced_head_disconnects_its_clients_before_their_writes_complete(
+    cluster: SimCluster,
+) -> None:
     """md reports success for a write that only the fenced head's own disk has."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await serve(cluster)
-        await cluster.attach(head="a")
-        await cluster.until("a serves it", 5, lambda: served_on(cluster, "a"))
-        kernel = cluster.world.hosts["a"].kernel
-        (served,) = kernel.served.values()
-        kernel.initiators[served.volume] = (IQN,)
-        assert await cluster.checker.write("a", "v", 0)
-        for network in range(2):
-            cluster.world.network.cut_data("a", "b", network)
-        write = kernel.spawn(kernel.find(served.device).submit(Bio(Op.WRITE, 0, 77)))
-        await asyncio.sleep(0.1)
-        await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("b")))
-        await asyncio.wait((write,))
-        assert served.volume not in kernel.initiators
-
-    simulate(body, lambda: SimCluster(35, HOSTS, SlowRemoval()))
+    await cluster.create()
+    await serve(cluster)
+    await cluster.attach(head="a")
+    await cluster.until("a serves it", 5, lambda: served_on(cluster, "a"))
+    kernel = cluster.world.hosts["a"].kernel
+    (served,) = kernel.served.values()
+    kernel.initiators[served.volume] = (IQN,)
+    assert await cluster.checker.write("a", "v", 0)
+    for network in range(2):
+        cluster.world.network.cut_data("a", "b", network)
+    write = kernel.spawn(kernel.find(served.device).submit(Bio(Op.WRITE, 0, 77)))
+    await asyncio.sleep(0.1)
+    await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("b")))
+    await asyncio.wait((write,))
+    assert served.volume not in kernel.initiators

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.shapes import INSTANT, converged, simulate
+from tests.sim.shapes import INSTANT, converged, simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
@@ -37,40 +37,34 @@ def test_a_large_volume_is_rebuilt_from_sparse_data(size_bytes: int, layout: str
     simulate(body, lambda: converged(1, 3, disks=1, disk_bytes=2 * size_bytes, hardware=INSTANT))
 
 
-def test_disks_are_wiped_at_their_speed() -> None:
-    async def body(cluster: SimCluster) -> None:
-        (media,) = cluster.world.hosts["n1"].media
-        media.data[5000] = 7
-        began_s = cluster.world.now_s()
-        await cluster.create(size_bytes=8 * GIB, copies=1)
-        assert cluster.world.now_s() - began_s == pytest.approx(8 * GIB / 150e6, rel=0.05)
-        assert 5000 not in media.data
-
-    simulate(body, lambda: converged(1, 1, disks=1, disk_bytes=10 * GIB))
+@simulated(lambda: converged(1, 1, disks=1, disk_bytes=10 * GIB))
+async def test_disks_are_wiped_at_their_speed(cluster: SimCluster) -> None:
+    (media,) = cluster.world.hosts["n1"].media
+    media.data[5000] = 7
+    began_s = cluster.world.now_s()
+    await cluster.create(size_bytes=8 * GIB, copies=1)
+    assert cluster.world.now_s() - began_s == pytest.approx(8 * GIB / 150e6, rel=0.05)
+    assert 5000 not in media.data
 
 
-def test_a_head_loses_unflushed_writes_with_its_power() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=1)
-        await cluster.attach()
-        host = cluster.world.hosts["n1"]
-        for number in range(20):
-            assert await cluster.checker.write("n1", "v", number)
-        for number in range(20, 40):
-            await host.write("v", number, 99)
-        cluster.world.power_cut("n1")
-        cluster.power_on("n1")
-        await cluster.until("the volume is back", 60, lambda: host.has_volume("v"))
-        await cluster.checker.read_all("n1", "v")
-        assert {await host.read("v", number) for number in range(20, 40)} == {0, 99}
-
-    simulate(body, lambda: converged(1, 1))
+@simulated(lambda: converged(1, 1))
+async def test_a_head_loses_unflushed_writes_with_its_power(cluster: SimCluster) -> None:
+    await cluster.create(copies=1)
+    await cluster.attach()
+    host = cluster.world.hosts["n1"]
+    for number in range(20):
+        assert await cluster.checker.write("n1", "v", number)
+    for number in range(20, 40):
+        await host.write("v", number, 99)
+    cluster.world.power_cut("n1")
+    cluster.power_on("n1")
+    await cluster.until("the volume is back", 60, lambda: host.has_volume("v"))
+    await cluster.checker.read_all("n1", "v")
+    assert {await host.read("v", number) for number in range(20, 40)} == {0, 99}
 
 
-def test_addresses_are_not_in_text_order() -> None:
-    async def body(cluster: SimCluster) -> None:
-        addresses = [host.addresses for host in cluster.world.hosts.values()]
-        assert all(list(each) != sorted(each) for each in addresses)
-        assert len({address for each in addresses for address in each}) == 6
-
-    simulate(body, lambda: converged(1, 3, managers=3))
+@simulated(lambda: converged(1, 3, managers=3))
+async def test_addresses_are_not_in_text_order(cluster: SimCluster) -> None:
+    addresses = [host.addresses for host in cluster.world.hosts.values()]
+    assert all(list(each) != sorted(each) for each in addresses)
+    assert len({address for each in addresses for address in each}) == 6

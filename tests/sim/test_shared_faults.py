@@ -21,6 +21,7 @@ from tests.sim.sharing import (
     device_of,
     move,
     run,
+    simulated,
 )
 from tests.tiers import Select, long_except, sweep
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
@@ -118,33 +119,31 @@ class _Trigger:
 @pytest.mark.parametrize(
     "kind", long_except(["raid1", "thin", "mirror", "linear", "raid5"], "linear")
 )
-def test_legs_fail_during_a_hand_over(kind: str, how: str, point: str) -> None:
-    async def body(rig: Rig) -> None:
-        hosts, pulled = rig.world.hosts, {}
+@simulated()
+async def test_legs_fail_during_a_hand_over(rig: Rig, kind: str, how: str, point: str) -> None:
+    hosts, pulled = rig.world.hosts, {}
 
-        def strike() -> None:
-            name = _legs(rig)[0]
-            if how == "disk-pulled":
-                pulled[name] = hosts[name].pull(hosts[name].media[0].serial)
-            else:
-                rig.world.partition("s1", "s2", "s3")
+    def strike() -> None:
+        name = _legs(rig)[0]
+        if how == "disk-pulled":
+            pulled[name] = hosts[name].pull(hosts[name].media[0].serial)
+        else:
+            rig.world.partition("s1", "s2", "s3")
 
-        await rig.start("h1", "h2", **KINDS[kind])
-        for program in rig.programs.values():
-            program.may_fail = lambda: kind == "linear"
-            program.pause_s = 0.5
-        trigger = rig.world.plan = _Trigger(point, strike)
-        moving = rig.cluster.spawn(ended(rig, move("h2")))
-        await asyncio.sleep(25)
-        assert trigger.has_fired
-        rig.world.heal()
-        for name, media in pulled.items():
-            hosts[name].insert(media)
-        await rig.all_proceed()
-        await moving
-        await rig.finish()
-
-    run(body)
+    await rig.start("h1", "h2", **KINDS[kind])
+    for program in rig.programs.values():
+        program.may_fail = lambda: kind == "linear"
+        program.pause_s = 0.5
+    trigger = rig.world.plan = _Trigger(point, strike)
+    moving = rig.cluster.spawn(ended(rig, move("h2")))
+    await asyncio.sleep(25)
+    assert trigger.has_fired
+    rig.world.heal()
+    for name, media in pulled.items():
+        hosts[name].insert(media)
+    await rig.all_proceed()
+    await moving
+    await rig.finish()
 
 
 # --- the head fails ----------------------------------------------------------------------------
@@ -152,17 +151,15 @@ def test_legs_fail_during_a_hand_over(kind: str, how: str, point: str) -> None:
 
 @pytest.mark.default_cases("raid1")
 @pytest.mark.parametrize("kind", long_except(list(KINDS)[:5], "raid1", "thin"))
-def test_users_outlive_their_head(kind: str) -> None:
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2", "h3", **KINDS[kind])
-        rig.world.power_cut("h1")
-        await rig.all_proceed(but=("h1",), within_s=30)
-        assert rig.cluster.attached_on("v") == "h2"
-        assert await rig.users() == {"h2": "attached", "h3": "attached"}
-        rig.cluster.power_on("h1")
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_users_outlive_their_head(rig: Rig, kind: str) -> None:
+    await rig.start("h1", "h2", "h3", **KINDS[kind])
+    rig.world.power_cut("h1")
+    await rig.all_proceed(but=("h1",), within_s=30)
+    assert rig.cluster.attached_on("v") == "h2"
+    assert await rig.users() == {"h2": "attached", "h3": "attached"}
+    rig.cluster.power_on("h1")
+    await rig.finish()
 
 
 def test_second_of_two_hosts_takes_over() -> None:
@@ -179,91 +176,78 @@ def test_second_of_two_hosts_takes_over() -> None:
     run(body, TWO_HOSTS, hardware=Hardware(cached_heads=True))
 
 
-def test_head_that_reboots_at_once_serves_its_users_again() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2", thin=True)
-        rig.world.power_cut("h1")
-        rig.cluster.power_on("h1")
-        await rig.programs["h2"].proceeds(30)
-        assert rig.cluster.attached_on("v") == "h1"
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_head_that_reboots_at_once_serves_its_users_again(rig: Rig) -> None:
+    await rig.start("h1", "h2", thin=True)
+    rig.world.power_cut("h1")
+    rig.cluster.power_on("h1")
+    await rig.programs["h2"].proceeds(30)
+    assert rig.cluster.attached_on("v") == "h1"
+    await rig.finish()
 
 
 @pytest.mark.parametrize("how", ["paused", "cut-off", "failover"])
-def test_replaced_head_acknowledges_nothing_and_loses_its_use(how: str) -> None:
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2", "h3", thin=True)
-        if how == "failover":
-            await rig.cluster.do(requests.FailoverVolume(volume="v"))
-        else:
-            (rig.world.freeze if how == "paused" else rig.world.partition)("h1")
-            await rig.head_is("h2")
-        await rig.all_proceed(but=("h1",))
-        rig.world.thaw("h1")
-        rig.world.heal()
-        await rig.cluster.until("h1 has let go", 60, lambda: not rig.cluster.stacks("h1"))
-        assert rig.programs["h1"].is_dead
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_replaced_head_acknowledges_nothing_and_loses_its_use(rig: Rig, how: str) -> None:
+    await rig.start("h1", "h2", "h3", thin=True)
+    if how == "failover":
+        await rig.cluster.do(requests.FailoverVolume(volume="v"))
+    else:
+        (rig.world.freeze if how == "paused" else rig.world.partition)("h1")
+        await rig.head_is("h2")
+    await rig.all_proceed(but=("h1",))
+    rig.world.thaw("h1")
+    rig.world.heal()
+    await rig.cluster.until("h1 has let go", 60, lambda: not rig.cluster.stacks("h1"))
+    assert rig.programs["h1"].is_dead
+    await rig.finish()
 
 
-def test_fenced_head_stops_answering_a_user_that_has_not_heard_of_it() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2", "h3")
-        rig.world.kill_daemon("h3", down_s=30.0)
-        await rig.cluster.do(requests.FailoverVolume(volume="v", head="h2"))
-        await rig.all_proceed(but=("h1",))
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_fenced_head_stops_answering_a_user_that_has_not_heard_of_it(rig: Rig) -> None:
+    await rig.start("h1", "h2", "h3")
+    rig.world.kill_daemon("h3", down_s=30.0)
+    await rig.cluster.do(requests.FailoverVolume(volume="v", head="h2"))
+    await rig.all_proceed(but=("h1",))
+    await rig.finish()
 
 
-def test_fenced_head_kills_its_servers_before_any_io_fails() -> None:
+@simulated()
+async def test_fenced_head_kills_its_servers_before_any_io_fails(rig: Rig) -> None:
     """A user would pass such an error on to its programs, instead of waiting for the next head."""
-
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2")
-        await check_writers_are_killed_first(rig.cluster, "h1")
-        await rig.finish()
-
-    run(body)
+    await rig.start("h1", "h2")
+    await check_writers_are_killed_first(rig.cluster, "h1")
+    await rig.finish()
 
 
-def test_hand_over_waits_for_a_lost_manager() -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start("h1", "h2")
-        job = await cluster.start_job(move("h2"))
-        async with asyncio.timeout(10):
-            while any("vastsky-leg" in name for name in cluster.stacks("h1")):  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
-        rig.world.power_cut("m")
-        await asyncio.sleep(300)
-        assert [each.state for each in cluster.members["h2"].local_volumes()] == ["stalled"]
-        cluster.power_on("m")
-        assert (await cluster.job(job)).state is JobState.DONE
-        await rig.all_proceed()
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_hand_over_waits_for_a_lost_manager(rig: Rig) -> None:
+    cluster = rig.cluster
+    await rig.start("h1", "h2")
+    job = await cluster.start_job(move("h2"))
+    async with asyncio.timeout(10):
+        while any("vastsky-leg" in name for name in cluster.stacks("h1")):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+    rig.world.power_cut("m")
+    await asyncio.sleep(300)
+    assert [each.state for each in cluster.members["h2"].local_volumes()] == ["stalled"]
+    cluster.power_on("m")
+    assert (await cluster.job(job)).state is JobState.DONE
+    await rig.all_proceed()
+    await rig.finish()
 
 
-def test_failed_hand_over_returns_to_the_old_head() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2")
-        for store in ("s1", "s2", "s3"):
-            for network in (0, 1):
-                rig.world.network.cut_data("h2", store, network)
-        job = await rig.cluster.do(requests.MaintainNode(node=NodeId("h1")), 200)
-        assert "v (it could not be attached on h2)" in job.message
-        await rig.head_is("h1")
-        await rig.all_proceed()
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_failed_hand_over_returns_to_the_old_head(rig: Rig) -> None:
+    await rig.start("h1", "h2")
+    for store in ("s1", "s2", "s3"):
+        for network in (0, 1):
+            rig.world.network.cut_data("h2", store, network)
+    job = await rig.cluster.do(requests.MaintainNode(node=NodeId("h1")), 200)
+    assert "v (it could not be attached on h2)" in job.message
+    await rig.head_is("h1")
+    await rig.all_proceed()
+    await rig.finish()
 
 
 class _LosesAll(WriteCache):
@@ -323,184 +307,163 @@ async def _queue_write_and_cut_off(rig: Rig, host: str) -> "asyncio.Task[None]":
 
 
 @pytest.mark.parametrize("head", ["h1", "h3"])
-def test_queued_write_of_a_revoked_user_is_never_executed(head: str) -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start("h2", size_bytes=SIZE)
-        await cluster.do(move(head))
-        queued = await _queue_write_and_cut_off(rig, "h2")
-        await rig.use("h1", also=False)
-        assert await cluster.checker.write("h1", "v", SPARE)
-        rig.world.heal()
-        await cluster.until("h2 is back", 60, cluster._all_online)
-        await cluster.do(attach("h2", also=True))
-        with pytest.raises(PowerLostError):
-            await queued
-        assert "use-revoked" in await cluster.events()
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_queued_write_of_a_revoked_user_is_never_executed(rig: Rig, head: str) -> None:
+    cluster = rig.cluster
+    await rig.start("h2", size_bytes=SIZE)
+    await cluster.do(move(head))
+    queued = await _queue_write_and_cut_off(rig, "h2")
+    await rig.use("h1", also=False)
+    assert await cluster.checker.write("h1", "v", SPARE)
+    rig.world.heal()
+    await cluster.until("h2 is back", 60, cluster._all_online)
+    await cluster.do(attach("h2", also=True))
+    with pytest.raises(PowerLostError):
+        await queued
+    assert "use-revoked" in await cluster.events()
+    await rig.finish()
 
 
-def test_exclusive_attach_waits_for_the_requests_of_a_revoked_user() -> None:
+@simulated()
+async def test_exclusive_attach_waits_for_the_requests_of_a_revoked_user(rig: Rig) -> None:
     """Its last write is still in the head's export server."""
-
-    async def body(rig: Rig) -> None:
-        cluster, delays = rig.cluster, [30.0]
-        await rig.start(size_bytes=SIZE)
-        await cluster.do(attach("h2"))
-        await cluster.do(move("h1"))
-        rig.world.hosts["h1"].late = lambda: delays.pop() if delays else 0.0
-        write = cluster.spawn(cluster.checker.write("h2", "v", SPARE))
-        await asyncio.sleep(0.1)
-        rig.world.power_cut("h2")
-        await write
-        await asyncio.sleep(10)
-        await cluster.do(attach("h1"))
-        assert await cluster.checker.write("h1", "v", SPARE)
-        await asyncio.sleep(30)
-        await cluster.checker.read_all("h1", "v")
-
-    run(body)
+    cluster, delays = rig.cluster, [30.0]
+    await rig.start(size_bytes=SIZE)
+    await cluster.do(attach("h2"))
+    await cluster.do(move("h1"))
+    rig.world.hosts["h1"].late = lambda: delays.pop() if delays else 0.0
+    write = cluster.spawn(cluster.checker.write("h2", "v", SPARE))
+    await asyncio.sleep(0.1)
+    rig.world.power_cut("h2")
+    await write
+    await asyncio.sleep(10)
+    await cluster.do(attach("h1"))
+    assert await cluster.checker.write("h1", "v", SPARE)
+    await asyncio.sleep(30)
+    await cluster.checker.read_all("h1", "v")
 
 
-def test_resent_write_is_not_overtaken_by_its_first_attempt() -> None:
-    async def body(rig: Rig) -> None:
-        cluster, delays = rig.cluster, [20.0]
-        await rig.start()
-        for host in ("h1", "h2"):
-            await cluster.do(attach(host, also=True))
-        rig.world.hosts["h1"].late = lambda: delays.pop() if delays else 0.0
-        first = cluster.spawn(cluster.checker.write("h2", "v", 0))
-        await asyncio.sleep(0.1)
-        rig.world.network.cut_data("h1", "h2", 0)
-        assert await first
-        assert await cluster.checker.write("h2", "v", 0)
-        await asyncio.sleep(30)
-        await cluster.checker.read_all("h1", "v")
-
-    run(body)
+@simulated()
+async def test_resent_write_is_not_overtaken_by_its_first_attempt(rig: Rig) -> None:
+    cluster, delays = rig.cluster, [20.0]
+    await rig.start()
+    for host in ("h1", "h2"):
+        await cluster.do(attach(host, also=True))
+    rig.world.hosts["h1"].late = lambda: delays.pop() if delays else 0.0
+    first = cluster.spawn(cluster.checker.write("h2", "v", 0))
+    await asyncio.sleep(0.1)
+    rig.world.network.cut_data("h1", "h2", 0)
+    assert await first
+    assert await cluster.checker.write("h2", "v", 0)
+    await asyncio.sleep(30)
+    await cluster.checker.read_all("h1", "v")
 
 
-def test_status_shows_a_user_that_cannot_reach_the_head() -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start("h1", "h2")
-        rig.world.kill_daemon("m", down_s=15.0)
-        rig.world.network.cut_data("h1", "h2", 0)
-        await rig.all_proceed(within_s=10)  # over the other network, without the manager
-        rig.world.network.cut_data("h1", "h2", 1)
-        await asyncio.sleep(30)
-        view = await cluster.volume("v")
-        assert (view.health, "I/O on h2 waits for head h1" in view.message) == ("stalled", True)
-        assert (await cluster.status()).health == "critical"
-        await rig.programs["h1"].proceeds(2)
-        rig.world.heal()
-        await rig.all_proceed()
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_status_shows_a_user_that_cannot_reach_the_head(rig: Rig) -> None:
+    cluster = rig.cluster
+    await rig.start("h1", "h2")
+    rig.world.kill_daemon("m", down_s=15.0)
+    rig.world.network.cut_data("h1", "h2", 0)
+    await rig.all_proceed(within_s=10)  # over the other network, without the manager
+    rig.world.network.cut_data("h1", "h2", 1)
+    await asyncio.sleep(30)
+    view = await cluster.volume("v")
+    assert (view.health, "I/O on h2 waits for head h1" in view.message) == ("stalled", True)
+    assert (await cluster.status()).health == "critical"
+    await rig.programs["h1"].proceeds(2)
+    rig.world.heal()
+    await rig.all_proceed()
+    await rig.finish()
 
 
-def test_dead_user_delays_nobody_and_gets_its_device_back() -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start("h1", "h2", "h3")
-        rig.world.power_cut("h3")
-        await rig.all_proceed(but=("h3",), within_s=1)
-        await cluster.do(move("h2"), 30)
-        await cluster.do(requests.GrowVolume(volume="v", size_bytes=SIZE), 30)
-        assert (await rig.users())["h3"] == "unreachable"
-        cluster.power_on("h3")
-        await cluster.until("h3 has its device", 30, lambda: device_of(cluster, "h3"))
-        rig.world.power_cut("h3")
-        assert "h3 is unreachable" in (await ended(rig, detach("h3"))).message
-        cluster.power_on("h3")
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_dead_user_delays_nobody_and_gets_its_device_back(rig: Rig) -> None:
+    cluster = rig.cluster
+    await rig.start("h1", "h2", "h3")
+    rig.world.power_cut("h3")
+    await rig.all_proceed(but=("h3",), within_s=1)
+    await cluster.do(move("h2"), 30)
+    await cluster.do(requests.GrowVolume(volume="v", size_bytes=SIZE), 30)
+    assert (await rig.users())["h3"] == "unreachable"
+    cluster.power_on("h3")
+    await cluster.until("h3 has its device", 30, lambda: device_of(cluster, "h3"))
+    rig.world.power_cut("h3")
+    assert "h3 is unreachable" in (await ended(rig, detach("h3"))).message
+    cluster.power_on("h3")
+    await rig.finish()
 
 
 # --- the volume stalls or fails ----------------------------------------------------------------
 
 
-def test_hosts_use_each_others_volumes_while_a_leg_is_held() -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start("h1", "h2", copies=1, layout=Layout.LINEAR, size_bytes=GRAINS * MIB)
-        await cluster.do(
-            requests.CreateVolume(name="w", size_bytes=16 * MIB, shared=True, copies=3)
-        )
-        for host in ("h2", "h1"):
-            await cluster.do(attach(host, "w", also=True))
-        other = Program(cluster, "h1", range(16), "w", own_reads=True)
-        rig.world.partition(_legs(rig)[0])
-        await asyncio.sleep(10)
-        await other.proceeds(10)
-        job = await ended(rig, move("h2"))
-        assert job.message == "volume v stays on h1: its writes wait for a leg"
-        rig.world.heal()
-        await rig.all_proceed()
-
-    run(body)
+@simulated()
+async def test_hosts_use_each_others_volumes_while_a_leg_is_held(rig: Rig) -> None:
+    cluster = rig.cluster
+    await rig.start("h1", "h2", copies=1, layout=Layout.LINEAR, size_bytes=GRAINS * MIB)
+    await cluster.do(requests.CreateVolume(name="w", size_bytes=16 * MIB, shared=True, copies=3))
+    for host in ("h2", "h1"):
+        await cluster.do(attach(host, "w", also=True))
+    other = Program(cluster, "h1", range(16), "w", own_reads=True)
+    rig.world.partition(_legs(rig)[0])
+    await asyncio.sleep(10)
+    await other.proceeds(10)
+    job = await ended(rig, move("h2"))
+    assert job.message == "volume v stays on h1: its writes wait for a leg"
+    rig.world.heal()
+    await rig.all_proceed()
 
 
-def test_move_during_a_rebuild() -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start("h1", "h2")
-        change = await cluster.start_job(requests.SetCopies(volume="v", copies=3))
-        await asyncio.sleep(3)
-        await cluster.do(move("h2"))
-        assert cluster.state().jobs[change.id].state is JobState.RUNNING
-        assert (await cluster.job(change)).state is JobState.DONE
-        await rig.finish()
-
-    run(body, policy=SLOW_COPIES)
+@simulated(policy=SLOW_COPIES)
+async def test_move_during_a_rebuild(rig: Rig) -> None:
+    cluster = rig.cluster
+    await rig.start("h1", "h2")
+    change = await cluster.start_job(requests.SetCopies(volume="v", copies=3))
+    await asyncio.sleep(3)
+    await cluster.do(move("h2"))
+    assert cluster.state().jobs[change.id].state is JobState.RUNNING
+    assert (await cluster.job(change)).state is JobState.DONE
+    await rig.finish()
 
 
-def test_full_pool_holds_all_users_and_the_move() -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start(thin=True, size_bytes=512 * MIB, copies=3)
-        for host in ("h1", "h2"):
-            await cluster.do(attach(host, also=True))
+@simulated(disk_bytes=160 * MIB)
+async def test_full_pool_holds_all_users_and_the_move(rig: Rig) -> None:
+    cluster = rig.cluster
+    await rig.start(thin=True, size_bytes=512 * MIB, copies=3)
+    for host in ("h1", "h2"):
+        await cluster.do(attach(host, also=True))
 
-        async def fill(host: str, grains: range) -> None:
-            for number in grains:
-                assert await cluster.checker.write(host, "v", number)
+    async def fill(host: str, grains: range) -> None:
+        for number in grains:
+            assert await cluster.checker.write(host, "v", number)
 
-        fills = [cluster.spawn(fill(f"h{n + 1}", range(n, 200, 2))) for n in range(2)]
+    fills = [cluster.spawn(fill(f"h{n + 1}", range(n, 200, 2))) for n in range(2)]
 
-        async def is_stalled() -> bool:
-            return (await cluster.volume("v")).health == "stalled"
+    async def is_stalled() -> bool:
+        return (await cluster.volume("v")).health == "stalled"
 
-        await cluster.until("the pool is full", 120, is_stalled)
-        await asyncio.sleep(30)
-        assert "its writes wait for space in its pool" in (await ended(rig, move("h2"))).message
-        for name in ("t1", "t2", "t3"):
-            await cluster.join(name, Role.STORAGE, disks=1, disk_bytes=512 * MIB)
-        await asyncio.wait_for(asyncio.gather(*fills), 300)
-        await cluster.do(move("h2"))
-        await cluster.checker.read_all("h1", "v")
-
-    run(body, disk_bytes=160 * MIB)
+    await cluster.until("the pool is full", 120, is_stalled)
+    await asyncio.sleep(30)
+    assert "its writes wait for space in its pool" in (await ended(rig, move("h2"))).message
+    for name in ("t1", "t2", "t3"):
+        await cluster.join(name, Role.STORAGE, disks=1, disk_bytes=512 * MIB)
+    await asyncio.wait_for(asyncio.gather(*fills), 300)
+    await cluster.do(move("h2"))
+    await cluster.checker.read_all("h1", "v")
 
 
 @pytest.mark.parametrize("host", ["h1", "h2"], ids=["head", "user"])
-def test_errors_of_the_volume_reach_its_programs(host: str) -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start(copies=1, layout=Layout.LINEAR, size_bytes=8 * MIB)
-        for each in ("h1", "h2"):
-            await cluster.do(attach(each, also=True))
-        media = rig.world.hosts[_legs(rig)[0]].media[0]
-        media.failed = True
-        write = asyncio.ensure_future(rig.world.hosts[host].write("v", 0, 1))
-        await cluster.until("the write ends", 120, write.done)
-        assert isinstance(write.exception(), IoError)
-
-    run(body)
+@simulated()
+async def test_errors_of_the_volume_reach_its_programs(rig: Rig, host: str) -> None:
+    cluster = rig.cluster
+    await rig.start(copies=1, layout=Layout.LINEAR, size_bytes=8 * MIB)
+    for each in ("h1", "h2"):
+        await cluster.do(attach(each, also=True))
+    media = rig.world.hosts[_legs(rig)[0]].media[0]
+    media.failed = True
+    write = asyncio.ensure_future(rig.world.hosts[host].write("v", 0, 1))
+    await cluster.until("the write ends", 120, write.done)
+    assert isinstance(write.exception(), IoError)
 
 
 # --- the database is lost ----------------------------------------------------------------------
@@ -508,42 +471,38 @@ def test_errors_of_the_volume_reach_its_programs(host: str) -> None:
 
 @pytest.mark.default_cases("0.05")
 @pytest.mark.parametrize("moving_s", [None, 0.0, 0.05, 0.2, 0.5])
-def test_uses_survive_a_rebuild_of_the_database(moving_s: float | None) -> None:
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2", "h3", thin=True)
-        if moving_s is not None:
-            await rig.cluster.start_job(move("h2"))
-            await asyncio.sleep(moving_s)
-        await lose(rig.cluster)
-        await recover(rig.cluster)
-        await rig.all_proceed()
-        await rig.cluster.do(move("h3"))
-        await rig.all_proceed()
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_uses_survive_a_rebuild_of_the_database(rig: Rig, moving_s: float | None) -> None:
+    await rig.start("h1", "h2", "h3", thin=True)
+    if moving_s is not None:
+        await rig.cluster.start_job(move("h2"))
+        await asyncio.sleep(moving_s)
+    await lose(rig.cluster)
+    await recover(rig.cluster)
+    await rig.all_proceed()
+    await rig.cluster.do(move("h3"))
+    await rig.all_proceed()
+    await rig.finish()
 
 
-def test_rebuild_keeps_a_missing_user_and_revives_no_revoked_one() -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await rig.start("h2", size_bytes=SIZE)
-        await cluster.do(move("h1"))
-        queued = await _queue_write_and_cut_off(rig, "h2")
-        await rig.use("h1", also=False)
-        await rig.use("h3")
-        assert await cluster.checker.write("h1", "v", SPARE)
-        rig.world.kill_daemon("h3", down_s=200.0)
-        await lose(cluster)
-        rig.world.heal()
-        await recover(cluster, without=("h3",))
-        with pytest.raises(PowerLostError):
-            await asyncio.wait_for(queued, 60)
-        await rig.all_proceed(but=("h2",))
-        assert await rig.users() == {"h1": "attached", "h3": "unreachable"}
-        await cluster.checker.read_all("h1", "v")
-
-    run(body)
+@simulated()
+async def test_rebuild_keeps_a_missing_user_and_revives_no_revoked_one(rig: Rig) -> None:
+    cluster = rig.cluster
+    await rig.start("h2", size_bytes=SIZE)
+    await cluster.do(move("h1"))
+    queued = await _queue_write_and_cut_off(rig, "h2")
+    await rig.use("h1", also=False)
+    await rig.use("h3")
+    assert await cluster.checker.write("h1", "v", SPARE)
+    rig.world.kill_daemon("h3", down_s=200.0)
+    await lose(cluster)
+    rig.world.heal()
+    await recover(cluster, without=("h3",))
+    with pytest.raises(PowerLostError):
+        await asyncio.wait_for(queued, 60)
+    await rig.all_proceed(but=("h2",))
+    assert await rig.users() == {"h1": "attached", "h3": "unreachable"}
+    await cluster.checker.read_all("h1", "v")
 
 
 # --- shutdown ----------------------------------------------------------------------------------
@@ -559,29 +518,25 @@ async def _let_go(rig: Rig, host: str) -> list[str]:
     return [name for name in rig.cluster.stacks(host) if not is_abandoned(name)]
 
 
-def test_head_shuts_down_while_another_host_writes() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2", thin=True)
-        await rig.programs["h1"].stop()
-        assert await _let_go(rig, "h1") == []
-        rig.world.power_cut("h1")
-        await rig.programs["h2"].proceeds(30)
-
-    run(body)
+@simulated()
+async def test_head_shuts_down_while_another_host_writes(rig: Rig) -> None:
+    await rig.start("h1", "h2", thin=True)
+    await rig.programs["h1"].stop()
+    assert await _let_go(rig, "h1") == []
+    rig.world.power_cut("h1")
+    await rig.programs["h2"].proceeds(30)
 
 
 @pytest.mark.parametrize("has_path", [True, False])
-def test_user_shuts_down_with_an_open_device(has_path: bool) -> None:
-    async def body(rig: Rig) -> None:
-        await rig.start("h1", "h2")
-        if has_path:
-            assert "vastsky-volume-v" in await _let_go(rig, "h2")
-            await rig.all_proceed()
-            return
-        rig.world.partition("h2")
-        await asyncio.sleep(5)
-        assert await _let_go(rig, "h2") == []
-        await rig.programs["h2"].stop()
-        assert rig.programs["h2"].is_dead
-
-    run(body)
+@simulated()
+async def test_user_shuts_down_with_an_open_device(rig: Rig, has_path: bool) -> None:
+    await rig.start("h1", "h2")
+    if has_path:
+        assert "vastsky-volume-v" in await _let_go(rig, "h2")
+        await rig.all_proceed()
+        return
+    rig.world.partition("h2")
+    await asyncio.sleep(5)
+    assert await _let_go(rig, "h2") == []
+    await rig.programs["h2"].stop()
+    assert rig.programs["h2"].is_dead

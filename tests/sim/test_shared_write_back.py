@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.sim import sharing
+from tests.sim import runs, sharing
 from tests.sim.cache_invariant import caching_hosts, watch_caches
 from tests.sim.fixtures.caches import lose_all_cached_writes
 from tests.sim.fixtures.releases import run_older
@@ -33,6 +33,9 @@ def run(body: Callable[[Rig], Awaitable[None]], shape: Shape = HEADS, **settings
         await body(rig)
 
     sharing.run(main, shape)
+
+
+simulated = runs.decorator(run)
 
 
 def caching(rig: Rig) -> list[str]:
@@ -72,37 +75,33 @@ def test_write_back_pauses_for_a_migration(shape: Shape) -> None:
 
 
 @SWITCHES
-def test_change_waits_for_a_leg_that_cannot_switch(change: Record) -> None:
-    async def body(rig: Rig) -> None:
-        stores = await until_write_back(rig)
-        rig.world.kill_daemon(stores[0], down_s=30)
-        job = rig.cluster.spawn(rig.cluster.do(change))
-        await asyncio.sleep(2)
-        rig.world.kill_daemon("m")
-        await asyncio.sleep(10)
-        await rig.all_proceed()
-        assert (device_of(rig.cluster, "h2"), rig.cluster.attached_on("v")) == (None, "h1")
-        assert "write-back" in str(await rig.cluster.ask(requests.ListJobs()))
-        await job
-        await reboot(rig, *stores)
-        await rig.all_proceed()
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_change_waits_for_a_leg_that_cannot_switch(rig: Rig, change: Record) -> None:
+    stores = await until_write_back(rig)
+    rig.world.kill_daemon(stores[0], down_s=30)
+    job = rig.cluster.spawn(rig.cluster.do(change))
+    await asyncio.sleep(2)
+    rig.world.kill_daemon("m")
+    await asyncio.sleep(10)
+    await rig.all_proceed()
+    assert (device_of(rig.cluster, "h2"), rig.cluster.attached_on("v")) == (None, "h1")
+    assert "write-back" in str(await rig.cluster.ask(requests.ListJobs()))
+    await job
+    await reboot(rig, *stores)
+    await rig.all_proceed()
+    await rig.finish()
 
 
 @pytest.mark.default_cases("second-use")
 @SWITCHES
-def test_change_continues_without_a_dead_storage_host(change: Record) -> None:
-    async def body(rig: Rig) -> None:
-        dead, *_ = await until_write_back(rig)
-        rig.world.power_cut(dead)
-        await rig.cluster.do(change)
-        await rig.all_proceed()
-        rig.cluster.power_on(dead)
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_change_continues_without_a_dead_storage_host(rig: Rig, change: Record) -> None:
+    dead, *_ = await until_write_back(rig)
+    rig.world.power_cut(dead)
+    await rig.cluster.do(change)
+    await rig.all_proceed()
+    rig.cluster.power_on(dead)
+    await rig.finish()
 
 
 @pytest.mark.default_cases("hand-over-plain")
@@ -120,60 +119,52 @@ def test_program_does_not_outlive_its_cached_writes(change: Record, thin: bool) 
     run(body, thin=thin)
 
 
-def test_lost_caches_do_not_undo_a_detach() -> None:
-    async def body(rig: Rig) -> None:
-        stores = await until_write_back(rig)
-        await rig.programs.pop("h1").stop()
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("vastskyd.head.uses.Uses._begin", lambda *_: None)  # a slow removal
-            job = rig.cluster.spawn(rig.cluster.do(detach("h1")))
-            await reboot(rig, *stores)
-            await asyncio.sleep(20)
-        await rig.cluster.until("it is detached", 60, job.done)
-        assert not await rig.users()
-
-    run(body)
-
-
-def test_second_user_survives_the_head_and_all_caches() -> None:
-    async def body(rig: Rig) -> None:
-        stores = await until_write_back(rig)
-        await rig.use("h2")
-        await rig.all_proceed()
-        rig.world.power_cut("h1")
+@simulated()
+async def test_lost_caches_do_not_undo_a_detach(rig: Rig) -> None:
+    stores = await until_write_back(rig)
+    await rig.programs.pop("h1").stop()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("vastskyd.head.uses.Uses._begin", lambda *_: None)  # a slow removal
+        job = rig.cluster.spawn(rig.cluster.do(detach("h1")))
         await reboot(rig, *stores)
-        await rig.head_is("h2")
-        await rig.all_proceed(but=("h1",))
-        await until_write_back(rig)
-        rig.cluster.power_on("h1")
-        await rig.finish()
-
-    run(body)
+        await asyncio.sleep(20)
+    await rig.cluster.until("it is detached", 60, job.done)
+    assert not await rig.users()
 
 
-def test_failover_keeps_flushed_writes_and_kills_the_old_program() -> None:
-    async def body(rig: Rig) -> None:
-        stores = await until_write_back(rig)
-        rig.world.partition("h1")
-        await reboot(rig, *stores)
-        await rig.head_is("h2")
-        rig.world.heal()
-        await rig.cluster.until("it is killed", 60, lambda: rig.programs["h1"].is_dead)
-        await rig.finish()
+@simulated()
+async def test_second_user_survives_the_head_and_all_caches(rig: Rig) -> None:
+    stores = await until_write_back(rig)
+    await rig.use("h2")
+    await rig.all_proceed()
+    rig.world.power_cut("h1")
+    await reboot(rig, *stores)
+    await rig.head_is("h2")
+    await rig.all_proceed(but=("h1",))
+    await until_write_back(rig)
+    rig.cluster.power_on("h1")
+    await rig.finish()
 
-    run(body, standby=("h2",))
+
+@simulated(standby=("h2",))
+async def test_failover_keeps_flushed_writes_and_kills_the_old_program(rig: Rig) -> None:
+    stores = await until_write_back(rig)
+    rig.world.partition("h1")
+    await reboot(rig, *stores)
+    await rig.head_is("h2")
+    rig.world.heal()
+    await rig.cluster.until("it is killed", 60, lambda: rig.programs["h1"].is_dead)
+    await rig.finish()
 
 
-def test_restart_of_the_manager_keeps_the_mode() -> None:
-    async def body(rig: Rig) -> None:
-        server = rig.world.hosts[(await until_write_back(rig))[0]].servers["h1"]
-        before = dict(server.exports)
-        rig.world.kill_daemon("m")
-        await asyncio.sleep(15)
-        assert server.exports == before
-        await rig.finish()
-
-    run(body)
+@simulated()
+async def test_restart_of_the_manager_keeps_the_mode(rig: Rig) -> None:
+    server = rig.world.hosts[(await until_write_back(rig))[0]].servers["h1"]
+    before = dict(server.exports)
+    rig.world.kill_daemon("m")
+    await asyncio.sleep(15)
+    assert server.exports == before
+    await rig.finish()
 
 
 def test_older_head_stays_write_through(monkeypatch: pytest.MonkeyPatch) -> None:

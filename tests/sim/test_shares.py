@@ -6,10 +6,10 @@ import logging
 import msgspec
 import pytest
 
-from tests.sim import backups, full_pass, shapes
+from tests.sim import backups, shapes
 from tests.sim.cluster import TOGETHER, SimCluster
-from tests.sim.fixtures import volumes
 from tests.sim.fixtures.releases import run_older
+from tests.sim.shapes import simulate, simulated
 from tests.sim.shares import ADDRESS, LAN, add_user, new_share, served, share_view
 from tests.tiers import long_except
 from vastskyd.manager.commands import dispatch
@@ -31,34 +31,27 @@ from vastskyd.model.ondisk import disk_metadata_codec
 from vastskyd.model.units import GIB, TIB
 
 
-def simulate(body, build) -> None:
-    with full_pass.compared():
-        volumes.simulate(body, build)
-
-
 async def uninstall(cluster: SimCluster, head: str, **packages: str) -> None:
     cluster.world.hosts[head].kernel.missing_packages = packages
     await asyncio.sleep(15)
 
 
-def test_a_share_is_created_fails_over_and_back_and_is_deleted() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share(head="n2"))
-        serving = served(cluster, "n2").serving
-        assert (serving.address, serving.mount.create) == (ADDRESS, False)
-        view = await share_view(cluster)
-        assert (view.state, view.head, view.standby) == ("serving", "n2", ("n1", "n3"))
-        assert (view.nfs_source, view.smb_source) == ("192.0.2.10:/", "//192.0.2.10/docs")
-        await cluster.do(requests.FailoverVolume(volume="docs", head="n3"))
-        await cluster.until("n3 serves it", 30, lambda: served(cluster, "n3"))
-        cluster.world.power_cut("n3")
-        await cluster.until("it is back on n2", 60, lambda: served(cluster, "n2"))
-        cluster.power_on("n3")
-        await cluster.do(requests.DeleteShare(volume="docs"))
-        assert not served(cluster, "n2")
-        await cluster.until("nothing is left", 60, lambda: not cluster.leftovers())
-
-    simulate(body, lambda: SimCluster(1, TOGETHER))
+@simulated(lambda: SimCluster(1, TOGETHER))
+async def test_a_share_is_created_fails_over_and_back_and_is_deleted(cluster: SimCluster) -> None:
+    await cluster.do(new_share(head="n2"))
+    serving = served(cluster, "n2").serving
+    assert (serving.address, serving.mount.create) == (ADDRESS, False)
+    view = await share_view(cluster)
+    assert (view.state, view.head, view.standby) == ("serving", "n2", ("n1", "n3"))
+    assert (view.nfs_source, view.smb_source) == ("192.0.2.10:/", "//192.0.2.10/docs")
+    await cluster.do(requests.FailoverVolume(volume="docs", head="n3"))
+    await cluster.until("n3 serves it", 30, lambda: served(cluster, "n3"))
+    cluster.world.power_cut("n3")
+    await cluster.until("it is back on n2", 60, lambda: served(cluster, "n2"))
+    cluster.power_on("n3")
+    await cluster.do(requests.DeleteShare(volume="docs"))
+    assert not served(cluster, "n2")
+    await cluster.until("nothing is left", 60, lambda: not cluster.leftovers())
 
 
 REFUSED = [
@@ -80,73 +73,67 @@ REFUSED = [
 ]
 
 
-def test_a_refused_share_leaves_nothing_behind() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await uninstall(cluster, "h2", smb="samba")
-        before = cluster.state()
-        for changes, error, message in REFUSED:
-            with pytest.raises(error, match=message or None):
-                await cluster.ask(new_share(**changes))
-        await cluster.ask(new_share(dry_run=True))
-        after = cluster.state()
-        assert (after.volumes, after.extents) == (before.volumes, before.extents)
-        await uninstall(cluster, "h1", smb="samba")
-        with pytest.raises(ConflictError, match="lacks samba"):
-            await cluster.ask(new_share())
-
-    simulate(body, lambda: SimCluster(2))
+@simulated(lambda: SimCluster(2))
+async def test_a_refused_share_leaves_nothing_behind(cluster: SimCluster) -> None:
+    await cluster.create()
+    await uninstall(cluster, "h2", smb="samba")
+    before = cluster.state()
+    for changes, error, message in REFUSED:
+        with pytest.raises(error, match=message or None):
+            await cluster.ask(new_share(**changes))
+    await cluster.ask(new_share(dry_run=True))
+    after = cluster.state()
+    assert (after.volumes, after.extents) == (before.volumes, before.extents)
+    await uninstall(cluster, "h1", smb="samba")
+    with pytest.raises(ConflictError, match="lacks samba"):
+        await cluster.ask(new_share())
 
 
-def test_heads_are_chosen_by_servers_and_load() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await uninstall(cluster, "n1", smb="samba")
-        await cluster.do(new_share("a"))
-        await cluster.do(new_share("b", address="192.0.2.11/24"))
-        await cluster.do(new_share("c", address="192.0.2.12/24", smb=False, standby=()))
-        listed = await cluster.ask(requests.ListShares())
-        assert [(each.head, each.standby) for each in listed.shares] == [
-            ("n2", ("n3",)),
-            ("n3", ("n2",)),
-            ("n1", ()),
-        ]
-        with pytest.raises(ConflictError, match=r"n1 .* lacks samba"):
-            await cluster.ask(requests.SetShare(volume="c", smb=True))
-
-    simulate(body, lambda: SimCluster(3, TOGETHER))
+@simulated(lambda: SimCluster(3, TOGETHER))
+async def test_heads_are_chosen_by_servers_and_load(cluster: SimCluster) -> None:
+    await uninstall(cluster, "n1", smb="samba")
+    await cluster.do(new_share("a"))
+    await cluster.do(new_share("b", address="192.0.2.11/24"))
+    await cluster.do(new_share("c", address="192.0.2.12/24", smb=False, standby=()))
+    listed = await cluster.ask(requests.ListShares())
+    assert [(each.head, each.standby) for each in listed.shares] == [
+        ("n2", ("n3",)),
+        ("n3", ("n2",)),
+        ("n1", ()),
+    ]
+    with pytest.raises(ConflictError, match=r"n1 .* lacks samba"):
+        await cluster.ask(requests.SetShare(volume="c", smb=True))
 
 
-def test_changes_are_applied_when_their_job_ends() -> None:
-    async def body(cluster: SimCluster) -> None:
-        async def change(**changes: object):
-            await cluster.do(requests.SetShare(volume="docs", **changes))
-            return served(cluster, "h1").serving
+@simulated(lambda: SimCluster(4))
+async def test_changes_are_applied_when_their_job_ends(cluster: SimCluster) -> None:
+    async def change(**changes: object):
+        await cluster.do(requests.SetShare(volume="docs", **changes))
+        return served(cluster, "h1").serving
 
-        await cluster.do(new_share(head="h1"))
-        await uninstall(cluster, "h2", smb="samba")  # must not prevent a change of access
-        admin = views.NfsAccess(network="192.0.2.7", root_squash=False)
-        reader = msgspec.structs.replace(LAN, read_only=True)
-        assert (await change(add_nfs=(reader, admin))).share.nfs == (
-            NfsNetwork(network="192.0.2.7/32", root_squash=False),
-            NfsNetwork(network=LAN.network, read_only=True),
-        )
-        assert len((await change(remove_nfs=("192.0.2.7",))).share.nfs) == 1
-        with pytest.raises(NotFoundError, match="no NFS network"):
-            await change(remove_nfs=("192.0.2.7",))
-        assert (await change(gateway="192.0.2.1", nfs=())).share.protocols == ("smb",)
-        with pytest.raises(InvalidError, match="NFS, SMB or both"):
-            await change(smb=False)
-        with pytest.raises(InvalidError, match="cannot be the gateway"):
-            await change(address="198.51.100.10/24")
-        assert (await change(address="198.51.100.10/24", gateway="")).ip == "198.51.100.10"
-        await change(standby=())
-        assert cluster.state_of("docs").standby == ("h1",)
-        with pytest.raises(InvalidError, match="reserves"):
-            await cluster.ask(requests.RenameVolume(volume="docs", name="Homes"))
-        await cluster.ask(requests.RenameVolume(volume="docs", name="papers"))
-        await cluster.until("it is renamed", 30, lambda: served(cluster, "h1", "papers"))
-
-    simulate(body, lambda: SimCluster(4))
+    await cluster.do(new_share(head="h1"))
+    await uninstall(cluster, "h2", smb="samba")  # must not prevent a change of access
+    admin = views.NfsAccess(network="192.0.2.7", root_squash=False)
+    reader = msgspec.structs.replace(LAN, read_only=True)
+    assert (await change(add_nfs=(reader, admin))).share.nfs == (
+        NfsNetwork(network="192.0.2.7/32", root_squash=False),
+        NfsNetwork(network=LAN.network, read_only=True),
+    )
+    assert len((await change(remove_nfs=("192.0.2.7",))).share.nfs) == 1
+    with pytest.raises(NotFoundError, match="no NFS network"):
+        await change(remove_nfs=("192.0.2.7",))
+    assert (await change(gateway="192.0.2.1", nfs=())).share.protocols == ("smb",)
+    with pytest.raises(InvalidError, match="NFS, SMB or both"):
+        await change(smb=False)
+    with pytest.raises(InvalidError, match="cannot be the gateway"):
+        await change(address="198.51.100.10/24")
+    assert (await change(address="198.51.100.10/24", gateway="")).ip == "198.51.100.10"
+    await change(standby=())
+    assert cluster.state_of("docs").standby == ("h1",)
+    with pytest.raises(InvalidError, match="reserves"):
+        await cluster.ask(requests.RenameVolume(volume="docs", name="Homes"))
+    await cluster.ask(requests.RenameVolume(volume="docs", name="papers"))
+    await cluster.until("it is renamed", 30, lambda: served(cluster, "h1", "papers"))
 
 
 def test_users_and_their_secrets(caplog: pytest.LogCaptureFixture) -> None:
@@ -191,27 +178,22 @@ def test_users_and_their_secrets(caplog: pytest.LogCaptureFixture) -> None:
 
 
 @pytest.mark.long
-def test_the_number_of_users_is_limited() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share())
-        for number in range(USERS_MAX):
-            job = await cluster.start_job(add_user(f"u{number}"))
-        with pytest.raises(InvalidError, match=f"at most {USERS_MAX} users"):
-            await cluster.ask(add_user())
-        assert (await cluster.job(job)).state is JobState.DONE
-
-    simulate(body, lambda: SimCluster(6))
+@simulated(lambda: SimCluster(6))
+async def test_the_number_of_users_is_limited(cluster: SimCluster) -> None:
+    await cluster.do(new_share())
+    for number in range(USERS_MAX):
+        job = await cluster.start_job(add_user(f"u{number}"))
+    with pytest.raises(InvalidError, match=f"at most {USERS_MAX} users"):
+        await cluster.ask(add_user())
+    assert (await cluster.job(job)).state is JobState.DONE
 
 
-def test_a_user_is_added_with_several_managers() -> None:
+@simulated(lambda: shapes.converged(14, 3, managers=3))
+async def test_a_user_is_added_with_several_managers(cluster: SimCluster) -> None:
     """Hosts then add an idempotency key to each request."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share())
-        await cluster.do(add_user())
-        assert (await share_view(cluster)).users
-
-    simulate(body, lambda: shapes.converged(14, 3, managers=3))
+    await cluster.do(new_share())
+    await cluster.do(add_user())
+    assert (await share_view(cluster)).users
 
 
 def test_older_managers_and_shares_exclude_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -237,203 +219,182 @@ def test_older_managers_and_shares_exclude_each_other(monkeypatch: pytest.Monkey
     simulate(body, lambda: shapes.converged(15, 3))
 
 
-def test_a_share_is_backed_up_restored_and_shared_again() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share(head="n2"))
-        await backups.add_target(cluster)
-        await backups.write(cluster, 0, 1, 2, 3, volume="docs")
-        job = await backups.start_copying(cluster, requests.CreateBackup(volume="docs"))
-        with pytest.raises(BusyError, match="is being backed up"):
-            await cluster.ask(requests.DeleteShare(volume="docs"))
-        assert (await cluster.job(job)).state is JobState.DONE
-        await cluster.do(requests.DeleteShare(volume="docs"))
-        await cluster.do(requests.RestoreBackup(backup="docs", name="docs"))
-        await cluster.do(requests.ShareVolume(volume="docs", address=ADDRESS, smb=True))
-        assert served(cluster, cluster.attached_on("docs"))
-
-    simulate(body, lambda: shapes.converged(16, 2))
+@simulated(lambda: shapes.converged(16, 2))
+async def test_a_share_is_backed_up_restored_and_shared_again(cluster: SimCluster) -> None:
+    await cluster.do(new_share(head="n2"))
+    await backups.add_target(cluster)
+    await backups.write(cluster, 0, 1, 2, 3, volume="docs")
+    job = await backups.start_copying(cluster, requests.CreateBackup(volume="docs"))
+    with pytest.raises(BusyError, match="is being backed up"):
+        await cluster.ask(requests.DeleteShare(volume="docs"))
+    assert (await cluster.job(job)).state is JobState.DONE
+    await cluster.do(requests.DeleteShare(volume="docs"))
+    await cluster.do(requests.RestoreBackup(backup="docs", name="docs"))
+    await cluster.do(requests.ShareVolume(volume="docs", address=ADDRESS, smb=True))
+    assert served(cluster, cluster.attached_on("docs"))
 
 
-def test_a_clone_is_shared_beside_its_source() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share(head="h1"))
-        await cluster.do(add_user())
-        await cluster.do(requests.CloneVolume(volume="docs", name="copy"))
-        await cluster.create("empty", size_bytes=8 << 20)
-        adopt = requests.ShareVolume(volume="copy", address="192.0.2.11/24", smb=True, head="h2")
-        for changes, error, message in (
-            ({"address": ADDRESS}, ConflictError, "docs has the address"),
-            ({"volume": "docs"}, ExistsError, "a share docs already"),
-            ({"volume": "empty"}, ConflictError, "no file system"),
-        ):
-            with pytest.raises(error, match=message):
-                await cluster.ask(msgspec.structs.replace(adopt, **changes))
-        await cluster.start_job(adopt)
-        assert not cluster.state_of("copy").serving.mount.create
-        await cluster.until("h2 serves it", 30, lambda: served(cluster, "h2", "copy"))
-        assert not (await share_view(cluster, "copy")).users
-        await cluster.ask(requests.UnshareVolume(volume="copy"))
-        await cluster.until("it stops", 30, lambda: not served(cluster, "h2", "copy"))
-        with pytest.raises(NotFoundError, match="not a share"):
-            await cluster.ask(requests.DeleteShare(volume="copy"))
-        await cluster.ask(requests.SetStandby(volume="copy", heads=("h2",)))
-        await cluster.do(adopt)
-        assert (await share_view(cluster, "copy")).standby == ("h1",)
-        assert served(cluster, "h2", "copy")
-        assert served(cluster, "h1")
-
-    simulate(body, lambda: SimCluster(7))
+@simulated(lambda: SimCluster(7))
+async def test_a_clone_is_shared_beside_its_source(cluster: SimCluster) -> None:
+    await cluster.do(new_share(head="h1"))
+    await cluster.do(add_user())
+    await cluster.do(requests.CloneVolume(volume="docs", name="copy"))
+    await cluster.create("empty", size_bytes=8 << 20)
+    adopt = requests.ShareVolume(volume="copy", address="192.0.2.11/24", smb=True, head="h2")
+    for changes, error, message in (
+        ({"address": ADDRESS}, ConflictError, "docs has the address"),
+        ({"volume": "docs"}, ExistsError, "a share docs already"),
+        ({"volume": "empty"}, ConflictError, "no file system"),
+    ):
+        with pytest.raises(error, match=message):
+            await cluster.ask(msgspec.structs.replace(adopt, **changes))
+    await cluster.start_job(adopt)
+    assert not cluster.state_of("copy").serving.mount.create
+    await cluster.until("h2 serves it", 30, lambda: served(cluster, "h2", "copy"))
+    assert not (await share_view(cluster, "copy")).users
+    await cluster.ask(requests.UnshareVolume(volume="copy"))
+    await cluster.until("it stops", 30, lambda: not served(cluster, "h2", "copy"))
+    with pytest.raises(NotFoundError, match="not a share"):
+        await cluster.ask(requests.DeleteShare(volume="copy"))
+    await cluster.ask(requests.SetStandby(volume="copy", heads=("h2",)))
+    await cluster.do(adopt)
+    assert (await share_view(cluster, "copy")).standby == ("h1",)
+    assert served(cluster, "h2", "copy")
+    assert served(cluster, "h1")
 
 
 @pytest.mark.parametrize("after_s", long_except([0.0, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0], 0.0))
 @pytest.mark.parametrize("fault", ["manager", "head"])
-def test_creation_completes_without_its_client(fault: str, after_s: float) -> None:
-    async def body(cluster: SimCluster) -> None:
-        request = new_share(head="h2", idempotency_key="k")
-        job = await cluster.start_job(request)
-        await asyncio.sleep(after_s)
-        if fault == "manager":
-            cluster.world.kill_daemon("h1")
-        else:
-            cluster.world.power_cut("h2")
-        assert (await cluster.start_job(request)).id == job.id
-        assert (await cluster.job(job)).state is JobState.DONE
-        head = "h2" if fault == "manager" else "h1"
-        await cluster.until("it is served", 60, lambda: served(cluster, head))
-
-    simulate(body, lambda: SimCluster(8))
-
-
-def test_a_failed_start_is_reported_and_can_be_corrected() -> None:
-    async def body(cluster: SimCluster) -> None:
-        kernel = cluster.world.hosts["h1"].kernel
-        job = await cluster.start_job(new_share(head="h1"))
-        kernel.missing_packages = {"smb": "samba"}
-        job = await cluster.job(job)
-        assert job.state is JobState.FAILED
-        assert "h1 cannot serve it: smb has failed" in job.message
-        view = await share_view(cluster)
-        assert (view.state, view.message) == ("failed", "smb has failed")
-        await cluster.do(requests.SetShare(volume="docs", smb=False))
-        assert served(cluster, "h1")
-
-    simulate(body, lambda: SimCluster(9))
-
-
-def test_changes_while_the_head_is_down_or_the_volume_is_detached() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share(head="h2", standby=()))
+@simulated(lambda: SimCluster(8))
+async def test_creation_completes_without_its_client(
+    cluster: SimCluster, fault: str, after_s: float
+) -> None:
+    request = new_share(head="h2", idempotency_key="k")
+    job = await cluster.start_job(request)
+    await asyncio.sleep(after_s)
+    if fault == "manager":
+        cluster.world.kill_daemon("h1")
+    else:
         cluster.world.power_cut("h2")
-        job = await cluster.job(await cluster.start_job(add_user()))
-        assert (job.error_code, "the settings are stored" in job.hint) == ("Unreachable", True)
-        with pytest.raises(UnreachableError, match="h2 is unreachable"):
-            await cluster.ask(requests.DeleteShare(volume="docs"))
-        cluster.power_on("h2")
-        await cluster.until("h2 serves it again", 60, lambda: served(cluster, "h2"))
-        assert served(cluster, "h2").serving.share.users
-        await cluster.detach("docs")
-        assert "when it is attached" in (await cluster.do(add_user("bob"))).message
-        assert (await share_view(cluster)).state == "stopped"
-        await cluster.do(requests.DeleteShare(volume="docs"))
-        assert not cluster.state().volumes
-
-    simulate(body, lambda: SimCluster(10))
+    assert (await cluster.start_job(request)).id == job.id
+    assert (await cluster.job(job)).state is JobState.DONE
+    head = "h2" if fault == "manager" else "h1"
+    await cluster.until("it is served", 60, lambda: served(cluster, head))
 
 
-def test_a_volume_that_is_in_use_on_its_head_is_not_deleted() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share(head="h1"))
-        (steps,) = cluster.world.hosts["h1"].kernel.steps.values()
-        steps.programs = ("bash",)
-        job = await cluster.job(await cluster.start_job(requests.DeleteShare(volume="docs")))
-        assert (job.error_code, "bash" in job.message) == ("Busy", True)
-        steps.programs = ()
-        await asyncio.sleep(120)
-        assert await cluster.find("docs")
+@simulated(lambda: SimCluster(9))
+async def test_a_failed_start_is_reported_and_can_be_corrected(cluster: SimCluster) -> None:
+    kernel = cluster.world.hosts["h1"].kernel
+    job = await cluster.start_job(new_share(head="h1"))
+    kernel.missing_packages = {"smb": "samba"}
+    job = await cluster.job(job)
+    assert job.state is JobState.FAILED
+    assert "h1 cannot serve it: smb has failed" in job.message
+    view = await share_view(cluster)
+    assert (view.state, view.message) == ("failed", "smb has failed")
+    await cluster.do(requests.SetShare(volume="docs", smb=False))
+    assert served(cluster, "h1")
 
-    simulate(body, lambda: SimCluster(11))
+
+@simulated(lambda: SimCluster(10))
+async def test_changes_while_the_head_is_down_or_the_volume_is_detached(
+    cluster: SimCluster,
+) -> None:
+    await cluster.do(new_share(head="h2", standby=()))
+    cluster.world.power_cut("h2")
+    job = await cluster.job(await cluster.start_job(add_user()))
+    assert (job.error_code, "the settings are stored" in job.hint) == ("Unreachable", True)
+    with pytest.raises(UnreachableError, match="h2 is unreachable"):
+        await cluster.ask(requests.DeleteShare(volume="docs"))
+    cluster.power_on("h2")
+    await cluster.until("h2 serves it again", 60, lambda: served(cluster, "h2"))
+    assert served(cluster, "h2").serving.share.users
+    await cluster.detach("docs")
+    assert "when it is attached" in (await cluster.do(add_user("bob"))).message
+    assert (await share_view(cluster)).state == "stopped"
+    await cluster.do(requests.DeleteShare(volume="docs"))
+    assert not cluster.state().volumes
 
 
-def test_a_share_is_deleted_while_it_is_created() -> None:
-    async def body(cluster: SimCluster) -> None:
-        cluster.world.freeze("n2")
-        job = await cluster.start_job(new_share())
-        assert (await share_view(cluster)).state == "starting"
-        await cluster.do(requests.DeleteShare(volume="docs"))
-        assert (await cluster.job(job)).state is JobState.FAILED
-        assert not cluster.state().volumes
+@simulated(lambda: SimCluster(11))
+async def test_a_volume_that_is_in_use_on_its_head_is_not_deleted(cluster: SimCluster) -> None:
+    await cluster.do(new_share(head="h1"))
+    (steps,) = cluster.world.hosts["h1"].kernel.steps.values()
+    steps.programs = ("bash",)
+    job = await cluster.job(await cluster.start_job(requests.DeleteShare(volume="docs")))
+    assert (job.error_code, "bash" in job.message) == ("Busy", True)
+    steps.programs = ()
+    await asyncio.sleep(120)
+    assert await cluster.find("docs")
 
-    simulate(body, lambda: shapes.converged(12, 2))
+
+@simulated(lambda: shapes.converged(12, 2))
+async def test_a_share_is_deleted_while_it_is_created(cluster: SimCluster) -> None:
+    cluster.world.freeze("n2")
+    job = await cluster.start_job(new_share())
+    assert (await share_view(cluster)).state == "starting"
+    await cluster.do(requests.DeleteShare(volume="docs"))
+    assert (await cluster.job(job)).state is JobState.FAILED
+    assert not cluster.state().volumes
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("thin", [False, True])
-def test_a_share_of_16_tib_on_two_hosts(thin: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share(size_bytes=16 * TIB, thin=thin, head="n2"), within_s=3600)
-        assert served(cluster, "n2").size_bytes == 16 * TIB
-        await cluster.do(requests.FailoverVolume(volume="docs"))
-        await cluster.until("n1 serves it", 60, lambda: served(cluster, "n1"))
-        await cluster.do(requests.DeleteShare(volume="docs"))
-
-    shapes.simulate(
-        body, lambda: shapes.converged(13, 2, disk_bytes=10 * TIB, hardware=shapes.INSTANT)
-    )
+@shapes.simulated(lambda: shapes.converged(13, 2, disk_bytes=10 * TIB, hardware=shapes.INSTANT))
+async def test_a_share_of_16_tib_on_two_hosts(cluster: SimCluster, thin: bool) -> None:
+    await cluster.do(new_share(size_bytes=16 * TIB, thin=thin, head="n2"), within_s=3600)
+    assert served(cluster, "n2").size_bytes == 16 * TIB
+    await cluster.do(requests.FailoverVolume(volume="docs"))
+    await cluster.until("n1 serves it", 60, lambda: served(cluster, "n1"))
+    await cluster.do(requests.DeleteShare(volume="docs"))
 
 
-def test_only_the_requests_for_shares_remove_one() -> None:
+@simulated(lambda: SimCluster(1))
+async def test_only_the_requests_for_shares_remove_one(cluster: SimCluster) -> None:
     """StopServing has a lesser polkit action, and its command asks for no confirmation."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share())
-        with pytest.raises(ConflictError) as raised:
-            await cluster.ask(requests.StopServing(volume="docs"))
-        assert "share delete docs --keep-volume" in raised.value.hint
-
-    simulate(body, lambda: SimCluster(1))
+    await cluster.do(new_share())
+    with pytest.raises(ConflictError) as raised:
+        await cluster.ask(requests.StopServing(volume="docs"))
+    assert "share delete docs --keep-volume" in raised.value.hint
 
 
-def test_heads_outside_the_network_are_refused_and_not_chosen() -> None:
-    async def body(cluster: SimCluster) -> None:
-        cluster.world.hosts["h1"].kernel.networks = ("192.0.2.0/25",)
-        cluster.world.hosts["h2"].kernel.networks = ("192.0.2.0/24",)
-        await asyncio.sleep(15)
-        for heads in ({"head": "h1"}, {"standby": ("h1",)}):
-            with pytest.raises(ConflictError, match="h1 has no interface") as raised:
-                await cluster.ask(new_share(**heads))
-            assert "192.0.2.0/25" in raised.value.hint
-        assert not cluster.state().volumes
-        await cluster.do(new_share())
-        assert cluster.state_of("docs").standby == ("h2",)
-        with pytest.raises(ConflictError, match="h2 has no interface"):
-            await cluster.ask(requests.SetShare(volume="docs", address="192.0.2.10/25"))
-
-    simulate(body, lambda: SimCluster(1))
+@simulated(lambda: SimCluster(1))
+async def test_heads_outside_the_network_are_refused_and_not_chosen(cluster: SimCluster) -> None:
+    cluster.world.hosts["h1"].kernel.networks = ("192.0.2.0/25",)
+    cluster.world.hosts["h2"].kernel.networks = ("192.0.2.0/24",)
+    await asyncio.sleep(15)
+    for heads in ({"head": "h1"}, {"standby": ("h1",)}):
+        with pytest.raises(ConflictError, match="h1 has no interface") as raised:
+            await cluster.ask(new_share(**heads))
+        assert "192.0.2.0/25" in raised.value.hint
+    assert not cluster.state().volumes
+    await cluster.do(new_share())
+    assert cluster.state_of("docs").standby == ("h2",)
+    with pytest.raises(ConflictError, match="h2 has no interface"):
+        await cluster.ask(requests.SetShare(volume="docs", address="192.0.2.10/25"))
 
 
-def test_a_share_moves_only_to_a_head_in_its_network() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_share(head="h2", standby=("h1",)))
-        standby = cluster.world.hosts["h1"].kernel
-        standby.networks = ("198.51.100.0/24",)
-        await asyncio.sleep(15)
-        await cluster.detach("docs")
+@simulated(lambda: SimCluster(1))
+async def test_a_share_moves_only_to_a_head_in_its_network(cluster: SimCluster) -> None:
+    await cluster.do(new_share(head="h2", standby=("h1",)))
+    standby = cluster.world.hosts["h1"].kernel
+    standby.networks = ("198.51.100.0/24",)
+    await asyncio.sleep(15)
+    await cluster.detach("docs")
+    with pytest.raises(ConflictError, match="h1 has no interface"):
+        await cluster.attach("docs", "h1")
+    await cluster.attach("docs", "h2")
+    for request in (
+        requests.SetStandby(volume="docs", heads=("h1",)),
+        requests.FailoverVolume(volume="docs", head="h1"),
+    ):
         with pytest.raises(ConflictError, match="h1 has no interface"):
-            await cluster.attach("docs", "h1")
-        await cluster.attach("docs", "h2")
-        for request in (
-            requests.SetStandby(volume="docs", heads=("h1",)),
-            requests.FailoverVolume(volume="docs", head="h1"),
-        ):
-            with pytest.raises(ConflictError, match="h1 has no interface"):
-                await cluster.ask(request)
-        cluster.world.power_cut("h2")
-        await asyncio.sleep(30)
-        assert cluster.state_of("docs").attachment.head == "h2"
-        standby.networks = ("192.0.2.0/24",)
-        await cluster.until("it fails over", 60, lambda: served(cluster, "h1"))
-
-    simulate(body, lambda: SimCluster(1))
+            await cluster.ask(request)
+    cluster.world.power_cut("h2")
+    await asyncio.sleep(30)
+    assert cluster.state_of("docs").attachment.head == "h2"
+    standby.networks = ("192.0.2.0/24",)
+    await cluster.until("it fails over", 60, lambda: served(cluster, "h1"))
 
 
 def test_settings_that_a_disk_cannot_store_are_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -452,4 +413,4 @@ def test_settings_that_a_disk_cannot_store_are_a_problem(monkeypatch: pytest.Mon
         assert not await problems(cluster)
 
     monkeypatch.setattr(disk_metadata_codec, "BODY_MAX_BYTES", 2500)
-    volumes.simulate(body, lambda: SimCluster(1))
+    shapes.simulate(body, lambda: SimCluster(1))

@@ -8,7 +8,7 @@ from tests.sim.cluster import LEG_TIMEOUT_S, Shape, SimCluster
 from tests.sim.fixtures.hosts import SlowStep
 from tests.sim.fixtures.legs import Mirrored, host_of, segment
 from tests.sim.fixtures.recovery import PATIENT
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -70,17 +70,17 @@ def test_attach_and_growth_wait_for_a_slow_leg(
     simulate(body, lambda: kind(2, ALL_ROLES, plan))
 
 
-def test_a_new_volume_is_attached_without_a_leg_that_the_head_cannot_reach() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=16 * MIB)
-        for network in range(2):
-            cluster.world.network.cut_data("n1", "n2", network)
-        await cluster.attach(head="n1")
-        assert await cluster.checker.write("n1", "v", 0)
-        cluster.world.heal()
-        await cluster.until("redundant", 120, cluster.redundant)
-
-    simulate(body, lambda: SimCluster(3, ALL_ROLES))
+@simulated(lambda: SimCluster(3, ALL_ROLES))
+async def test_a_new_volume_is_attached_without_a_leg_that_the_head_cannot_reach(
+    cluster: SimCluster,
+) -> None:
+    await cluster.create(size_bytes=16 * MIB)
+    for network in range(2):
+        cluster.world.network.cut_data("n1", "n2", network)
+    await cluster.attach(head="n1")
+    assert await cluster.checker.write("n1", "v", 0)
+    cluster.world.heal()
+    await cluster.until("redundant", 120, cluster.redundant)
 
 
 def test_a_slow_host_is_waited_for_after_a_long_outage() -> None:

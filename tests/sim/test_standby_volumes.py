@@ -15,6 +15,7 @@ from tests.sim.backups import (
     fails,
     prepare,
     simulate,
+    simulated,
     start_copying,
     succeeds,
     write,
@@ -93,58 +94,58 @@ def test_updates_follow_the_schedule_until_the_promotion(encrypted: bool) -> Non
 
 @pytest.mark.parametrize("step", long_except(["searching", "copying", "detaching"], "copying"))
 @pytest.mark.parametrize("request_", [UPDATE, PROMOTE], ids=["update", "promote"])
-def test_a_request_during_an_update_gets_a_later_backup(step: str, request_) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target, _ = await behind(cluster)
-        await write(cluster, 0)
-        await cluster.do(BACK_UP)
-        latest = target.backups.pop()
-        job = await cluster.start_job(UPDATE)
+@simulated()
+async def test_a_request_during_an_update_gets_a_later_backup(
+    cluster: SimCluster, step: str, request_
+) -> None:
+    target, _ = await behind(cluster)
+    await write(cluster, 0)
+    await cluster.do(BACK_UP)
+    latest = target.backups.pop()
+    job = await cluster.start_job(UPDATE)
 
-        def has_reached() -> bool:
-            task = cluster.state().backup_tasks[job.id]
-            reached = {
-                "searching": task.run,
-                "copying": task.work.volume,
-                "detaching": task.outcome,
-            }
-            return bool(reached[step])
+    def has_reached() -> bool:
+        task = cluster.state().backup_tasks[job.id]
+        reached = {
+            "searching": task.run,
+            "copying": task.work.volume,
+            "detaching": task.outcome,
+        }
+        return bool(reached[step])
 
-        while not has_reached():  # noqa: ASYNC110 - a step lasts only milliseconds
-            await asyncio.sleep(0.001)
-        target.backups.append(latest)
-        assert latest.found.name in (await cluster.do(request_)).message
-        await succeeds(cluster, job)
-        if request_ is UPDATE:
-            await cluster.do(PROMOTE_AS_IS)
-        await assert_contents(cluster, "s", latest.grains)
-
-    simulate(body)
+    while not has_reached():  # noqa: ASYNC110 - a step lasts only milliseconds
+        await asyncio.sleep(0.001)
+    target.backups.append(latest)
+    assert latest.found.name in (await cluster.do(request_)).message
+    await succeeds(cluster, job)
+    if request_ is UPDATE:
+        await cluster.do(PROMOTE_AS_IS)
+    await assert_contents(cluster, "s", latest.grains)
 
 
 @pytest.mark.parametrize("fault", long_except(["damaged", "unreachable", "cancelled"], "damaged"))
-def test_promotion_says_if_it_lacks_the_latest_backup(fault: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target, first = await behind(cluster)
-        old, new = (each.found for each in target.backups)
-        if fault == "unreachable":
-            target.error = UnreachableError("no answer")
-            message = (await cluster.do(PROMOTE)).message
-            assert f"{old.name}; a newer backup may exist" in message
+@simulated()
+async def test_promotion_says_if_it_lacks_the_latest_backup(
+    cluster: SimCluster, fault: str
+) -> None:
+    target, first = await behind(cluster)
+    old, new = (each.found for each in target.backups)
+    if fault == "unreachable":
+        target.error = UnreachableError("no answer")
+        message = (await cluster.do(PROMOTE)).message
+        assert f"{old.name}; a newer backup may exist" in message
+    else:
+        if fault == "damaged":
+            target.damaged.add(new.volume_id)
+            job = await fails(cluster, PROMOTE, "Damaged")
         else:
-            if fault == "damaged":
-                target.damaged.add(new.volume_id)
-                job = await fails(cluster, PROMOTE, "Damaged")
-            else:
-                update, job = await start_copying(cluster, UPDATE), await cluster.start_job(PROMOTE)
-                await cluster.ask(requests.CancelJob(job=update.id))
-                job = await fails(cluster, job, "Cancelled")
-            assert new.label in job.message
-            assert (await cluster.volume("s")).origin
-            assert old.name in (await cluster.do(PROMOTE_AS_IS)).message
-        await assert_contents(cluster, "s", first)
-
-    simulate(body)
+            update, job = await start_copying(cluster, UPDATE), await cluster.start_job(PROMOTE)
+            await cluster.ask(requests.CancelJob(job=update.id))
+            job = await fails(cluster, job, "Cancelled")
+        assert new.label in job.message
+        assert (await cluster.volume("s")).origin
+        assert old.name in (await cluster.do(PROMOTE_AS_IS)).message
+    await assert_contents(cluster, "s", first)
 
 
 FAULTS = ["none", "cancel", "removed", "head", "manager", "database", "everything"]
@@ -185,123 +186,113 @@ def test_an_interrupted_update_never_shows(fault: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("delay_s", [0.2, 0.4, 0.7, 1.0, 1.3, 1.6, 2.0, 2.5, 3.0, 4.0])
 @pytest.mark.parametrize("how", ["as-is", "updated", "database"])
-def test_promotion_at_any_step_gives_the_backup_that_it_names(delay_s: float, how: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target, _ = await behind(cluster)
-        await cluster.start_job(UPDATE)
-        await asyncio.sleep(delay_s)
-        if how == "database":
-            await lose(cluster)
-            await recover(cluster)
-            await asyncio.sleep(RECORDED_S)
-        message = (await cluster.do(PROMOTE_AS_IS if how == "as-is" else PROMOTE, 300)).message
-        (backup,) = (each for each in target.backups if each.found.name in message)
-        assert how != "updated" or backup is target.backups[1]
-        assert (await cluster.volume("s")).size_bytes == backup.found.size_bytes
-        await assert_contents(cluster, "s", backup.grains)
-
-    simulate(body)
+@simulated()
+async def test_promotion_at_any_step_gives_the_backup_that_it_names(
+    cluster: SimCluster, delay_s: float, how: str
+) -> None:
+    target, _ = await behind(cluster)
+    await cluster.start_job(UPDATE)
+    await asyncio.sleep(delay_s)
+    if how == "database":
+        await lose(cluster)
+        await recover(cluster)
+        await asyncio.sleep(RECORDED_S)
+    message = (await cluster.do(PROMOTE_AS_IS if how == "as-is" else PROMOTE, 300)).message
+    (backup,) = (each for each in target.backups if each.found.name in message)
+    assert how != "updated" or backup is target.backups[1]
+    assert (await cluster.volume("s")).size_bytes == backup.found.size_bytes
+    await assert_contents(cluster, "s", backup.grains)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("fault", ["reboot", "host-down", "database", "cancel"])
-def test_updates_resume(fault: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        target, _ = await behind(cluster)
-        job = await start_copying(cluster, UPDATE)
-        if fault == "database":
-            await lose(cluster)
-            await recover(cluster)
-            await asyncio.sleep(70)
-            assert await kinds(cluster) == ["standby-failed"]
-            await add_target(cluster)
-        elif fault == "cancel":
-            await cluster.ask(requests.CancelJob(job=job.id))
-        else:
-            cluster.world.power_cut("n2")
-            if fault == "reboot":
-                cluster.power_on("n2")
-            await ended(cluster, job)
-        await succeeds(cluster, await cluster.start_job(UPDATE))
-        assert "standby-failed" not in await kinds(cluster)
-        await cluster.do(PROMOTE)
-        await assert_contents(cluster, "s", target.backups[1].grains)
-
-    simulate(body)
-
-
-@pytest.mark.long
-def test_a_rebuild_without_a_disk_pauses_the_updates() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await behind(cluster)
-        await cluster.detach("v")
-        await asyncio.sleep(RECORDED_S)
-        cluster.world.power_cut("n2")
-        await lose(cluster)
-        assert "may have been promoted" in str((await recover(cluster, without=("n2",))).notes)
-        assert not (await cluster.volume("s")).origin.every_s
-        assert "its updates are paused" in (await cluster.do(PROMOTE)).message
-
-    shapes.simulate(body, lambda: shapes.converged(1, 2))
-
-
-def test_an_interrupted_restore_stays_incomplete_after_a_rebuild() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        await cluster.do(BACK_UP)
-        await cluster.do(requests.RestoreBackup(backup="v", name="whole"))
-        await start_copying(cluster, requests.RestoreBackup(backup="v", name="s"))
+@simulated()
+async def test_updates_resume(cluster: SimCluster, fault: str) -> None:
+    target, _ = await behind(cluster)
+    job = await start_copying(cluster, UPDATE)
+    if fault == "database":
         await lose(cluster)
         await recover(cluster)
-        await asyncio.sleep(20)
-        assert (await cluster.volume("s")).state == "creating"
-        assert await kinds(cluster) == ["restore-interrupted"]
-        for request in (requests.AttachVolume(volume="s", head="n1"), UPDATE, PROMOTE):
-            with pytest.raises(ConflictError, match="was interrupted"):
-                await cluster.ask(request)
-        await cluster.ask(requests.DeleteVolume(volume="s", dry_run=True))
-        await cluster.do(requests.PromoteVolume(volume="s", force=True))
-        await cluster.attach("s", "n1")
-        await assert_contents(cluster, "whole", contents(cluster))
-
-    simulate(body)
-
-
-@pytest.mark.long
-def test_a_standby_is_maintained_like_a_detached_volume() -> None:
-    async def body(cluster: SimCluster) -> None:
-        target, _ = await behind(cluster)
-        change = await cluster.start_job(requests.SetCopies(volume="s", copies=3))
-        await cluster.do(UPDATE, 900)
-        await succeeds(cluster, change)
-        with pytest.raises(BusyError, match="target nas: s"):
-            await cluster.ask(requests.RemoveBackupTarget(name="nas"))
-        del target.backups[1]
-        job = await start_copying(cluster, UPDATE)
-        with pytest.raises(BusyError, match="being updated"):
-            await cluster.ask(requests.DeleteVolume(volume="s"))
-        await succeeds(cluster, job)
-        job = await cluster.start_job(UPDATE)
-        await cluster.do(requests.DeleteVolume(volume="s"))
-        await fails(cluster, job, "Conflict")
-
-    simulate(body, lambda: shapes.converged(1, 3))
-
-
-@pytest.mark.long
-def test_a_standby_of_16_tib() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * TIB, thin=True))
-        await cluster.attach(head="n1")
+        await asyncio.sleep(70)
+        assert await kinds(cluster) == ["standby-failed"]
         await add_target(cluster)
-        for request in (STANDBY, UPDATE):
-            await write(cluster, 0, 16 * TIB // MIB - 1)
-            await cluster.do(BACK_UP)
-            await cluster.do(request)
-        await cluster.do(PROMOTE)
-        await assert_contents(cluster, "s", contents(cluster))
+    elif fault == "cancel":
+        await cluster.ask(requests.CancelJob(job=job.id))
+    else:
+        cluster.world.power_cut("n2")
+        if fault == "reboot":
+            cluster.power_on("n2")
+        await ended(cluster, job)
+    await succeeds(cluster, await cluster.start_job(UPDATE))
+    assert "standby-failed" not in await kinds(cluster)
+    await cluster.do(PROMOTE)
+    await assert_contents(cluster, "s", target.backups[1].grains)
 
-    simulate(body, lambda: shapes.converged(1, 2, disk_bytes=TIB, hardware=shapes.INSTANT))
+
+@pytest.mark.long
+@shapes.simulated(lambda: shapes.converged(1, 2))
+async def test_a_rebuild_without_a_disk_pauses_the_updates(cluster: SimCluster) -> None:
+    await behind(cluster)
+    await cluster.detach("v")
+    await asyncio.sleep(RECORDED_S)
+    cluster.world.power_cut("n2")
+    await lose(cluster)
+    assert "may have been promoted" in str((await recover(cluster, without=("n2",))).notes)
+    assert not (await cluster.volume("s")).origin.every_s
+    assert "its updates are paused" in (await cluster.do(PROMOTE)).message
+
+
+@simulated()
+async def test_an_interrupted_restore_stays_incomplete_after_a_rebuild(cluster: SimCluster) -> None:
+    await prepare(cluster)
+    await cluster.do(BACK_UP)
+    await cluster.do(requests.RestoreBackup(backup="v", name="whole"))
+    await start_copying(cluster, requests.RestoreBackup(backup="v", name="s"))
+    await lose(cluster)
+    await recover(cluster)
+    await asyncio.sleep(20)
+    assert (await cluster.volume("s")).state == "creating"
+    assert await kinds(cluster) == ["restore-interrupted"]
+    for request in (requests.AttachVolume(volume="s", head="n1"), UPDATE, PROMOTE):
+        with pytest.raises(ConflictError, match="was interrupted"):
+            await cluster.ask(request)
+    await cluster.ask(requests.DeleteVolume(volume="s", dry_run=True))
+    await cluster.do(requests.PromoteVolume(volume="s", force=True))
+    await cluster.attach("s", "n1")
+    await assert_contents(cluster, "whole", contents(cluster))
+
+
+@pytest.mark.long
+@simulated(lambda: shapes.converged(1, 3))
+async def test_a_standby_is_maintained_like_a_detached_volume(cluster: SimCluster) -> None:
+    target, _ = await behind(cluster)
+    change = await cluster.start_job(requests.SetCopies(volume="s", copies=3))
+    await cluster.do(UPDATE, 900)
+    await succeeds(cluster, change)
+    with pytest.raises(BusyError, match="target nas: s"):
+        await cluster.ask(requests.RemoveBackupTarget(name="nas"))
+    del target.backups[1]
+    job = await start_copying(cluster, UPDATE)
+    with pytest.raises(BusyError, match="being updated"):
+        await cluster.ask(requests.DeleteVolume(volume="s"))
+    await succeeds(cluster, job)
+    job = await cluster.start_job(UPDATE)
+    await cluster.do(requests.DeleteVolume(volume="s"))
+    await fails(cluster, job, "Conflict")
+
+
+@pytest.mark.long
+@simulated(lambda: shapes.converged(1, 2, disk_bytes=TIB, hardware=shapes.INSTANT))
+async def test_a_standby_of_16_tib(cluster: SimCluster) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * TIB, thin=True))
+    await cluster.attach(head="n1")
+    await add_target(cluster)
+    for request in (STANDBY, UPDATE):
+        await write(cluster, 0, 16 * TIB // MIB - 1)
+        await cluster.do(BACK_UP)
+        await cluster.do(request)
+    await cluster.do(PROMOTE)
+    await assert_contents(cluster, "s", contents(cluster))
 
 
 def test_refusals(monkeypatch: pytest.MonkeyPatch) -> None:

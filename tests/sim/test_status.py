@@ -6,38 +6,37 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import LEG_TIMEOUT_S, POLICY, SimCluster
-from tests.sim.fixtures.volumes import at_the_end, attached, simulate
+from tests.sim.fixtures.volumes import at_the_end, attached
+from tests.sim.shapes import simulate, simulated
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.simulator.kernel.disks import FAILING
 
 
-def test_head_explains_stalled_writes_while_the_manager_is_down() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="h2")
-        (shown,) = cluster.members["h2"].local_volumes()
-        assert (shown.name, shown.state, shown.message) == ("v", "active", "")
-        cluster.world.partition("h1")
-        (leg,) = cluster.state_of("v").segments[0].legs[:1]
-        disk = cluster.state().disk_of(leg.extent)
-        assert disk is not None
-        cluster.world.power_cut(disk.node)
-        await asyncio.sleep(LEG_TIMEOUT_S + 10)
-        (shown,) = cluster.members["h2"].local_volumes()
-        assert shown.state == "stalled"
-        assert f"the leg on {disk.node}" in shown.message
-        assert "the manager, which is unreachable" in shown.message
-        acknowledged = cluster.checker.acknowledged
-        await asyncio.sleep(20)
-        assert cluster.checker.acknowledged == acknowledged
-        cluster.world.heal()
-        await cluster.until("degraded", 20, lambda: _state(cluster) == "degraded")
-        await cluster.until("writes go on", 10, lambda: cluster.checker.acknowledged > acknowledged)
-        cluster.power_on(disk.node)
-        await cluster.until("whole again", 60, lambda: _state(cluster) == "active")
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(41))
+@simulated(lambda: SimCluster(41))
+async def test_head_explains_stalled_writes_while_the_manager_is_down(cluster: SimCluster) -> None:
+    await attached(cluster, head="h2")
+    (shown,) = cluster.members["h2"].local_volumes()
+    assert (shown.name, shown.state, shown.message) == ("v", "active", "")
+    cluster.world.partition("h1")
+    (leg,) = cluster.state_of("v").segments[0].legs[:1]
+    disk = cluster.state().disk_of(leg.extent)
+    assert disk is not None
+    cluster.world.power_cut(disk.node)
+    await asyncio.sleep(LEG_TIMEOUT_S + 10)
+    (shown,) = cluster.members["h2"].local_volumes()
+    assert shown.state == "stalled"
+    assert f"the leg on {disk.node}" in shown.message
+    assert "the manager, which is unreachable" in shown.message
+    acknowledged = cluster.checker.acknowledged
+    await asyncio.sleep(20)
+    assert cluster.checker.acknowledged == acknowledged
+    cluster.world.heal()
+    await cluster.until("degraded", 20, lambda: _state(cluster) == "degraded")
+    await cluster.until("writes go on", 10, lambda: cluster.checker.acknowledged > acknowledged)
+    cluster.power_on(disk.node)
+    await cluster.until("whole again", 60, lambda: _state(cluster) == "active")
+    await at_the_end(cluster, "h2")
 
 
 def _state(cluster: SimCluster) -> str:
@@ -102,29 +101,27 @@ def test_idle_cluster_sends_no_repeated_desired_states() -> None:
     simulate(body, made)
 
 
-def test_old_report_of_a_returning_head_is_not_trusted() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="h2")
-        cluster.world.partition("h1")
-        await asyncio.sleep(5)
-        (leg,) = cluster.state_of("v").segments[0].legs[:1]
-        disk = cluster.state().disk_of(leg.extent)
-        assert disk is not None
-        cluster.world.power_cut(disk.node)
-        await asyncio.sleep(60)
-        cluster.world.heal()
-        manager = cluster.members["h1"].manager
-        assert manager is not None
-        for _ in range(500):
-            await asyncio.sleep(0.01)
-            shown = await manager.execute(requests.ListVolumes(volume="v"))
-            assert isinstance(shown, views.VolumeList)
-            nodes = {leg.node for segment in shown.volumes[0].segments for leg in segment.legs}
-            assert disk.node not in nodes or shown.volumes[0].health != "redundant"
-        cluster.power_on(disk.node)
-        await at_the_end(cluster, "h2")
-
-    simulate(body, lambda: SimCluster(44))
+@simulated(lambda: SimCluster(44))
+async def test_old_report_of_a_returning_head_is_not_trusted(cluster: SimCluster) -> None:
+    await attached(cluster, head="h2")
+    cluster.world.partition("h1")
+    await asyncio.sleep(5)
+    (leg,) = cluster.state_of("v").segments[0].legs[:1]
+    disk = cluster.state().disk_of(leg.extent)
+    assert disk is not None
+    cluster.world.power_cut(disk.node)
+    await asyncio.sleep(60)
+    cluster.world.heal()
+    manager = cluster.members["h1"].manager
+    assert manager is not None
+    for _ in range(500):
+        await asyncio.sleep(0.01)
+        shown = await manager.execute(requests.ListVolumes(volume="v"))
+        assert isinstance(shown, views.VolumeList)
+        nodes = {leg.node for segment in shown.volumes[0].segments for leg in segment.legs}
+        assert disk.node not in nodes or shown.volumes[0].health != "redundant"
+    cluster.power_on(disk.node)
+    await at_the_end(cluster, "h2")
 
 
 def test_head_reports_rebuild_progress() -> None:
@@ -155,63 +152,56 @@ def test_head_reports_rebuild_progress() -> None:
     simulate(body, lambda: SimCluster(44, policy=policy))
 
 
-def test_slow_disk_is_reported_and_not_failed() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        (leg,) = cluster.state_of("v").segments[0].legs[:1]
-        disk = cluster.state().disk_of(leg.extent)
-        assert disk is not None
-        name = f"disk {disk.node}:{disk.path} is slow: a request takes 2."
-        host = cluster.world.hosts[disk.node]
-        (media,) = (m for m in host.media if disk.path.endswith(m.serial))
-        media.slow_s = 2.0
-        await cluster.until("it is said", 20, lambda: _said(cluster, name))
-        assert "disk-slow" in await cluster.events()
-        media.slow_s = 0.0
-        await cluster.until("it is well", 20, lambda: _nothing_said(cluster))
-        events = await cluster.events()
-        assert events.count("disk-slow") == events.count("disk-quick") == 1
-        assert "leg-lost" not in events
-        await at_the_end(cluster)
-
-    simulate(body, lambda: SimCluster(42))
+@simulated(lambda: SimCluster(42))
+async def test_slow_disk_is_reported_and_not_failed(cluster: SimCluster) -> None:
+    await attached(cluster)
+    (leg,) = cluster.state_of("v").segments[0].legs[:1]
+    disk = cluster.state().disk_of(leg.extent)
+    assert disk is not None
+    name = f"disk {disk.node}:{disk.path} is slow: a request takes 2."
+    host = cluster.world.hosts[disk.node]
+    (media,) = (m for m in host.media if disk.path.endswith(m.serial))
+    media.slow_s = 2.0
+    await cluster.until("it is said", 20, lambda: _said(cluster, name))
+    assert "disk-slow" in await cluster.events()
+    media.slow_s = 0.0
+    await cluster.until("it is well", 20, lambda: _nothing_said(cluster))
+    events = await cluster.events()
+    assert events.count("disk-slow") == events.count("disk-quick") == 1
+    assert "leg-lost" not in events
+    await at_the_end(cluster)
 
 
-def test_idle_slow_disk_is_probed() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        (leg,) = cluster.state_of("v").segments[0].legs[:1]
-        disk = cluster.state().disk_of(leg.extent)
-        assert disk is not None
-        host = cluster.world.hosts[disk.node]
-        (media,) = (m for m in host.media if disk.path.endswith(m.serial))
-        media.slow_s = 2.0
-        name = f"disk {disk.node}:{disk.path} is slow"
-        await cluster.until("it is said", 20, lambda: _said(cluster, name))
-        for task in cluster.checker.tasks:
-            task.cancel()
-        await asyncio.sleep(10)
-        await cluster.detach("v")
-        await asyncio.sleep(60)
-        assert await _said(cluster, name)
-        media.slow_s = 0.0
-        await cluster.until("it is well", 20, lambda: _nothing_said(cluster))
-
-    simulate(body, lambda: SimCluster(42))
+@simulated(lambda: SimCluster(42))
+async def test_idle_slow_disk_is_probed(cluster: SimCluster) -> None:
+    await attached(cluster)
+    (leg,) = cluster.state_of("v").segments[0].legs[:1]
+    disk = cluster.state().disk_of(leg.extent)
+    assert disk is not None
+    host = cluster.world.hosts[disk.node]
+    (media,) = (m for m in host.media if disk.path.endswith(m.serial))
+    media.slow_s = 2.0
+    name = f"disk {disk.node}:{disk.path} is slow"
+    await cluster.until("it is said", 20, lambda: _said(cluster, name))
+    for task in cluster.checker.tasks:
+        task.cancel()
+    await asyncio.sleep(10)
+    await cluster.detach("v")
+    await asyncio.sleep(60)
+    assert await _said(cluster, name)
+    media.slow_s = 0.0
+    await cluster.until("it is well", 20, lambda: _nothing_said(cluster))
 
 
-def test_a_refused_detach_does_no_harm() -> None:
+@simulated(lambda: SimCluster(72))
+async def test_a_refused_detach_does_no_harm(cluster: SimCluster) -> None:
     """The head's last report still says that the volume is to be detached."""
-
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster, head="h2")
-        cluster.world.hosts["h2"].mount("v")
-        with pytest.raises(AssertionError, match="in use: mounted on /srv"):
-            await cluster.detach()
-        assert (await cluster.volume("v")).health == "redundant"
-        assert await _nothing_said(cluster)
-
-    simulate(body, lambda: SimCluster(72))
+    await attached(cluster, head="h2")
+    cluster.world.hosts["h2"].mount("v")
+    with pytest.raises(AssertionError, match="in use: mounted on /srv"):
+        await cluster.detach()
+    assert (await cluster.volume("v")).health == "redundant"
+    assert await _nothing_said(cluster)
 
 
 async def _said(cluster: SimCluster, start: str) -> bool:

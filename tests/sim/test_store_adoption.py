@@ -3,7 +3,7 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.stores import SIZE_BYTES, gateways, new_store, put, simulate
+from tests.sim.stores import SIZE_BYTES, gateways, new_store, put, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.errors import BusyError, ConflictError
@@ -44,40 +44,38 @@ async def prepare(cluster: SimCluster) -> dict[str, tuple[object, ...]]:
 
 
 @pytest.mark.parametrize("mistake", long_except(list(MISTAKES), "set"))
-def test_a_mistaken_adoption_is_undone(mistake: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        before = await prepare(cluster)
-        job = await cluster.job(await cluster.start_job(adoption(**MISTAKES[mistake])))
-        assert "is not this part" in job.message
-        assert job.error_code
-        assert volumes(cluster) == before
-        await cluster.do(adoption())
-        put(cluster, "key", through="x-index")
-        await cluster.do(requests.DeleteStore(store="x", keep_volumes=True))
-        assert set(volumes(cluster)) == {"payroll", "x-index", "x-set-1"}
-
-    simulate(body, hosts=2, disk_bytes=2 * GIB)
+@simulated(hosts=2, disk_bytes=2 * GIB)
+async def test_a_mistaken_adoption_is_undone(cluster: SimCluster, mistake: str) -> None:
+    before = await prepare(cluster)
+    job = await cluster.job(await cluster.start_job(adoption(**MISTAKES[mistake])))
+    assert "is not this part" in job.message
+    assert job.error_code
+    assert volumes(cluster) == before
+    await cluster.do(adoption())
+    put(cluster, "key", through="x-index")
+    await cluster.do(requests.DeleteStore(store="x", keep_volumes=True))
+    assert set(volumes(cluster)) == {"payroll", "x-index", "x-set-1"}
 
 
 @pytest.mark.long
-def test_an_unverified_volume_is_not_deleted_with_its_set_or_store() -> None:
-    async def body(cluster: SimCluster) -> None:
-        before = await prepare(cluster)
-        for host in cluster.world.hosts.values():
-            host.kernel.unservable.add(cluster.state_of("payroll").id)
-        job = await cluster.job(await cluster.start_job(adoption(**MISTAKES["set"])))
-        assert "cannot be served" in job.message
-        for request in (
-            requests.RemoveStoreSet(store="x", set_id=2),
-            requests.DeleteStore(store="x"),
-            requests.StopServing(volume="x-set-2"),
-        ):
-            with pytest.raises(ConflictError) as refused:
-                await cluster.ask(request)
-            assert "--keep-volumes" in refused.value.hint
-        job = await cluster.start_job(requests.DeleteStore(store="x", keep_volumes=True))
-        cluster.world.kill_daemon(cluster.manager)
-        assert (await cluster.job(job)).state == "done"
-        assert volumes(cluster) == before
-
-    simulate(body, hosts=2, disk_bytes=2 * GIB)
+@simulated(hosts=2, disk_bytes=2 * GIB)
+async def test_an_unverified_volume_is_not_deleted_with_its_set_or_store(
+    cluster: SimCluster,
+) -> None:
+    before = await prepare(cluster)
+    for host in cluster.world.hosts.values():
+        host.kernel.unservable.add(cluster.state_of("payroll").id)
+    job = await cluster.job(await cluster.start_job(adoption(**MISTAKES["set"])))
+    assert "cannot be served" in job.message
+    for request in (
+        requests.RemoveStoreSet(store="x", set_id=2),
+        requests.DeleteStore(store="x"),
+        requests.StopServing(volume="x-set-2"),
+    ):
+        with pytest.raises(ConflictError) as refused:
+            await cluster.ask(request)
+        assert "--keep-volumes" in refused.value.hint
+    job = await cluster.start_job(requests.DeleteStore(store="x", keep_volumes=True))
+    cluster.world.kill_daemon(cluster.manager)
+    assert (await cluster.job(job)).state == "done"
+    assert volumes(cluster) == before

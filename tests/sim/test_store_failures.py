@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 
-from tests.sim import full_pass, shapes
+from tests.sim import shapes
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover, settings
 from tests.sim.fixtures.releases import run_older
@@ -20,6 +20,7 @@ from tests.sim.stores import (
     removal,
     sets_of,
     simulate,
+    simulated,
     store_view,
     until_state,
 )
@@ -49,20 +50,18 @@ async def until_writable(cluster: SimCluster, through: str = "media-index") -> f
 
 
 @pytest.mark.long
-def test_gateways_follow_the_index_to_its_next_head() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2", standby=("n3",)))
-        await cluster.do(requests.FailoverVolume(volume="media-set-1", head="n1"))
-        await until_state(cluster, "serving")
-        cluster.world.power_cut("n2")
-        await cluster.ask(new_key())  # the set's gateway now waits for the index on n2
-        await until_state(cluster, "failed")
-        assert "n2 is unreachable" in (await problems(cluster))["store-failed"]
-        await cluster.until("the index has moved", 60, lambda: "media-index" in gateways(cluster))
-        assert await until_writable(cluster, through="media-set-1") < INDEX_WAIT_S / 10
-        await until_state(cluster, "serving")
-
-    simulate(body)
+@simulated()
+async def test_gateways_follow_the_index_to_its_next_head(cluster: SimCluster) -> None:
+    await cluster.do(new_store(head="n2", standby=("n3",)))
+    await cluster.do(requests.FailoverVolume(volume="media-set-1", head="n1"))
+    await until_state(cluster, "serving")
+    cluster.world.power_cut("n2")
+    await cluster.ask(new_key())  # the set's gateway now waits for the index on n2
+    await until_state(cluster, "failed")
+    assert "n2 is unreachable" in (await problems(cluster))["store-failed"]
+    await cluster.until("the index has moved", 60, lambda: "media-index" in gateways(cluster))
+    assert await until_writable(cluster, through="media-set-1") < INDEX_WAIT_S / 10
+    await until_state(cluster, "serving")
 
 
 @pytest.mark.long
@@ -77,51 +76,48 @@ def test_a_head_without_disks_learns_that_a_set_has_moved() -> None:
             (route,) = gateways(cluster)["media-index"][1].config.sets
             assert route.host == cluster.world.hosts[head].addresses[0]
 
-    with full_pass.compared():
-        shapes.simulate(body, lambda: SimCluster(1, disk_bytes=4 * SIZE_BYTES))
+    shapes.simulate(body, lambda: SimCluster(1, disk_bytes=4 * SIZE_BYTES))
 
 
 @pytest.mark.long
-def test_a_job_fails_with_the_hosts_reason_and_the_store_starts_later() -> None:
-    async def body(cluster: SimCluster) -> None:
-        job = await cluster.start_job(new_store(head="n2"))
-        assert "the index: preparing extents" in job.message
-        cluster.world.hosts["n2"].kernel.missing_packages = {"index": "postgresql"}
-        job = await cluster.job(job)
-        assert job.state is JobState.FAILED
-        assert job.message == "n2 cannot serve the index of media: index has failed"
-        assert "index has failed" in (await problems(cluster))["store-failed"]
-        assert "media-set-1" not in gateways(cluster)
-        assert cluster.state_of("media-index").store.new
-        cluster.world.hosts["n2"].kernel.missing_packages = {}
-        await until_state(cluster, "serving")
-        put(cluster, "a")
-
-    simulate(body)
+@simulated()
+async def test_a_job_fails_with_the_hosts_reason_and_the_store_starts_later(
+    cluster: SimCluster,
+) -> None:
+    job = await cluster.start_job(new_store(head="n2"))
+    assert "the index: preparing extents" in job.message
+    cluster.world.hosts["n2"].kernel.missing_packages = {"index": "postgresql"}
+    job = await cluster.job(job)
+    assert job.state is JobState.FAILED
+    assert job.message == "n2 cannot serve the index of media: index has failed"
+    assert "index has failed" in (await problems(cluster))["store-failed"]
+    assert "media-set-1" not in gateways(cluster)
+    assert cluster.state_of("media-index").store.new
+    cluster.world.hosts["n2"].kernel.missing_packages = {}
+    await until_state(cluster, "serving")
+    put(cluster, "a")
 
 
 @pytest.mark.long
-def test_a_set_that_is_down_blocks_only_a_revocation() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2", standby=()))
-        await cluster.do(new_set(head="n3", standby=()))
-        cluster.world.kill_daemon("n3", down_s=3600)  # its gateway keeps running
-        await until_state(cluster, "degraded")
-        assert "set 2: its head n3 is unreachable" in (await problems(cluster))["store-degraded"]
-        assert "has not reached set 2" in (await cluster.do(new_key())).message
-        await cluster.do(new_set(head="n1", standby=()))
-        counters = await cluster.ask(requests.ShowStoreStatistics(store="media"))
-        assert [bool(each.message) for each in counters.parts] == [False, False, True, False]
-        job = await cluster.start_job(REVOKE)
-        await asyncio.sleep(5)
-        assert "waiting for n3" in (await shown(cluster, job)).message
-        assert (await cluster.job(job)).error_code == UnreachableError.code
-        with pytest.raises(UnreachableError, match="n3"):
-            await cluster.ask(requests.DeleteStore(store="media"))
-        cluster.world.start_again("n3")
-        await until_state(cluster, "serving")
-
-    simulate(body)
+@simulated()
+async def test_a_set_that_is_down_blocks_only_a_revocation(cluster: SimCluster) -> None:
+    await cluster.do(new_store(head="n2", standby=()))
+    await cluster.do(new_set(head="n3", standby=()))
+    cluster.world.kill_daemon("n3", down_s=3600)  # its gateway keeps running
+    await until_state(cluster, "degraded")
+    assert "set 2: its head n3 is unreachable" in (await problems(cluster))["store-degraded"]
+    assert "has not reached set 2" in (await cluster.do(new_key())).message
+    await cluster.do(new_set(head="n1", standby=()))
+    counters = await cluster.ask(requests.ShowStoreStatistics(store="media"))
+    assert [bool(each.message) for each in counters.parts] == [False, False, True, False]
+    job = await cluster.start_job(REVOKE)
+    await asyncio.sleep(5)
+    assert "waiting for n3" in (await shown(cluster, job)).message
+    assert (await cluster.job(job)).error_code == UnreachableError.code
+    with pytest.raises(UnreachableError, match="n3"):
+        await cluster.ask(requests.DeleteStore(store="media"))
+    cluster.world.start_again("n3")
+    await until_state(cluster, "serving")
 
 
 @pytest.mark.long
@@ -149,37 +145,33 @@ def test_a_standby_without_the_package_or_of_an_older_release_is_skipped(
 
 
 @pytest.mark.long
-def test_a_removed_head_leaves_its_set_detached() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2", standby=()))
-        await cluster.do(new_set(head="n3", standby=(), copies=3))
-        cluster.world.power_cut("n3")
-        await asyncio.sleep(60)
-        await cluster.ask(requests.RemoveNode(node="n3"))
-        await asyncio.sleep(10)
-        assert "media-set-2 is detached" in (await problems(cluster))["store-degraded"]
-        assert not gateways(cluster)["media-index"][1].config.sets[1].host
-        await cluster.attach("media-set-2", "n1", force=True)
-        await until_state(cluster, "serving")
-
-    simulate(body, hosts=4)
+@simulated(hosts=4)
+async def test_a_removed_head_leaves_its_set_detached(cluster: SimCluster) -> None:
+    await cluster.do(new_store(head="n2", standby=()))
+    await cluster.do(new_set(head="n3", standby=(), copies=3))
+    cluster.world.power_cut("n3")
+    await asyncio.sleep(60)
+    await cluster.ask(requests.RemoveNode(node="n3"))
+    await asyncio.sleep(10)
+    assert "media-set-2 is detached" in (await problems(cluster))["store-degraded"]
+    assert not gateways(cluster)["media-index"][1].config.sets[1].host
+    await cluster.attach("media-set-2", "n1", force=True)
+    await until_state(cluster, "serving")
 
 
 @pytest.mark.long
-def test_a_deletion_that_finds_a_mount_busy_can_be_repeated() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2"))
-        steps = cluster.world.hosts["n2"].kernel.steps[cluster.state_of("media-set-1").id]
-        steps.programs.append("bash")
-        job = await cluster.job(await cluster.start_job(requests.DeleteStore(store="media")))
-        assert (job.state, "bash" in job.message) == (JobState.FAILED, True)
-        assert (await store_view(cluster)).state == "deleting"
-        assert "objects delete media" in (await problems(cluster))["store-failed"]
-        steps.programs.clear()
-        await cluster.do(requests.DeleteStore(store="media"))
-        await cluster.nothing_left()
-
-    simulate(body)
+@simulated()
+async def test_a_deletion_that_finds_a_mount_busy_can_be_repeated(cluster: SimCluster) -> None:
+    await cluster.do(new_store(head="n2"))
+    steps = cluster.world.hosts["n2"].kernel.steps[cluster.state_of("media-set-1").id]
+    steps.programs.append("bash")
+    job = await cluster.job(await cluster.start_job(requests.DeleteStore(store="media")))
+    assert (job.state, "bash" in job.message) == (JobState.FAILED, True)
+    assert (await store_view(cluster)).state == "deleting"
+    assert "objects delete media" in (await problems(cluster))["store-failed"]
+    steps.programs.clear()
+    await cluster.do(requests.DeleteStore(store="media"))
+    await cluster.nothing_left()
 
 
 @pytest.mark.long
@@ -210,19 +202,17 @@ def test_a_power_cut_during_creation_and_drain(victim: str, after_s: float) -> N
 
 
 @pytest.mark.long
-def test_status_warns_of_a_nearly_full_set() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store())
-        for count, is_full in ((55, False), (5, True)):  # of 64 MiB beside the reserve
-            for _ in range(count):
-                put(cluster, "a")
-            await asyncio.sleep(10)
-            assert ("store-lacks-space" in await problems(cluster)) == is_full
-        await cluster.do(requests.GrowVolume(volume="media-set-1", size_bytes=2 * SIZE_BYTES))
+@simulated()
+async def test_status_warns_of_a_nearly_full_set(cluster: SimCluster) -> None:
+    await cluster.do(new_store())
+    for count, is_full in ((55, False), (5, True)):  # of 64 MiB beside the reserve
+        for _ in range(count):
+            put(cluster, "a")
         await asyncio.sleep(10)
-        assert not await problems(cluster)
-
-    simulate(body)
+        assert ("store-lacks-space" in await problems(cluster)) == is_full
+    await cluster.do(requests.GrowVolume(volume="media-set-1", size_bytes=2 * SIZE_BYTES))
+    await asyncio.sleep(10)
+    assert not await problems(cluster)
 
 
 @pytest.mark.long
@@ -251,43 +241,39 @@ def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.long
-def test_a_store_continues_through_a_rebuild() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2"))
-        await cluster.do(new_set(head="n3"))
-        await cluster.do(new_key())
-        await cluster.do(requests.SetStoreSpread(store="media", bucket="old", networks=("::1",)))
-        await asyncio.sleep(RECORDED_S)
-        before, running = settings(cluster), gateways(cluster)
-        await lose(cluster)
-        put(cluster, "a")
-        assert not (await recover(cluster)).notes
-        await until_state(cluster, "serving")
-        assert (settings(cluster), gateways(cluster)) == (before, running)
-        await cluster.do(removal(1))
-        assert await sets_of(cluster, "a") == [2]
-
-    simulate(body)
+@simulated()
+async def test_a_store_continues_through_a_rebuild(cluster: SimCluster) -> None:
+    await cluster.do(new_store(head="n2"))
+    await cluster.do(new_set(head="n3"))
+    await cluster.do(new_key())
+    await cluster.do(requests.SetStoreSpread(store="media", bucket="old", networks=("::1",)))
+    await asyncio.sleep(RECORDED_S)
+    before, running = settings(cluster), gateways(cluster)
+    await lose(cluster)
+    put(cluster, "a")
+    assert not (await recover(cluster)).notes
+    await until_state(cluster, "serving")
+    assert (settings(cluster), gateways(cluster)) == (before, running)
+    await cluster.do(removal(1))
+    assert await sets_of(cluster, "a") == [2]
 
 
 @pytest.mark.long
-def test_two_hosts_that_have_both_rebooted() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2"))
-        await cluster.do(new_key())
-        await asyncio.sleep(RECORDED_S)
-        before = gateways(cluster)
-        await lose(cluster)
-        await reboot_all(cluster)
-        notes = " ".join((await recover(cluster)).notes)
-        await asyncio.sleep(RECORDED_S)
-        for name in before:
-            assert f"`vastskyctl volume attach {name} n2`" in notes
-            await cluster.attach(name, "n2")
-        await until_state(cluster, "serving")
-        assert gateways(cluster) == before
-
-    simulate(body, hosts=2)
+@simulated(hosts=2)
+async def test_two_hosts_that_have_both_rebooted(cluster: SimCluster) -> None:
+    await cluster.do(new_store(head="n2"))
+    await cluster.do(new_key())
+    await asyncio.sleep(RECORDED_S)
+    before = gateways(cluster)
+    await lose(cluster)
+    await reboot_all(cluster)
+    notes = " ".join((await recover(cluster)).notes)
+    await asyncio.sleep(RECORDED_S)
+    for name in before:
+        assert f"`vastskyctl volume attach {name} n2`" in notes
+        await cluster.attach(name, "n2")
+    await until_state(cluster, "serving")
+    assert gateways(cluster) == before
 
 
 @pytest.mark.long

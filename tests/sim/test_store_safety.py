@@ -14,6 +14,7 @@ from tests.sim.stores import (
     new_store,
     removal,
     simulate,
+    simulated,
     store_view,
     until_state,
 )
@@ -39,83 +40,78 @@ def keys_of(cluster: SimCluster, volume: str) -> list[str]:
 
 
 @pytest.mark.parametrize("stopped", ["set is removed", "set is detached", "index", "anchor"])
-def test_a_revocation_fails_while_a_gateway_that_should_have_stopped_has_the_key(stopped) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n1", **NO_INDEX if stopped == "anchor" else {}))
-        await cluster.do(new_set(head="n3", standby=()))
-        for name in ("alice", "bob"):
-            await cluster.do(new_key(name))
-        cluster.world.kill_daemon("n3", down_s=3600)
-        volume = "media-set-2" if stopped.startswith("set") else "media-index"
-        is_removed = stopped == "set is removed"
-        await ended(
-            cluster, removal(2, force=True) if is_removed else requests.DetachVolume(volume=volume)
-        )
-        job = await ended(cluster, REVOKE)
-        assert "alice" in keys_of(cluster, "media-set-2")
-        assert (job.error_code, "set 2" in job.message) == (UnreachableError.code, True)
-        cluster.world.start_again("n3")
-        await cluster.until("the host is back", 60, cluster._all_online)
-        await cluster.do(requests.RemoveStoreKey(store="media", name="bob"))
+@simulated()
+async def test_a_revocation_fails_while_a_gateway_that_should_have_stopped_has_the_key(
+    cluster: SimCluster, stopped
+) -> None:
+    await cluster.do(new_store(head="n1", **NO_INDEX if stopped == "anchor" else {}))
+    await cluster.do(new_set(head="n3", standby=()))
+    for name in ("alice", "bob"):
+        await cluster.do(new_key(name))
+    cluster.world.kill_daemon("n3", down_s=3600)
+    volume = "media-set-2" if stopped.startswith("set") else "media-index"
+    is_removed = stopped == "set is removed"
+    await ended(
+        cluster, removal(2, force=True) if is_removed else requests.DetachVolume(volume=volume)
+    )
+    job = await ended(cluster, REVOKE)
+    assert "alice" in keys_of(cluster, "media-set-2")
+    assert (job.error_code, "set 2" in job.message) == (UnreachableError.code, True)
+    cluster.world.start_again("n3")
+    await cluster.until("the host is back", 60, cluster._all_online)
+    await cluster.do(requests.RemoveStoreKey(store="media", name="bob"))
 
-    simulate(body)
 
-
-def test_a_removed_set_whose_mount_is_busy_has_no_gateway() -> None:
+@simulated()
+async def test_a_removed_set_whose_mount_is_busy_has_no_gateway(cluster: SimCluster) -> None:
     """It would reopen the set in the index, and the next attempt deletes it without a drain."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n1"))
-        await cluster.do(new_key())
-        await cluster.do(new_set(head="n3"))
-        steps = cluster.world.hosts["n3"].kernel.steps[cluster.state_of("media-set-2").id]
-        steps.programs.append("bash")
-        assert (await ended(cluster, removal(2))).state is JobState.FAILED
-        await asyncio.sleep(30)
-        assert "media-set-2" not in gateways(cluster)
-        assert "objects set remove media 2" in (await problems(cluster))["store-degraded"]
-        assert (await store_view(cluster)).sets[1].state == "stopped"
-        await cluster.do(REVOKE)
-        cluster.world.hosts["n3"].kernel.steps[cluster.state_of("media-set-2").id].programs.clear()
-        await cluster.do(removal(2))
-        assert not await problems(cluster)
-
-    simulate(body)
+    await cluster.do(new_store(head="n1"))
+    await cluster.do(new_key())
+    await cluster.do(new_set(head="n3"))
+    steps = cluster.world.hosts["n3"].kernel.steps[cluster.state_of("media-set-2").id]
+    steps.programs.append("bash")
+    assert (await ended(cluster, removal(2))).state is JobState.FAILED
+    await asyncio.sleep(30)
+    assert "media-set-2" not in gateways(cluster)
+    assert "objects set remove media 2" in (await problems(cluster))["store-degraded"]
+    assert (await store_view(cluster)).sets[1].state == "stopped"
+    await cluster.do(REVOKE)
+    cluster.world.hosts["n3"].kernel.steps[cluster.state_of("media-set-2").id].programs.clear()
+    await cluster.do(removal(2))
+    assert not await problems(cluster)
 
 
 @pytest.mark.parametrize("reboots", [False, True])
-def test_a_set_without_its_disks_is_reported_and_delays_no_change(reboots: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n1", copies=3))
-        await cluster.do(new_set(head="n2", standby=(), copies=1))
-        cluster.world.power_cut("n3")
-        if reboots:
-            cluster.world.power_cut("n2")
-            await asyncio.sleep(5)
-            cluster.power_on("n2")
-        await asyncio.sleep(40)
-        view = await until_state(cluster, "degraded", 1)
-        assert ("not assembled" if reboots else "writes on n2 wait") in view.message
-        assert "has not reached set 2" in (await cluster.do(new_key(), 10)).message
-        await cluster.do(new_set(head="n1"), 20)
-        assert (await ended(cluster, REVOKE)).state == ("done" if reboots else "failed")
-
-    simulate(body)
-
-
-def test_a_job_fails_if_the_index_cannot_be_assembled() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2", standby=()))
-        cluster.world.network.cut_data("n1", "n2", 0)
-        for host in ("n2", "n3"):
-            cluster.world.power_cut(host)
+@simulated()
+async def test_a_set_without_its_disks_is_reported_and_delays_no_change(
+    cluster: SimCluster, reboots: bool
+) -> None:
+    await cluster.do(new_store(head="n1", copies=3))
+    await cluster.do(new_set(head="n2", standby=(), copies=1))
+    cluster.world.power_cut("n3")
+    if reboots:
+        cluster.world.power_cut("n2")
         await asyncio.sleep(5)
         cluster.power_on("n2")
-        await asyncio.sleep(20)
-        assert "the index: it is starting on n2: " in (await store_view(cluster)).message
-        assert (await ended(cluster, new_key())).error_code == UnreachableError.code
+    await asyncio.sleep(40)
+    view = await until_state(cluster, "degraded", 1)
+    assert ("not assembled" if reboots else "writes on n2 wait") in view.message
+    assert "has not reached set 2" in (await cluster.do(new_key(), 10)).message
+    await cluster.do(new_set(head="n1"), 20)
+    assert (await ended(cluster, REVOKE)).state == ("done" if reboots else "failed")
 
-    simulate(body)
+
+@simulated()
+async def test_a_job_fails_if_the_index_cannot_be_assembled(cluster: SimCluster) -> None:
+    await cluster.do(new_store(head="n2", standby=()))
+    cluster.world.network.cut_data("n1", "n2", 0)
+    for host in ("n2", "n3"):
+        cluster.world.power_cut(host)
+    await asyncio.sleep(5)
+    cluster.power_on("n2")
+    await asyncio.sleep(20)
+    assert "the index: it is starting on n2: " in (await store_view(cluster)).message
+    assert (await ended(cluster, new_key())).error_code == UnreachableError.code
 
 
 def test_an_adoption_waits_for_every_set(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -145,22 +141,19 @@ def test_an_adoption_waits_for_every_set(monkeypatch: pytest.MonkeyPatch) -> Non
     simulate(body, disk_bytes=2 * GIB)
 
 
-def test_a_deleted_volume_is_not_adopted() -> None:
+@simulated()
+async def test_a_deleted_volume_is_not_adopted(cluster: SimCluster) -> None:
     """It would be wiped after its last snapshot."""
-
-    async def body(cluster: SimCluster) -> None:
-        for name in "ia":
-            await cluster.create(name, GIB // 64)
-            await cluster.attach(name, cluster.heads[0])
-            await cluster.do(requests.CreateSnapshot(volume=name, name="s"))
-            await cluster.detach(name)
-        index = (await cluster.do(requests.DeleteVolume(volume="i", when_unused=True))).subject
-        with pytest.raises(BusyError, match="was deleted, and remains"):
-            await cluster.start_job(
-                requests.AdoptStore(name="m", address="192.0.2.21/24", index=index, sets=("1=a",))
-            )
-
-    simulate(body)
+    for name in "ia":
+        await cluster.create(name, GIB // 64)
+        await cluster.attach(name, cluster.heads[0])
+        await cluster.do(requests.CreateSnapshot(volume=name, name="s"))
+        await cluster.detach(name)
+    index = (await cluster.do(requests.DeleteVolume(volume="i", when_unused=True))).subject
+    with pytest.raises(BusyError, match="was deleted, and remains"):
+        await cluster.start_job(
+            requests.AdoptStore(name="m", address="192.0.2.21/24", index=index, sets=("1=a",))
+        )
 
 
 def test_a_backup_of_a_stopped_store_blocks_its_deletion_and_needs_no_secrets(
@@ -189,22 +182,21 @@ def test_a_backup_of_a_stopped_store_blocks_its_deletion_and_needs_no_secrets(
     simulate(body)
 
 
-def test_scheduled_backups_of_a_store_take_their_snapshots_on_time() -> None:
+@simulated(disk_bytes=2 * GIB)
+async def test_scheduled_backups_of_a_store_take_their_snapshots_on_time(
+    cluster: SimCluster,
+) -> None:
     """A set's snapshot is useless unless it is from the hour after the index's."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2"))
-        for _ in range(2):
-            await cluster.do(new_set(head="n2"))
-        target = await add_target(cluster)
-        target.grain_s = 600.0
-        names = list(gateways(cluster))
-        for name in names:
-            assert await cluster.checker.write("n2", name, 0)
-        for name in names:
-            await cluster.ask(requests.SetBackupSchedule(volume=name, every_s=86400))
-        await asyncio.sleep(45)
-        assert not target.backups
-        assert all(cluster.state_of(name).pool for name in names)
-
-    simulate(body, disk_bytes=2 * GIB)
+    await cluster.do(new_store(head="n2"))
+    for _ in range(2):
+        await cluster.do(new_set(head="n2"))
+    target = await add_target(cluster)
+    target.grain_s = 600.0
+    names = list(gateways(cluster))
+    for name in names:
+        assert await cluster.checker.write("n2", name, 0)
+    for name in names:
+        await cluster.ask(requests.SetBackupSchedule(volume=name, every_s=86400))
+    await asyncio.sleep(45)
+    assert not target.backups
+    assert all(cluster.state_of(name).pool for name in names)

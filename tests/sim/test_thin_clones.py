@@ -12,8 +12,7 @@ from tests.sim.fixtures.pools import TWO_STORES, attach_thin, problems, spacious
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.snapshots import HEAD, OTHER, at_the_end, copied, fail_steps, make, write_to
-from tests.sim.fixtures.volumes import simulate
-from tests.sim.shapes import converged
+from tests.sim.shapes import converged, simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.api.changed_ranges import RangeCollector
@@ -38,62 +37,58 @@ async def write_source(cluster: SimCluster, size_bytes: int = SIZE) -> None:
     cluster.checker.grain("v", 3)  # it has to read as zeros
 
 
-def test_clone_of_a_thin_volume_is_thin_and_usable_at_once() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await write_source(cluster)
-        job = await cluster.checker.snapshots.clone("v", "w", OTHER)
-        assert cluster.state().jobs[job.id].state is JobState.RUNNING
-        await cluster.checker.read_all(OTHER, "w")
-        for number in (7, 8, 600):
-            assert await cluster.checker.write(OTHER, "w", number)
-            assert await cluster.checker.write(HEAD, "v", number + 1)
-        await copied(cluster, job)
-        view = await cluster.volume("w")
-        assert view.thin
-        assert view.space_bytes <= (await cluster.volume("v")).space_bytes < SIZE
+@simulated(small)
+async def test_clone_of_a_thin_volume_is_thin_and_usable_at_once(cluster: SimCluster) -> None:
+    await write_source(cluster)
+    job = await cluster.checker.snapshots.clone("v", "w", OTHER)
+    assert cluster.state().jobs[job.id].state is JobState.RUNNING
+    await cluster.checker.read_all(OTHER, "w")
+    for number in (7, 8, 600):
+        assert await cluster.checker.write(OTHER, "w", number)
+        assert await cluster.checker.write(HEAD, "v", number + 1)
+    await copied(cluster, job)
+    view = await cluster.volume("w")
+    assert view.thin
+    assert view.space_bytes <= (await cluster.volume("v")).space_bytes < SIZE
 
-        async def is_freed() -> bool:
-            return (await cluster.volume("v")).space_used_bytes <= 9 * MIB
+    async def is_freed() -> bool:
+        return (await cluster.volume("v")).space_used_bytes <= 9 * MIB
 
-        await cluster.until("the source deletes what the clone used", 30, is_freed)
-        assert (await cluster.checker.snapshots.make("w", "monday")).state is JobState.DONE
-        await at_the_end(cluster, v=HEAD, w=OTHER)
-
-    simulate(body, small)
+    await cluster.until("the source deletes what the clone used", 30, is_freed)
+    assert (await cluster.checker.snapshots.make("w", "monday")).state is JobState.DONE
+    await at_the_end(cluster, v=HEAD, w=OTHER)
 
 
-def test_thin_clone_of_a_snapshot_of_a_detached_volume() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await write_source(cluster)
-        await make(cluster)
-        then = cluster.checker.snapshots.acknowledged("v")
-        assert await cluster.checker.write(HEAD, "v", 3)
-        await cluster.detach()
-        await cluster.do(requests.CloneVolume(volume="v", snapshot="monday", name="w"), 600)
-        await cluster.delete()
-        await cluster.attach("w", OTHER)
-        host = cluster.world.hosts[OTHER]
-        assert {number: await host.read("w", number) for number in then} == then
-
-    simulate(body, small)
+@simulated(small)
+async def test_thin_clone_of_a_snapshot_of_a_detached_volume(cluster: SimCluster) -> None:
+    await write_source(cluster)
+    await make(cluster)
+    then = cluster.checker.snapshots.acknowledged("v")
+    assert await cluster.checker.write(HEAD, "v", 3)
+    await cluster.detach()
+    await cluster.do(requests.CloneVolume(volume="v", snapshot="monday", name="w"), 600)
+    await cluster.delete()
+    await cluster.attach("w", OTHER)
+    host = cluster.world.hosts[OTHER]
+    assert {number: await host.read("w", number) for number in then} == then
 
 
 @pytest.mark.parametrize("after_s", long_except([0.0, 0.05, 0.1, 0.3, 1.0, 3.0, 8.0], 3.0))
-def test_thin_clone_survives_a_failover_of_its_source(after_s: float) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await write_source(cluster)
-        cloning = cluster.spawn(cluster.checker.snapshots.clone("v", "w", OTHER))
-        await asyncio.sleep(after_s)
-        if cloning.done():
-            write_to(cluster, OTHER, "w")
-            await asyncio.sleep(1)
-        cluster.world.power_cut(HEAD)
-        await cluster.insist(requests.FailoverVolume(volume="v", head=OTHER))
-        cluster.power_on(HEAD)
-        await copied(cluster, await cloning)
-        await at_the_end(cluster, v=OTHER, w=OTHER)
-
-    simulate(body, small)
+@simulated(small)
+async def test_thin_clone_survives_a_failover_of_its_source(
+    cluster: SimCluster, after_s: float
+) -> None:
+    await write_source(cluster)
+    cloning = cluster.spawn(cluster.checker.snapshots.clone("v", "w", OTHER))
+    await asyncio.sleep(after_s)
+    if cloning.done():
+        write_to(cluster, OTHER, "w")
+        await asyncio.sleep(1)
+    cluster.world.power_cut(HEAD)
+    await cluster.insist(requests.FailoverVolume(volume="v", head=OTHER))
+    cluster.power_on(HEAD)
+    await copied(cluster, await cloning)
+    await at_the_end(cluster, v=OTHER, w=OTHER)
 
 
 @pytest.mark.long
@@ -109,40 +104,38 @@ def test_thin_clone_survives_a_failover_of_its_source(after_s: float) -> None:
         *(("pools.take_step.number", count) for count in range(1, 5)),
     ],
 )
-def test_thin_clone_and_deletion_survive_a_fault(point: str, count: int, kind: FaultKind) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await write_source(cluster, 200 * MIB)
-        for name in ("deleted", "kept"):
-            await make(cluster, name)
-        then, head = cluster.checker.snapshots.acknowledged("v"), HEAD
-        cluster.world.plan = plan = ScriptedFaults({(HEAD, point, count): Fault(kind)})
-        job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
-        await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="deleted"))
-        await cluster.until("the fault", 60, lambda: plan.passed.get((HEAD, point), 0) >= count)
-        if kind is FaultKind.POWER_CUT:
-            head = OTHER
-            await cluster.insist(requests.FailoverVolume(volume="v", head=head))
-            cluster.power_on(HEAD)
-        await cluster.attach("w", OTHER)
-        await copied(cluster, job)
-        host = cluster.world.hosts[OTHER]
-        assert {number: await host.read("w", number) for number in then} == then
-        await cluster.checker.snapshots.check_all(head, "v")
+@simulated(small)
+async def test_thin_clone_and_deletion_survive_a_fault(
+    cluster: SimCluster, point: str, count: int, kind: FaultKind
+) -> None:
+    await write_source(cluster, 200 * MIB)
+    for name in ("deleted", "kept"):
+        await make(cluster, name)
+    then, head = cluster.checker.snapshots.acknowledged("v"), HEAD
+    cluster.world.plan = plan = ScriptedFaults({(HEAD, point, count): Fault(kind)})
+    job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+    await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="deleted"))
+    await cluster.until("the fault", 60, lambda: plan.passed.get((HEAD, point), 0) >= count)
+    if kind is FaultKind.POWER_CUT:
+        head = OTHER
+        await cluster.insist(requests.FailoverVolume(volume="v", head=head))
+        cluster.power_on(HEAD)
+    await cluster.attach("w", OTHER)
+    await copied(cluster, job)
+    host = cluster.world.hosts[OTHER]
+    assert {number: await host.read("w", number) for number in then} == then
+    await cluster.checker.snapshots.check_all(head, "v")
 
-    simulate(body, small)
 
-
-def test_thin_clone_survives_the_loss_of_the_database() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await write_source(cluster)
-        await cluster.checker.snapshots.clone("v", "w", HEAD)
-        assert await cluster.checker.write(HEAD, "w", 8)
-        await lose(cluster)
-        await recover(cluster)
-        await cluster.until("it is copied", 600, lambda: not cluster.state_of("v").pool.clones)
-        await at_the_end(cluster, v=HEAD, w=HEAD)
-
-    simulate(body, small)
+@simulated(small)
+async def test_thin_clone_survives_the_loss_of_the_database(cluster: SimCluster) -> None:
+    await write_source(cluster)
+    await cluster.checker.snapshots.clone("v", "w", HEAD)
+    assert await cluster.checker.write(HEAD, "w", 8)
+    await lose(cluster)
+    await recover(cluster)
+    await cluster.until("it is copied", 600, lambda: not cluster.state_of("v").pool.clones)
+    await at_the_end(cluster, v=HEAD, w=HEAD)
 
 
 async def outgrow(cluster: SimCluster) -> Job:
@@ -197,54 +190,48 @@ def test_clone_of_a_fragmented_volume_includes_merged_gaps(monkeypatch: pytest.M
     simulate(body, small)
 
 
-def test_clone_is_not_deleted_while_a_storage_host_reconnects() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=24 * MIB, thin=True))
-        await cluster.attach(head="n1")
-        for number in range(13):
-            assert await cluster.checker.write("n1", "v", number)
-        job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
-        cluster.world.kill_daemon(cluster.manager)
-        await copied(cluster, job)
-
-    simulate(body, lambda: converged(1, 2))
+@simulated(lambda: converged(1, 2))
+async def test_clone_is_not_deleted_while_a_storage_host_reconnects(cluster: SimCluster) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=24 * MIB, thin=True))
+    await cluster.attach(head="n1")
+    for number in range(13):
+        assert await cluster.checker.write("n1", "v", number)
+    job = await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
+    cluster.world.kill_daemon(cluster.manager)
+    await copied(cluster, job)
 
 
-def test_clone_that_cannot_be_extended_fails_and_blocks_nothing() -> None:
-    async def body(cluster: SimCluster) -> None:
-        job = await outgrow(cluster)
-        await cluster.do(requests.MaintainNode(node="s1", force=True))
-        async with asyncio.timeout(300):
-            ended = await cluster.job(job)
-        assert ended.state is JobState.FAILED
-        assert "s1 is in maintenance" in ended.message
-        assert await cluster.find("w") is None
-        await cluster.ask(requests.ResumeNode(node="s1"))
-        await make(cluster)
-        await at_the_end(cluster, v=HEAD)
-
-    simulate(body, lambda: spacious(TWO_STORES))
+@simulated(lambda: spacious(TWO_STORES))
+async def test_clone_that_cannot_be_extended_fails_and_blocks_nothing(cluster: SimCluster) -> None:
+    job = await outgrow(cluster)
+    await cluster.do(requests.MaintainNode(node="s1", force=True))
+    async with asyncio.timeout(300):
+        ended = await cluster.job(job)
+    assert ended.state is JobState.FAILED
+    assert "s1 is in maintenance" in ended.message
+    assert await cluster.find("w") is None
+    await cluster.ask(requests.ResumeNode(node="s1"))
+    await make(cluster)
+    await at_the_end(cluster, v=HEAD)
 
 
 @pytest.mark.long
-def test_deleted_source_is_kept_if_its_clone_fails() -> None:
-    async def body(cluster: SimCluster) -> None:
-        job = await outgrow(cluster)
-        name = f"deleted-{cluster.state_of('v').id}"
-        then = cluster.checker.snapshots.acknowledged("v")
-        await cluster.detach("v")
-        await cluster.do(requests.DeleteVolume(volume="v", when_unused=True))
-        await cluster.do(requests.MaintainNode(node="s1", force=True))
-        async with asyncio.timeout(300):
-            ended = await cluster.job(job)
-        assert ended.state is JobState.FAILED
-        await cluster.ask(requests.ResumeNode(node="s1"))
-        await cluster.attach(name, HEAD)
-        host = cluster.world.hosts[HEAD]
-        assert {number: await host.read(name, number) for number in then} == then
-        assert "is kept" in ended.message
-
-    simulate(body, lambda: spacious(TWO_STORES))
+@simulated(lambda: spacious(TWO_STORES))
+async def test_deleted_source_is_kept_if_its_clone_fails(cluster: SimCluster) -> None:
+    job = await outgrow(cluster)
+    name = f"deleted-{cluster.state_of('v').id}"
+    then = cluster.checker.snapshots.acknowledged("v")
+    await cluster.detach("v")
+    await cluster.do(requests.DeleteVolume(volume="v", when_unused=True))
+    await cluster.do(requests.MaintainNode(node="s1", force=True))
+    async with asyncio.timeout(300):
+        ended = await cluster.job(job)
+    assert ended.state is JobState.FAILED
+    await cluster.ask(requests.ResumeNode(node="s1"))
+    await cluster.attach(name, HEAD)
+    host = cluster.world.hosts[HEAD]
+    assert {number: await host.read(name, number) for number in then} == then
+    assert "is kept" in ended.message
 
 
 @pytest.mark.parametrize("is_online", [True, False], ids=["online", "offline"])

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from tests.sim.cluster import SimCluster, data_grain
 from tests.sim.parity import fill, hosts_of, parity_cluster
 from tests.sim.refusing import refuse_writes
-from tests.sim.shapes import simulate
+from tests.sim.shapes import simulate, simulated
 from tests.sim.sharing import SLOW_COPIES
 from vastskyd.head.observer import observe
 from vastskyd.model.api import requests
@@ -34,75 +34,73 @@ async def shows(cluster: SimCluster, words: str) -> bool:
 
 
 @pytest.mark.parametrize("is_attached", [True, pytest.param(False, marks=pytest.mark.long)])
-def test_the_rebuild_waits_for_the_administrator(is_attached: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        head, other = await degrade(cluster)
-        segment = cluster.state_of("v").segments[0]
-        source = cluster.state().extents[segment.in_sync()[0]]
-        cluster.world.hosts[head].media[0].unreadable[data_grain(source) + BAD] = None
-        if not is_attached:
-            await cluster.detach()
-        cluster.power_on(other)
-        async with asyncio.timeout(30):
-            while is_attached and await cluster.checker.write(head, "v", 0):  # noqa: ASYNC110
-                await asyncio.sleep(0.5)  # a dirty array does not show that it is broken
-        await cluster.until("it is reported", 90, lambda: shows(cluster, f"only copy, on {head}"))
-        if not is_attached:
-            await cluster.until("the repair ends", 60, lambda: not cluster.mended_on("v"))
-        await cluster.attach("v", head)
-        epoch = cluster.state_of("v").epoch
-        await cluster.do(requests.SetCopies(volume="v", copies=2))  # as a playbook repeats it
-        await asyncio.sleep(30)
-        assert cluster.state_of("v").epoch == epoch
-        assert cluster.state_of("v").segments[0].legs == segment.legs
-        assert await cluster.checker.write(head, "v", BAD)
-        job = await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1))
-        assert "resumes" in job.message
-        await cluster.until("it is rebuilt", 60, cluster.redundant)
-        await cluster.checker.read_all(head, "v")
-
-    simulate(body, lambda: parity_cluster(0, 2))
-
-
-def test_a_write_error_on_the_last_copy_is_reported_and_suspends_no_rebuild() -> None:
-    async def body(cluster: SimCluster) -> None:
-        head, other = await degrade(cluster)
-        media = cluster.world.hosts[head].media[0]
-        refuse_writes(media, 0)
-        assert not await cluster.checker.write(head, "v", BAD)
-        media.unwritable.clear()
-        await cluster.until("it is reported", 60, lambda: shows(cluster, "refuses writes"))
-        cluster.power_on(other)
+@simulated(lambda: parity_cluster(0, 2))
+async def test_the_rebuild_waits_for_the_administrator(
+    cluster: SimCluster, is_attached: bool
+) -> None:
+    head, other = await degrade(cluster)
+    segment = cluster.state_of("v").segments[0]
+    source = cluster.state().extents[segment.in_sync()[0]]
+    cluster.world.hosts[head].media[0].unreadable[data_grain(source) + BAD] = None
+    if not is_attached:
         await cluster.detach()
-        await cluster.attach("v", head)
-        await cluster.until("it is rebuilt", 60, cluster.redundant)
+    cluster.power_on(other)
+    async with asyncio.timeout(30):
+        while is_attached and await cluster.checker.write(head, "v", 0):  # noqa: ASYNC110
+            await asyncio.sleep(0.5)  # a dirty array does not show that it is broken
+    await cluster.until("it is reported", 90, lambda: shows(cluster, f"only copy, on {head}"))
+    if not is_attached:
+        await cluster.until("the repair ends", 60, lambda: not cluster.mended_on("v"))
+    await cluster.attach("v", head)
+    epoch = cluster.state_of("v").epoch
+    await cluster.do(requests.SetCopies(volume="v", copies=2))  # as a playbook repeats it
+    await asyncio.sleep(30)
+    assert cluster.state_of("v").epoch == epoch
+    assert cluster.state_of("v").segments[0].legs == segment.legs
+    assert await cluster.checker.write(head, "v", BAD)
+    job = await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1))
+    assert "resumes" in job.message
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
+    await cluster.checker.read_all(head, "v")
 
-    simulate(body, lambda: parity_cluster(0, 2))
+
+@simulated(lambda: parity_cluster(0, 2))
+async def test_a_write_error_on_the_last_copy_is_reported_and_suspends_no_rebuild(
+    cluster: SimCluster,
+) -> None:
+    head, other = await degrade(cluster)
+    media = cluster.world.hosts[head].media[0]
+    refuse_writes(media, 0)
+    assert not await cluster.checker.write(head, "v", BAD)
+    media.unwritable.clear()
+    await cluster.until("it is reported", 60, lambda: shows(cluster, "refuses writes"))
+    cluster.power_on(other)
+    await cluster.detach()
+    await cluster.attach("v", head)
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
 
 
-def test_a_rebuild_onto_another_disk_of_the_head_stays_suspended() -> None:
-    async def body(cluster: SimCluster) -> None:
-        host = cluster.world.hosts["n1"]
-        host.kernel.read_error_breaks_raid1 = True
-        await cluster.create("v", 8 * MIB)
-        await cluster.attach("v", "n1")
-        await fill(cluster)
-        state = cluster.state()
-        source, lost = (state.extents[each] for each in cluster.state_of("v").segments[0].in_sync())
-        (media,) = (each for each in host.media if each.serial == state.disks[source.disk].serial)
-        media.unreadable[data_grain(source) + BAD] = None
-        host.pull(state.disks[lost.disk].serial)
-        await cluster.until("it is reported", 700, lambda: shows(cluster, "only copy, on n1"))
-        await asyncio.sleep(60)
-        assert (await cluster.events()).count("source-unreadable") == 1
-        job = await cluster.start_job(requests.RetireDisk(disk=source.disk))
-        jobs = (await cluster.ask(requests.ListJobs())).jobs
-        assert "rebuild is suspended" in next(each.message for each in jobs if each.id == job.id)
-        assert await cluster.checker.write("n1", "v", BAD)
-        await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1))
-        await cluster.until("it is rebuilt", 60, cluster.redundant)
-
-    simulate(body, lambda: SimCluster(0, {"n1": (tuple(Role), 4)}, copies_apart=FailureDomain.DISK))
+@simulated(lambda: SimCluster(0, {"n1": (tuple(Role), 4)}, copies_apart=FailureDomain.DISK))
+async def test_a_rebuild_onto_another_disk_of_the_head_stays_suspended(cluster: SimCluster) -> None:
+    host = cluster.world.hosts["n1"]
+    host.kernel.read_error_breaks_raid1 = True
+    await cluster.create("v", 8 * MIB)
+    await cluster.attach("v", "n1")
+    await fill(cluster)
+    state = cluster.state()
+    source, lost = (state.extents[each] for each in cluster.state_of("v").segments[0].in_sync())
+    (media,) = (each for each in host.media if each.serial == state.disks[source.disk].serial)
+    media.unreadable[data_grain(source) + BAD] = None
+    host.pull(state.disks[lost.disk].serial)
+    await cluster.until("it is reported", 700, lambda: shows(cluster, "only copy, on n1"))
+    await asyncio.sleep(60)
+    assert (await cluster.events()).count("source-unreadable") == 1
+    job = await cluster.start_job(requests.RetireDisk(disk=source.disk))
+    jobs = (await cluster.ask(requests.ListJobs())).jobs
+    assert "rebuild is suspended" in next(each.message for each in jobs if each.id == job.id)
+    assert await cluster.checker.write("n1", "v", BAD)
+    await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1))
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
 
 
 def test_rebuilds_onto_the_heads_own_disk_keep_to_the_copy_budget() -> None:

@@ -22,7 +22,7 @@ from tests.sim.fixtures.pools import (
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.snapshots import HEAD, OTHER, make
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.head.pool_scrub import MappedSpace
 from vastskyd.manager.derived.desired_state import _unwiped
@@ -131,85 +131,76 @@ def test_no_operation_exposes_old_contents(seed: int) -> None:
 
 
 @pytest.mark.parametrize("change", ["growth", "layout"])
-def test_change_before_the_pool_is_first_used_exposes_nothing(change: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await make(cluster)
-        if change == "growth":
-            await cluster.do(requests.GrowVolume(volume="v", size_bytes=96 * MIB))
-        else:
-            await cluster.do(requests.SetLayout(volume="v", layout=Layout.MIRROR))
-        await cluster.attach(head=HEAD)
-        assert has_old_contents(cluster)
-        await read_everything(cluster, HEAD)
+@simulated(used)
+async def test_change_before_the_pool_is_first_used_exposes_nothing(
+    cluster: SimCluster, change: str
+) -> None:
+    await cluster.create()
+    await make(cluster)
+    if change == "growth":
+        await cluster.do(requests.GrowVolume(volume="v", size_bytes=96 * MIB))
+    else:
+        await cluster.do(requests.SetLayout(volume="v", layout=Layout.MIRROR))
+    await cluster.attach(head=HEAD)
+    assert has_old_contents(cluster)
+    await read_everything(cluster, HEAD)
 
-    simulate(body, used)
 
-
-def test_volume_that_is_rebuilt_without_its_pool_exposes_nothing() -> None:
+@simulated(partial(used, 32))
+async def test_volume_that_is_rebuilt_without_its_pool_exposes_nothing(cluster: SimCluster) -> None:
     """It was never attached, so the missing segment with the pool's record is created again."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=64 * MIB, copies=1, thin=True))
-        host = cluster.state().disk_of(cluster.state_of("v").segments[0].legs[0].extent).node
-        cluster.world.power_cut(host)
-        await lose(cluster)
-        await recover(cluster, without=(host,))
-        await cluster.until("it is available", 60, partial(cluster.available, "v"))
-        await cluster.attach(head=HEAD)
-        await read_everything(cluster, HEAD)
-
-    simulate(body, partial(used, 32))
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=64 * MIB, copies=1, thin=True))
+    host = cluster.state().disk_of(cluster.state_of("v").segments[0].legs[0].extent).node
+    cluster.world.power_cut(host)
+    await lose(cluster)
+    await recover(cluster, without=(host,))
+    await cluster.until("it is available", 60, partial(cluster.available, "v"))
+    await cluster.attach(head=HEAD)
+    await read_everything(cluster, HEAD)
 
 
-def test_new_legs_of_segments_from_before_the_pool_are_zeroed() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        await make(cluster)
-        volume, extents = cluster.state_of("v"), cluster.state().extents
-        found = [_unwiped(extents[s.legs[0].extent], volume, s, s.legs[0]) for s in volume.segments]
-        assert found == [(0, 0), (22 * MIB, 54 * MIB)]
-
-    simulate(body, used)
+@simulated(used)
+async def test_new_legs_of_segments_from_before_the_pool_are_zeroed(cluster: SimCluster) -> None:
+    await attach_idle(cluster)
+    await make(cluster)
+    volume, extents = cluster.state_of("v"), cluster.state().extents
+    found = [_unwiped(extents[s.legs[0].extent], volume, s, s.legs[0]) for s in volume.segments]
+    assert found == [(0, 0), (22 * MIB, 54 * MIB)]
 
 
-def test_thick_volume_on_the_space_of_a_deleted_pool_reads_as_zeros() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_thin(cluster, 3)
-        assert has_old_contents(cluster)
-        await cluster.detach()
-        await cluster.delete()
-        await cluster.nothing_left()
-        await attach_idle(cluster, 3, 48 * MIB)
-        assert not has_old_contents(cluster)
-
-    simulate(body, used)
-
-
-def test_guards_and_thin_metadata_are_zeroed() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=200 * MIB, thin=True))
-        state, disks = cluster.state(), cluster.world.hosts.values()
-        media = {each.serial: each for host in disks for each in host.media}
-        for extent in state.extents.values():
-            segment = cluster.state_of("v").segments[extent.segment]
-            first, count = extent.offset_bytes // MIB, extent.length_bytes // MIB
-            held = media[state.disks[extent.disk].serial].data
-            old = [grain for grain in range(count) if held.get(first + grain)]
-            assert old == [*range(5 + segment.map_bytes // MIB, count - 1)]
-
-    simulate(body, used)
+@simulated(used)
+async def test_thick_volume_on_the_space_of_a_deleted_pool_reads_as_zeros(
+    cluster: SimCluster,
+) -> None:
+    await attach_thin(cluster, 3)
+    assert has_old_contents(cluster)
+    await cluster.detach()
+    await cluster.delete()
+    await cluster.nothing_left()
+    await attach_idle(cluster, 3, 48 * MIB)
+    assert not has_old_contents(cluster)
 
 
-def test_segments_with_parity_are_zeroed() -> None:
-    async def body(cluster: SimCluster) -> None:
-        request = requests.CreateVolume(name="v", size_bytes=200 * MIB, thin=True)
-        await cluster.do(msgspec.structs.replace(request, layout=Layout.RAID5))
-        await cluster.attach(head=HEAD)
-        await overwrite(cluster)
-        assert (await scrub(cluster)).message.startswith("no difference")
+@simulated(used)
+async def test_guards_and_thin_metadata_are_zeroed(cluster: SimCluster) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=200 * MIB, thin=True))
+    state, disks = cluster.state(), cluster.world.hosts.values()
+    media = {each.serial: each for host in disks for each in host.media}
+    for extent in state.extents.values():
+        segment = cluster.state_of("v").segments[extent.segment]
+        first, count = extent.offset_bytes // MIB, extent.length_bytes // MIB
+        held = media[state.disks[extent.disk].serial].data
+        old = [grain for grain in range(count) if held.get(first + grain)]
+        assert old == [*range(5 + segment.map_bytes // MIB, count - 1)]
 
-    simulate(body, used)
+
+@simulated(used)
+async def test_segments_with_parity_are_zeroed(cluster: SimCluster) -> None:
+    request = requests.CreateVolume(name="v", size_bytes=200 * MIB, thin=True)
+    await cluster.do(msgspec.structs.replace(request, layout=Layout.RAID5))
+    await cluster.attach(head=HEAD)
+    await overwrite(cluster)
+    assert (await scrub(cluster)).message.startswith("no difference")
 
 
 # --- scrubs -------------------------------------------------------------------------------------
@@ -227,25 +218,25 @@ def place_of(cluster: SimCluster, number: int) -> tuple[int, int]:
 
 
 @pytest.mark.parametrize("thin", [True, False], ids=["thin", "snapshot"])
-def test_scrub_repairs_mapped_blocks_and_ignores_the_others(thin: bool) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await (attach_thin if thin else attach_idle)(cluster, 3)
-        assert await cluster.checker.write(HEAD, "v", 0)
-        only_in_snapshot = place_of(cluster, 0)
-        await make(cluster)
-        await overwrite(cluster)
-        await asyncio.sleep(15)  # the pool has committed, and the bitmaps are clean
-        assert not all_equal(cluster)
-        assert (await scrub(cluster)).message.startswith("no difference")
-        before, segments = data(cluster), cluster.state_of("v").segments
-        metadata = next((s.index, s.map_bytes - MIB) for s in segments if s.map_bytes)
-        for segment, offset in (only_in_snapshot, place_of(cluster, 39), metadata):
-            flip(cluster, segment, 1, offset + 5000)
-        message = (await scrub(cluster)).message
-        assert message == "12.0 KiB differed and were repaired from the majority"
-        assert data(cluster) == before
-
-    simulate(body, used)
+@simulated(used)
+async def test_scrub_repairs_mapped_blocks_and_ignores_the_others(
+    cluster: SimCluster, thin: bool
+) -> None:
+    await (attach_thin if thin else attach_idle)(cluster, 3)
+    assert await cluster.checker.write(HEAD, "v", 0)
+    only_in_snapshot = place_of(cluster, 0)
+    await make(cluster)
+    await overwrite(cluster)
+    await asyncio.sleep(15)  # the pool has committed, and the bitmaps are clean
+    assert not all_equal(cluster)
+    assert (await scrub(cluster)).message.startswith("no difference")
+    before, segments = data(cluster), cluster.state_of("v").segments
+    metadata = next((s.index, s.map_bytes - MIB) for s in segments if s.map_bytes)
+    for segment, offset in (only_in_snapshot, place_of(cluster, 39), metadata):
+        flip(cluster, segment, 1, offset + 5000)
+    message = (await scrub(cluster)).message
+    assert message == "12.0 KiB differed and were repaired from the majority"
+    assert data(cluster) == before
 
 
 def test_scrub_reads_the_mappings_once_and_no_unmapped_region(
@@ -339,25 +330,21 @@ def test_older_host_gets_no_unzeroed_pool(monkeypatch: pytest.MonkeyPatch) -> No
     simulate(body, used)
 
 
-def test_older_release_cannot_use_the_record_of_an_unzeroed_pool() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_thin(cluster, 3)
-        description = choose(tuple(cluster.world.hosts["s1"].media[0].slots)).description
-        assert UNZEROED_POOL_FEATURE in description.required_features
-        with pytest.raises(ConflictError, match="older vastskyd"):
-            adapt(description, 1)
-
-    simulate(body, used)
+@simulated(used)
+async def test_older_release_cannot_use_the_record_of_an_unzeroed_pool(cluster: SimCluster) -> None:
+    await attach_thin(cluster, 3)
+    description = choose(tuple(cluster.world.hosts["s1"].media[0].slots)).description
+    assert UNZEROED_POOL_FEATURE in description.required_features
+    with pytest.raises(ConflictError, match="older vastskyd"):
+        adapt(description, 1)
 
 
-def test_pool_is_unzeroed_while_a_host_is_down() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attach_idle(cluster)
-        cluster.world.power_cut("s1")
-        await cluster.until("writes continue", 60, partial(cluster.checker.write, HEAD, "v", 0))
-        await asyncio.sleep(35)  # it is not just restarting
-        await make(cluster)
-        assert has_old_contents(cluster)
-        await read_everything(cluster, HEAD)
-
-    simulate(body, used)
+@simulated(used)
+async def test_pool_is_unzeroed_while_a_host_is_down(cluster: SimCluster) -> None:
+    await attach_idle(cluster)
+    cluster.world.power_cut("s1")
+    await cluster.until("writes continue", 60, partial(cluster.checker.write, HEAD, "v", 0))
+    await asyncio.sleep(35)  # it is not just restarting
+    await make(cluster)
+    assert has_old_contents(cluster)
+    await read_everything(cluster, HEAD)

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from tests.sim import shapes
 from tests.sim.cluster import SimCluster
+from tests.sim.shapes import simulated
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Transport
@@ -53,49 +54,45 @@ async def refuse(
     assert records() == before, settings
 
 
-def test_refused_combination_changes_nothing() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.attach()
-        refused = partial(refuse, cluster)
-        await refused(ConflictError, "its layout is mirror", cache=BACK, layout=Layout.MIRROR)
-        await refused(ConflictError, "only one copy", cache=BACK, copies=1)
-        await refused(ConflictError, "transport is iscsi", cache=BACK, transport=Transport.ISCSI)
-        await refused(ConflictError, "no complete copy", local_copy=True, layout=Layout.RAID5)
-        await refused(NoSpaceError, "host", cache=BACK, copies=4)
-        await refused(NotFoundError, "typo", copies=3, standby=("typo",))
-        await refused(InvalidError, "too short", copies=3, snapshot_every_s=1.0)
-        await refused(BusyError, "is attached", shared=True)
-        await refused(InvalidError, "class", copies=3, disk_class="")
-        await refused(InvalidError, "require layout", legs=3)
-        await refused(InvalidError, "requires snapshot_every_s", snapshot_keep=3)
+@simulated(CLUSTER)
+async def test_refused_combination_changes_nothing(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.attach()
+    refused = partial(refuse, cluster)
+    await refused(ConflictError, "its layout is mirror", cache=BACK, layout=Layout.MIRROR)
+    await refused(ConflictError, "only one copy", cache=BACK, copies=1)
+    await refused(ConflictError, "transport is iscsi", cache=BACK, transport=Transport.ISCSI)
+    await refused(ConflictError, "no complete copy", local_copy=True, layout=Layout.RAID5)
+    await refused(NoSpaceError, "host", cache=BACK, copies=4)
+    await refused(NotFoundError, "typo", copies=3, standby=("typo",))
+    await refused(InvalidError, "too short", copies=3, snapshot_every_s=1.0)
+    await refused(BusyError, "is attached", shared=True)
+    await refused(InvalidError, "class", copies=3, disk_class="")
+    await refused(InvalidError, "require layout", legs=3)
+    await refused(InvalidError, "requires snapshot_every_s", snapshot_keep=3)
 
-        await cluster.do(set_volume(cache=BACK, local_copy=True))
-        await refused(ConflictError, "its layout is mirror", cache=BACK, layout=Layout.MIRROR)
-        await refused(ConflictError, "no complete copy", local_copy=True, layout=Layout.RAID5)
-
-    shapes.simulate(body, CLUSTER)
+    await cluster.do(set_volume(cache=BACK, local_copy=True))
+    await refused(ConflictError, "its layout is mirror", cache=BACK, layout=Layout.MIRROR)
+    await refused(ConflictError, "no complete copy", local_copy=True, layout=Layout.RAID5)
 
 
-def test_setting_may_depend_on_another() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(copies=1)
-        await cluster.do(set_volume(transport=Transport.ISCSI))
-        await cluster.attach()
-        request = set_volume(
-            cache=BACK, copies=2, transport=Transport.NBD, standby=("n2",), snapshot_every_s=3600.0
-        )
-        before = cluster.state_of("v")
-        assert (await cluster.ask(replace(request, dry_run=True))).changed
-        assert cluster.state_of("v") == before
-        await cluster.do(request)
-        volume = await cluster.volume("v")
-        assert (volume.cache, volume.copies, volume.health) == (BACK, 2, "redundant")
-        assert (volume.standby, volume.snapshot_keep) == (("n2",), 24)
-        for again in (request, replace(request, dry_run=True), replace(request, copies=0)):
-            assert not (await cluster.ask(again)).changed
-
-    shapes.simulate(body, CLUSTER)
+@simulated(CLUSTER)
+async def test_setting_may_depend_on_another(cluster: SimCluster) -> None:
+    await cluster.create(copies=1)
+    await cluster.do(set_volume(transport=Transport.ISCSI))
+    await cluster.attach()
+    request = set_volume(
+        cache=BACK, copies=2, transport=Transport.NBD, standby=("n2",), snapshot_every_s=3600.0
+    )
+    before = cluster.state_of("v")
+    assert (await cluster.ask(replace(request, dry_run=True))).changed
+    assert cluster.state_of("v") == before
+    await cluster.do(request)
+    volume = await cluster.volume("v")
+    assert (volume.cache, volume.copies, volume.health) == (BACK, 2, "redundant")
+    assert (volume.standby, volume.snapshot_keep) == (("n2",), 24)
+    for again in (request, replace(request, dry_run=True), replace(request, copies=0)):
+        assert not (await cluster.ask(again)).changed
 
 
 def test_only_the_new_standby_heads_must_support_the_settings(
@@ -121,28 +118,26 @@ def test_only_the_new_standby_heads_must_support_the_settings(
     shapes.simulate(body, CLUSTER)
 
 
-def test_each_part_is_checked_against_the_restrictions() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.attach()
-        await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
-        await cluster.detach()
-        deleted = (await cluster.do(requests.DeleteVolume(volume="v", when_unused=True))).subject
-        with pytest.raises(ConflictError, match="was deleted"):
-            await cluster.ask(set_volume(volume=deleted, copies=3, cache=BACK))
-        assert cluster.state_of(deleted).copies == 2
-        await cluster.do(set_volume(volume=deleted, copies=3))
-
-    shapes.simulate(body, CLUSTER)
+@simulated(CLUSTER)
+async def test_each_part_is_checked_against_the_restrictions(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.attach()
+    await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+    await cluster.detach()
+    deleted = (await cluster.do(requests.DeleteVolume(volume="v", when_unused=True))).subject
+    with pytest.raises(ConflictError, match="was deleted"):
+        await cluster.ask(set_volume(volume=deleted, copies=3, cache=BACK))
+    assert cluster.state_of(deleted).copies == 2
+    await cluster.do(set_volume(volume=deleted, copies=3))
 
 
-def test_dry_run_does_not_restart_the_search_for_moves(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        monkeypatch.setattr(Balancing, "restart", restart := Mock())
-        await cluster.ask(set_volume(disk_class="", cache=BACK, dry_run=True))
-        assert not restart.called
-        await cluster.ask(set_volume(disk_class="", cache=BACK))
-        assert restart.called
-
-    shapes.simulate(body, CLUSTER)
+@simulated(CLUSTER)
+async def test_dry_run_does_not_restart_the_search_for_moves(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.create()
+    monkeypatch.setattr(Balancing, "restart", restart := Mock())
+    await cluster.ask(set_volume(disk_class="", cache=BACK, dry_run=True))
+    assert not restart.called
+    await cluster.ask(set_volume(disk_class="", cache=BACK))
+    assert restart.called

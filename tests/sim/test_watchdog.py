@@ -11,7 +11,8 @@ import pytest
 from tests.sim.cluster import APART, SimCluster
 from tests.sim.fixtures.storage_host import Store
 from tests.sim.fixtures.storage_host import sim as storage_sim
-from tests.sim.fixtures.volumes import LIMIT_S, attached, simulate
+from tests.sim.fixtures.volumes import LIMIT_S, attached
+from tests.sim.shapes import simulated
 from vastskyd import program
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.api.views import LocalView
@@ -44,47 +45,41 @@ async def watched(cluster: SimCluster, for_s: float) -> set[str]:
     return found
 
 
-def test_waiting_for_the_network_or_a_peer_is_not_stuck() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        everybody = [*cluster.world.hosts]
-        cluster.world.partition(cluster.manager)
-        assert await watched(cluster, AWAY_S) == set()
-        cluster.world.heal()
-        cluster.world.power_cut("s1")
-        assert await watched(cluster, AWAY_S) == set()
-        assert set(cluster.members) == set(everybody)
-
-    simulate(body, lambda: SimCluster(1, APART))
+@simulated(lambda: SimCluster(1, APART))
+async def test_waiting_for_the_network_or_a_peer_is_not_stuck(cluster: SimCluster) -> None:
+    await attached(cluster)
+    everybody = [*cluster.world.hosts]
+    cluster.world.partition(cluster.manager)
+    assert await watched(cluster, AWAY_S) == set()
+    cluster.world.heal()
+    cluster.world.power_cut("s1")
+    assert await watched(cluster, AWAY_S) == set()
+    assert set(cluster.members) == set(everybody)
 
 
-def test_only_the_role_whose_iteration_hangs_is_stuck() -> None:
-    async def body(cluster: SimCluster) -> None:
-        await attached(cluster)
-        storage = cluster.members["s1"]._storage
-        assert storage is not None
+@simulated(lambda: SimCluster(1, APART))
+async def test_only_the_role_whose_iteration_hangs_is_stuck(cluster: SimCluster) -> None:
+    await attached(cluster)
+    storage = cluster.members["s1"]._storage
+    assert storage is not None
 
-        async def never() -> None:
-            await asyncio.Event().wait()
+    async def never() -> None:
+        await asyncio.Event().wait()
 
-        storage._disks.activity = never  # type: ignore[assignment,method-assign]
-        await asyncio.sleep(10)
-        assert await watched(cluster, STEP_MAX_S - 20) == set()
-        assert await watched(cluster, 60) == {"s1/storage"}
-        assert cluster.members["s1"].progress.stuck()["storage"] > STEP_MAX_S
-
-    simulate(body, lambda: SimCluster(1, APART))
+    storage._disks.activity = never  # type: ignore[assignment,method-assign]
+    await asyncio.sleep(10)
+    assert await watched(cluster, STEP_MAX_S - 20) == set()
+    assert await watched(cluster, 60) == {"s1/storage"}
+    assert cluster.members["s1"].progress.stuck()["storage"] > STEP_MAX_S
 
 
-def test_manager_whose_iteration_hangs_is_stuck() -> None:
-    async def body(cluster: SimCluster) -> None:
-        keeper = cluster.members[cluster.manager].manager
-        assert keeper is not None
-        manager = keeper._current
-        await manager._pass_done.acquire()  # type: ignore[union-attr]
-        assert await watched(cluster, STEP_MAX_S + 30) == {f"{cluster.manager}/manager"}
-
-    simulate(body, lambda: SimCluster(1, APART))
+@simulated(lambda: SimCluster(1, APART))
+async def test_manager_whose_iteration_hangs_is_stuck(cluster: SimCluster) -> None:
+    keeper = cluster.members[cluster.manager].manager
+    assert keeper is not None
+    manager = keeper._current
+    await manager._pass_done.acquire()  # type: ignore[union-attr]
+    assert await watched(cluster, STEP_MAX_S + 30) == {f"{cluster.manager}/manager"}
 
 
 def test_slow_steps_count_as_progress() -> None:

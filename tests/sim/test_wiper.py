@@ -6,7 +6,7 @@ import pytest
 from tests.manager.reconcile_fixtures import ACTIVE, IN, VOLUME, cluster, head_statuses, new_context
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.storage_host import RECOVERY, START_GRAIN, Store, sim, spec
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulated
 from vastskyd.manager.state.space.placement import PlacedExtent
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import DiskId
@@ -60,17 +60,15 @@ def test_incomplete_copy_is_fully_wiped_when_released() -> None:
     sim(body)
 
 
-def test_a_new_volume_reads_as_zeros_whatever_was_on_the_disk() -> None:
-    async def body(cluster: SimCluster) -> None:
-        for host in cluster.world.hosts.values():
-            for media in host.media:
-                media.data |= dict.fromkeys(range(2, 120), 99)
-        await cluster.create()
-        await cluster.attach()
-        for grain in range(40):
-            assert await cluster.checker.read("h1", "v", grain)
-
-    simulate(body, lambda: SimCluster(71))
+@simulated(lambda: SimCluster(71))
+async def test_a_new_volume_reads_as_zeros_whatever_was_on_the_disk(cluster: SimCluster) -> None:
+    for host in cluster.world.hosts.values():
+        for media in host.media:
+            media.data |= dict.fromkeys(range(2, 120), 99)
+    await cluster.create()
+    await cluster.attach()
+    for grain in range(40):
+        assert await cluster.checker.read("h1", "v", grain)
 
 
 def test_allocated_range_is_no_longer_clean() -> None:

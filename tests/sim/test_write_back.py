@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from tests.sim import runs, shapes
 from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster, data_grain
 from tests.sim.fixtures.caches import check_writers_are_killed_first, lose_all_cached_writes
 from tests.sim.fixtures.fault_plans import ScriptedFaults
@@ -13,8 +14,8 @@ from tests.sim.fixtures.pools import has_old_contents, used
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
-from tests.sim.fixtures.volumes import simulate
 from tests.sim.served import served_on
+from tests.sim.shapes import simulate
 from vastskyd.head.observer import observe
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import (
@@ -129,6 +130,9 @@ def run(
     simulate(main, lambda: SimCluster(1, shape))
 
 
+simulated = runs.decorator(run)
+
+
 # --- without faults -----------------------------------------------------------------------
 
 
@@ -147,242 +151,212 @@ def test_disks_see_only_the_applications_flushes(cache: CacheMode, flushes: int)
     run(body, cache=cache)
 
 
-def test_mode_changes_online_without_a_resync() -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        writer = cluster.spawn(cluster.checker.keep_writing(HEAD, "v", PLACE, 0.05))
-        for cache in (BACK, THROUGH) * 4:
-            await cluster.ask(requests.SetVolumeCache(volume="v", cache=cache))
-            await rig.until_modes(*[cache is BACK] * 2)
-            await asyncio.sleep(1)
-        writer.cancel()
-        await cluster.until("it is not cached", 10, lambda: not cluster.state_of("v").cached)
-        await rig.write()
-        assert rig.durable() == [CACHED, CACHED]
-        assert "leg-lost" not in await cluster.events()
-
-    run(body, cache=THROUGH)
+@simulated(cache=THROUGH)
+async def test_mode_changes_online_without_a_resync(rig: Rig) -> None:
+    cluster = rig.cluster
+    writer = cluster.spawn(cluster.checker.keep_writing(HEAD, "v", PLACE, 0.05))
+    for cache in (BACK, THROUGH) * 4:
+        await cluster.ask(requests.SetVolumeCache(volume="v", cache=cache))
+        await rig.until_modes(*[cache is BACK] * 2)
+        await asyncio.sleep(1)
+    writer.cancel()
+    await cluster.until("it is not cached", 10, lambda: not cluster.state_of("v").cached)
+    await rig.write()
+    assert rig.durable() == [CACHED, CACHED]
+    assert "leg-lost" not in await cluster.events()
 
 
-def test_return_to_write_through_notices_a_lost_cache() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        rig.world.kill_daemon(HEAD, down_s=20)
-        await rig.reboot(rig.hosts[0])
-        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
-        await rig.until_event("leg-in-sync")
-        assert rig.durable() == [CACHED, CACHED]
-
-    run(body)
+@simulated()
+async def test_return_to_write_through_notices_a_lost_cache(rig: Rig) -> None:
+    await rig.write()
+    rig.world.kill_daemon(HEAD, down_s=20)
+    await rig.reboot(rig.hosts[0])
+    await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+    await rig.until_event("leg-in-sync")
+    assert rig.durable() == [CACHED, CACHED]
 
 
 # --- the caches survive -------------------------------------------------------------------
 
 
-def test_export_server_restart_needs_no_resync_and_no_manager() -> None:
-    async def body(rig: Rig) -> None:
-        rig.world.kill_daemon(MANAGER, down_s=60)
-        await rig.write()
-        for host in rig.hosts:
-            rig.world.hosts[host].kill_export_server(NodeId(HEAD))
-        async with asyncio.timeout(4):  # before md marks the array as clean
-            await rig.head.flush("v")
-        assert rig.durable() == [CACHED, CACHED]
-        assert "leg-lost" not in await rig.cluster.events()
-
-    run(body)
+@simulated()
+async def test_export_server_restart_needs_no_resync_and_no_manager(rig: Rig) -> None:
+    rig.world.kill_daemon(MANAGER, down_s=60)
+    await rig.write()
+    for host in rig.hosts:
+        rig.world.hosts[host].kill_export_server(NodeId(HEAD))
+    async with asyncio.timeout(4):  # before md marks the array as clean
+        await rig.head.flush("v")
+    assert rig.durable() == [CACHED, CACHED]
+    assert "leg-lost" not in await rig.cluster.events()
 
 
-def test_network_outage_of_all_legs_loses_nothing() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        rig.world.partition(HEAD)
-        flush = rig.cluster.spawn(rig.head.flush("v"))
-        await asyncio.sleep(20)
-        rig.world.heal()
-        await flush
-        await rig.until_redundant()
-        assert rig.durable() == [CACHED, CACHED]
-        assert "cache-lost" not in await rig.cluster.events()
-
-    run(body)
+@simulated()
+async def test_network_outage_of_all_legs_loses_nothing(rig: Rig) -> None:
+    await rig.write()
+    rig.world.partition(HEAD)
+    flush = rig.cluster.spawn(rig.head.flush("v"))
+    await asyncio.sleep(20)
+    rig.world.heal()
+    await flush
+    await rig.until_redundant()
+    assert rig.durable() == [CACHED, CACHED]
+    assert "cache-lost" not in await rig.cluster.events()
 
 
 # --- one leg loses its cache --------------------------------------------------------------
 
 
 @pytest.mark.parametrize("down", ["", HEAD, MANAGER])
-def test_rebooted_leg_is_never_read_before_its_resync(down: str) -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        if down:
-            rig.world.kill_daemon(down, down_s=20)
-        await rig.reboot(rig.hosts[0])
-        assert rig.stored() == [FLUSHED, CACHED]
-        assert await asyncio.gather(*(rig.head.read("v", PLACE) for _ in range(4))) == [CACHED] * 4
-        await rig.head.flush("v")
-        await rig.until_event("leg-in-sync")
-        assert rig.durable() == [CACHED, CACHED]
-        await rig.until_modes(True, True)
-
-    run(body)
+@simulated()
+async def test_rebooted_leg_is_never_read_before_its_resync(rig: Rig, down: str) -> None:
+    await rig.write()
+    if down:
+        rig.world.kill_daemon(down, down_s=20)
+    await rig.reboot(rig.hosts[0])
+    assert rig.stored() == [FLUSHED, CACHED]
+    assert await asyncio.gather(*(rig.head.read("v", PLACE) for _ in range(4))) == [CACHED] * 4
+    await rig.head.flush("v")
+    await rig.until_event("leg-in-sync")
+    assert rig.durable() == [CACHED, CACHED]
+    await rig.until_modes(True, True)
 
 
-def test_resync_copies_only_the_regions_that_were_dirty() -> None:
-    async def body(rig: Rig) -> None:
-        for grain in range(GRAINS):
-            await rig.head.write("v", grain, FLUSHED)
-        await asyncio.sleep(IDLE_S + 120)  # until the bitmap is clear
-        await rig.write()
-        before = rig.media(rig.hosts[1]).done
-        await rig.reboot(rig.hosts[0])
-        await rig.until_event("leg-in-sync")
-        assert rig.stored() == [CACHED, CACHED]
-        assert rig.media(rig.hosts[1]).done - before < GRAINS
-
-    run(body)
+@simulated()
+async def test_resync_copies_only_the_regions_that_were_dirty(rig: Rig) -> None:
+    for grain in range(GRAINS):
+        await rig.head.write("v", grain, FLUSHED)
+    await asyncio.sleep(IDLE_S + 120)  # until the bitmap is clear
+    await rig.write()
+    before = rig.media(rig.hosts[1]).done
+    await rig.reboot(rig.hosts[0])
+    await rig.until_event("leg-in-sync")
+    assert rig.stored() == [CACHED, CACHED]
+    assert rig.media(rig.hosts[1]).done - before < GRAINS
 
 
-def test_disk_that_is_plugged_in_again_below_an_idle_connection_is_resynced() -> None:
-    async def body(rig: Rig) -> None:
-        rig.world.kill_daemon(MANAGER, down_s=20)
-        await rig.write()
-        host = rig.world.hosts[rig.hosts[0]]
-        host.insert(host.pull(host.media[0].serial))
-        await asyncio.sleep(4)
-        assert await asyncio.gather(*(rig.head.read("v", PLACE) for _ in range(4))) == [CACHED] * 4
-        await rig.until_event("leg-in-sync")
-        assert rig.stored() == [CACHED, CACHED]
-
-    run(body)
+@simulated()
+async def test_disk_that_is_plugged_in_again_below_an_idle_connection_is_resynced(rig: Rig) -> None:
+    rig.world.kill_daemon(MANAGER, down_s=20)
+    await rig.write()
+    host = rig.world.hosts[rig.hosts[0]]
+    host.insert(host.pull(host.media[0].serial))
+    await asyncio.sleep(4)
+    assert await asyncio.gather(*(rig.head.read("v", PLACE) for _ in range(4))) == [CACHED] * 4
+    await rig.until_event("leg-in-sync")
+    assert rig.stored() == [CACHED, CACHED]
 
 
-def test_failed_flush_is_not_retried() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        media = rig.media(rig.hosts[0])
-        media.power_cut(random.Random())
-        media.failed = True
-        kernel = rig.head.kernel
-        flush = rig.cluster.spawn(rig.head.flush("v"))
-        await kernel.changed.wait()  # the path has failed
-        media.failed = False
-        await flush
-        await rig.until_event("leg-in-sync")
-        assert rig.durable() == [CACHED, CACHED]
-
-    run(body)
+@simulated()
+async def test_failed_flush_is_not_retried(rig: Rig) -> None:
+    await rig.write()
+    media = rig.media(rig.hosts[0])
+    media.power_cut(random.Random())
+    media.failed = True
+    kernel = rig.head.kernel
+    flush = rig.cluster.spawn(rig.head.flush("v"))
+    await kernel.changed.wait()  # the path has failed
+    media.failed = False
+    await flush
+    await rig.until_event("leg-in-sync")
+    assert rig.durable() == [CACHED, CACHED]
 
 
-def test_last_leg_is_write_through() -> None:
-    async def body(rig: Rig) -> None:
-        rig.world.power_cut(rig.hosts[0])
-        await rig.until_event("leg-lost")
-        await rig.until_modes(False, False)
-        assert "the last in-sync leg" in (await rig.cluster.volume("v")).cache_note
-        await rig.write()
-        await rig.reboot(rig.hosts[1])
-        await rig.head.flush("v")
-        assert await rig.head.read("v", PLACE) == CACHED
-
-    run(body)
+@simulated()
+async def test_last_leg_is_write_through(rig: Rig) -> None:
+    rig.world.power_cut(rig.hosts[0])
+    await rig.until_event("leg-lost")
+    await rig.until_modes(False, False)
+    assert "the last in-sync leg" in (await rig.cluster.volume("v")).cache_note
+    await rig.write()
+    await rig.reboot(rig.hosts[1])
+    await rig.head.flush("v")
+    assert await rig.head.read("v", PLACE) == CACHED
 
 
-def test_flush_waits_until_the_manager_has_removed_the_leg() -> None:
+@simulated(copies=3)
+async def test_flush_waits_until_the_manager_has_removed_the_leg(rig: Rig) -> None:
     """Otherwise the next head could resync from the leg that lacks the flushed write."""
-
-    async def body(rig: Rig) -> None:
-        rig.world.kill_daemon(MANAGER, down_s=20)
-        await rig.write()
-        rig.world.power_cut(rig.hosts[0])
-        await rig.head.flush("v")
-        assert len(rig.cluster.state_of("v").segments[0].in_sync()) == 2
-
-    run(body, copies=3)
+    rig.world.kill_daemon(MANAGER, down_s=20)
+    await rig.write()
+    rig.world.power_cut(rig.hosts[0])
+    await rig.head.flush("v")
+    assert len(rig.cluster.state_of("v").segments[0].in_sync()) == 2
 
 
-def test_next_head_resyncs_what_a_dropped_leg_has_lost() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        rig.world.power_cut(rig.hosts[0])
-        await rig.head.flush("v")
-        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
-        await rig.until_modes(False, False)
-        await rig.cluster.detach()
-        await rig.cluster.attach(head=MANAGER)
-        rig.cluster.power_on(rig.hosts[0])
-        await rig.until_event("leg-in-sync")
-        assert rig.stored() == [CACHED, CACHED]
-
-    run(body)
+@simulated()
+async def test_next_head_resyncs_what_a_dropped_leg_has_lost(rig: Rig) -> None:
+    await rig.write()
+    rig.world.power_cut(rig.hosts[0])
+    await rig.head.flush("v")
+    await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+    await rig.until_modes(False, False)
+    await rig.cluster.detach()
+    await rig.cluster.attach(head=MANAGER)
+    rig.cluster.power_on(rig.hosts[0])
+    await rig.until_event("leg-in-sync")
+    assert rig.stored() == [CACHED, CACHED]
 
 
-def test_surplus_leg_is_removed() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        await rig.cluster.do(requests.SetCopies(volume="v", copies=2))
-        await rig.head.flush("v")
-        await rig.until_modes(True, True)
-        assert rig.durable() == [CACHED, CACHED]
-
-    run(body, copies=3)
+@simulated(copies=3)
+async def test_surplus_leg_is_removed(rig: Rig) -> None:
+    await rig.write()
+    await rig.cluster.do(requests.SetCopies(volume="v", copies=2))
+    await rig.head.flush("v")
+    await rig.until_modes(True, True)
+    assert rig.durable() == [CACHED, CACHED]
 
 
 # --- several hosts lose power -------------------------------------------------------------
 
 
-def test_legs_are_equal_after_the_head_and_a_storage_host_lost_power() -> None:
+@simulated()
+async def test_legs_are_equal_after_the_head_and_a_storage_host_lost_power(rig: Rig) -> None:
     """md has marked only the surviving leg as clean."""
-
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        rig.world.kill_daemon(HEAD, down_s=60)
-        rig.world.power_cut(rig.hosts[0])
-        await asyncio.sleep(IDLE_S)
-        rig.world.power_cut(HEAD)
-        rig.cluster.power_on(rig.hosts[0])
-        await asyncio.sleep(5)
-        await rig.cluster.attach(head=MANAGER)
-        await asyncio.sleep(IDLE_S)
-        await rig.until_redundant()
-        assert len(set(rig.stored())) == 1
-
-    run(body)
+    await rig.write()
+    rig.world.kill_daemon(HEAD, down_s=60)
+    rig.world.power_cut(rig.hosts[0])
+    await asyncio.sleep(IDLE_S)
+    rig.world.power_cut(HEAD)
+    rig.cluster.power_on(rig.hosts[0])
+    await asyncio.sleep(5)
+    await rig.cluster.attach(head=MANAGER)
+    await asyncio.sleep(IDLE_S)
+    await rig.until_redundant()
+    assert len(set(rig.stored())) == 1
 
 
-def test_flush_fails_if_all_legs_have_lost_their_caches() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        await rig.reboot(*rig.hosts)
-        flush = asyncio.ensure_future(rig.head.flush("v"))
-        await rig.cluster.until("the flush ends", 60, flush.done)
-        assert isinstance(flush.exception(), IoError | PowerLostError)
-        assert "cache-lost" in await rig.cluster.events()
-        await rig.cluster.until("it is attached again", 60, lambda: rig.cluster.attached_on("v"))
-        assert await rig.head.read("v", PLACE) == FLUSHED
-
-    run(body)
+@simulated()
+async def test_flush_fails_if_all_legs_have_lost_their_caches(rig: Rig) -> None:
+    await rig.write()
+    await rig.reboot(*rig.hosts)
+    flush = asyncio.ensure_future(rig.head.flush("v"))
+    await rig.cluster.until("the flush ends", 60, flush.done)
+    assert isinstance(flush.exception(), IoError | PowerLostError)
+    assert "cache-lost" in await rig.cluster.events()
+    await rig.cluster.until("it is attached again", 60, lambda: rig.cluster.attached_on("v"))
+    assert await rig.head.read("v", PLACE) == FLUSHED
 
 
 @pytest.mark.parametrize("returns", [True, False])
-def test_unreachable_leg_is_awaited_when_the_other_has_lost_its_cache(returns: bool) -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        rig.world.partition(rig.hosts[1])
-        await rig.reboot(rig.hosts[0])
-        flush = asyncio.ensure_future(rig.head.flush("v"))
-        await asyncio.sleep(REBUILD_DELAY_S / 2)
-        assert not flush.done()
-        if returns:
-            rig.world.heal()
-            await flush
-            await rig.until_event("leg-in-sync")
-            assert rig.durable() == [CACHED, CACHED]
-        else:
-            with pytest.raises((IoError, PowerLostError)):
-                await asyncio.wait_for(flush, 2 * REBUILD_DELAY_S)
-
-    run(body)
+@simulated()
+async def test_unreachable_leg_is_awaited_when_the_other_has_lost_its_cache(
+    rig: Rig, returns: bool
+) -> None:
+    await rig.write()
+    rig.world.partition(rig.hosts[1])
+    await rig.reboot(rig.hosts[0])
+    flush = asyncio.ensure_future(rig.head.flush("v"))
+    await asyncio.sleep(REBUILD_DELAY_S / 2)
+    assert not flush.done()
+    if returns:
+        rig.world.heal()
+        await flush
+        await rig.until_event("leg-in-sync")
+        assert rig.durable() == [CACHED, CACHED]
+    else:
+        with pytest.raises((IoError, PowerLostError)):
+            await asyncio.wait_for(flush, 2 * REBUILD_DELAY_S)
 
 
 def test_forced_removal_kills_writers_before_a_flush_can_fail() -> None:
@@ -390,164 +364,140 @@ def test_forced_removal_kills_writers_before_a_flush_can_fail() -> None:
     run(lambda rig: check_writers_are_killed_first(rig.cluster, HEAD))
 
 
-def test_forced_removal_on_a_single_host_kills_writers_first() -> None:
+@shapes.simulated(lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))
+async def test_forced_removal_on_a_single_host_kills_writers_first(cluster: SimCluster) -> None:
     """Its disks keep their caches enabled, although the volume is write-through."""
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_volume(copies=2))
-        await cluster.attach(head="n1")
-        await check_writers_are_killed_first(cluster, "n1")
-
-    simulate(body, lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))
+    await cluster.do(new_volume(copies=2))
+    await cluster.attach(head="n1")
+    await check_writers_are_killed_first(cluster, "n1")
 
 
 @pytest.mark.parametrize("then", ["reboot", "detach"])
-def test_pool_commits_no_mapping_to_a_lost_write(then: str) -> None:
+@shapes.simulated(used)
+async def test_pool_commits_no_mapping_to_a_lost_write(cluster: SimCluster, then: str) -> None:
     """The thin metadata is on a segment that still works. If md acknowledged the pool's flush, the
     new block would show what the disks held before."""
-
-    async def body(cluster: SimCluster) -> None:
-        head = cluster.world.hosts[HEAD]
-        lose_all_cached_writes(cluster)
-        await cluster.do(
-            requests.CreateVolume(name="v", size_bytes=GIB // 4, thin=True, cache=BACK)
-        )
+    head = cluster.world.hosts[HEAD]
+    lose_all_cached_writes(cluster)
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=GIB // 4, thin=True, cache=BACK))
+    await cluster.attach(head=HEAD)
+    with_metadata = [each for each in cluster.state_of("v").segments if each.map_bytes]
+    last = sum(each.length_bytes - each.map_bytes for each in with_metadata) // MIB
+    for number in range(last):
+        await head.write("v", number, FLUSHED)
+    await head.flush("v")
+    await asyncio.sleep(IDLE_S)
+    places = [{leg.node for leg in each.legs} for each in (await cluster.volume("v")).segments]
+    hosts = places[len(with_metadata)]
+    assert hosts not in places[: len(with_metadata)]
+    assert has_old_contents(cluster)
+    await head.write("v", last, CACHED)
+    for host in hosts:
+        cluster.world.power_cut(host)
+    if then == "detach":
+        await cluster.detach()
+    cluster.power_on(*hosts)
+    if then == "detach":
         await cluster.attach(head=HEAD)
-        with_metadata = [each for each in cluster.state_of("v").segments if each.map_bytes]
-        last = sum(each.length_bytes - each.map_bytes for each in with_metadata) // MIB
-        for number in range(last):
-            await head.write("v", number, FLUSHED)
-        await head.flush("v")
-        await asyncio.sleep(IDLE_S)
-        places = [{leg.node for leg in each.legs} for each in (await cluster.volume("v")).segments]
-        hosts = places[len(with_metadata)]
-        assert hosts not in places[: len(with_metadata)]
-        assert has_old_contents(cluster)
-        await head.write("v", last, CACHED)
-        for host in hosts:
-            cluster.world.power_cut(host)
-        if then == "detach":
-            await cluster.detach()
-        cluster.power_on(*hosts)
-        if then == "detach":
-            await cluster.attach(head=HEAD)
-        await asyncio.sleep(IDLE_S)
-        assert [await head.read("v", number) for number in (last - 1, last)] == [FLUSHED, 0]
-
-    simulate(body, used)
+    await asyncio.sleep(IDLE_S)
+    assert [await head.read("v", number) for number in (last - 1, last)] == [FLUSHED, 0]
 
 
 # --- legs on the head's own disks ---------------------------------------------------------
 
 
-def test_own_disk_keeps_its_cache() -> None:
-    async def body(rig: Rig) -> None:
-        assert await rig.modes() == [True, True]
-        await rig.write()
-        assert rig.durable() == [FLUSHED, FLUSHED]
-
-    run(body, shape=PAIR)
+@simulated(shape=PAIR)
+async def test_own_disk_keeps_its_cache(rig: Rig) -> None:
+    assert await rig.modes() == [True, True]
+    await rig.write()
+    assert rig.durable() == [FLUSHED, FLUSHED]
 
 
-def test_own_leg_that_lost_its_cache_with_the_head_is_resynced() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        await rig.reboot(HEAD)
-        assert sorted(rig.stored()) == [FLUSHED, CACHED]
-        await asyncio.sleep(2 * IDLE_S)
-        await rig.until_modes(True, True)
-        assert len(set(rig.stored())) == 1
-
-    run(body, shape=PAIR)
+@simulated(shape=PAIR)
+async def test_own_leg_that_lost_its_cache_with_the_head_is_resynced(rig: Rig) -> None:
+    await rig.write()
+    await rig.reboot(HEAD)
+    assert sorted(rig.stored()) == [FLUSHED, CACHED]
+    await asyncio.sleep(2 * IDLE_S)
+    await rig.until_modes(True, True)
+    assert len(set(rig.stored())) == 1
 
 
-def test_own_disk_that_is_plugged_in_again_is_resynced() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        rig.head.insert(rig.head.pull(rig.head.media[0].serial))
-        await rig.head.flush("v")
-        await rig.until_event("leg-in-sync")
-        assert rig.durable() == [CACHED, CACHED]
-
-    run(body, shape=PAIR)
+@simulated(shape=PAIR)
+async def test_own_disk_that_is_plugged_in_again_is_resynced(rig: Rig) -> None:
+    await rig.write()
+    rig.head.insert(rig.head.pull(rig.head.media[0].serial))
+    await rig.head.flush("v")
+    await rig.until_event("leg-in-sync")
+    assert rig.durable() == [CACHED, CACHED]
 
 
-def test_own_leg_is_used_directly_after_the_return_to_write_through() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
-        await asyncio.sleep(IDLE_S)
-        observed = await observe(rig.world.ports(HEAD).kernel)
-        assert sorted(map(observed.is_local, observed.legs.values())) == [False, True]
-        assert rig.durable() == [CACHED, CACHED]
-        assert "leg-lost" not in await rig.cluster.events()
-
-    run(body, shape=PAIR)
+@simulated(shape=PAIR)
+async def test_own_leg_is_used_directly_after_the_return_to_write_through(rig: Rig) -> None:
+    await rig.write()
+    await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+    await asyncio.sleep(IDLE_S)
+    observed = await observe(rig.world.ports(HEAD).kernel)
+    assert sorted(map(observed.is_local, observed.legs.values())) == [False, True]
+    assert rig.durable() == [CACHED, CACHED]
+    assert "leg-lost" not in await rig.cluster.events()
 
 
-def test_own_leg_is_not_used_directly_while_it_is_exported() -> None:
+@simulated(shape=PAIR)
+async def test_own_leg_is_not_used_directly_while_it_is_exported(rig: Rig) -> None:
     """A direct write could overtake one that the export server still holds."""
-
-    async def body(rig: Rig) -> None:
-        calls = ((HEAD, "exports.remove", number) for number in range(1, 1000))
-        rig.world.plan = ScriptedFaults(dict.fromkeys(calls, Fault(FaultKind.FAIL)))
-        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
-        await asyncio.sleep(IDLE_S)
-        assert not rig.cluster.state_of("v").cached
-        observed = await observe(rig.world.ports(HEAD).kernel)
-        assert not any(map(observed.is_local, observed.legs.values()))
-
-    run(body, shape=PAIR)
+    calls = ((HEAD, "exports.remove", number) for number in range(1, 1000))
+    rig.world.plan = ScriptedFaults(dict.fromkeys(calls, Fault(FaultKind.FAIL)))
+    await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=THROUGH))
+    await asyncio.sleep(IDLE_S)
+    assert not rig.cluster.state_of("v").cached
+    observed = await observe(rig.world.ports(HEAD).kernel)
+    assert not any(map(observed.is_local, observed.legs.values()))
 
 
-def test_writes_do_not_wait_for_a_broken_leg_when_the_other_has_lost_its_cache() -> None:
+@simulated(cache=THROUGH, shape=PAIR)
+async def test_writes_do_not_wait_for_a_broken_leg_when_the_other_has_lost_its_cache(
+    rig: Rig,
+) -> None:
     """The own leg is still direct, and its disk is back before the other leg's loss is known."""
-
-    async def body(rig: Rig) -> None:
-        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=BACK))
-        await rig.until_modes(True, False)
-        rig.world.power_cut(MANAGER)
-        media = rig.head.pull(rig.head.media[0].serial)
-        write = asyncio.ensure_future(rig.write())
-        await asyncio.sleep(10)
-        rig.head.insert(media)
-        rig.cluster.power_on(MANAGER)
-        await rig.cluster.until("the write ends", 60, write.done)
-        assert isinstance(write.exception(), IoError | PowerLostError)
-        await rig.cluster.until("it is attached again", 60, lambda: rig.cluster.attached_on("v"))
-        assert await rig.head.read("v", PLACE) == FLUSHED
-
-    run(body, cache=THROUGH, shape=PAIR)
+    await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=BACK))
+    await rig.until_modes(True, False)
+    rig.world.power_cut(MANAGER)
+    media = rig.head.pull(rig.head.media[0].serial)
+    write = asyncio.ensure_future(rig.write())
+    await asyncio.sleep(10)
+    rig.head.insert(media)
+    rig.cluster.power_on(MANAGER)
+    await rig.cluster.until("the write ends", 60, write.done)
+    assert isinstance(write.exception(), IoError | PowerLostError)
+    await rig.cluster.until("it is attached again", 60, lambda: rig.cluster.attached_on("v"))
+    assert await rig.head.read("v", PLACE) == FLUSHED
 
 
-def test_own_leg_becomes_write_back_at_the_next_attach() -> None:
-    async def body(rig: Rig) -> None:
-        await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=BACK))
-        await rig.until_modes(True, False)
-        await asyncio.sleep(IDLE_S)
-        view = await rig.cluster.volume("v")
-        assert view.health == "redundant"
-        assert "until the volume is attached again" in view.cache_note
-        await rig.cluster.detach()
-        await rig.cluster.attach(head=HEAD)
-        await rig.until_modes(True, True)
-
-    run(body, cache=THROUGH, shape=PAIR)
+@simulated(cache=THROUGH, shape=PAIR)
+async def test_own_leg_becomes_write_back_at_the_next_attach(rig: Rig) -> None:
+    await rig.cluster.ask(requests.SetVolumeCache(volume="v", cache=BACK))
+    await rig.until_modes(True, False)
+    await asyncio.sleep(IDLE_S)
+    view = await rig.cluster.volume("v")
+    assert view.health == "redundant"
+    assert "until the volume is attached again" in view.cache_note
+    await rig.cluster.detach()
+    await rig.cluster.attach(head=HEAD)
+    await rig.until_modes(True, True)
 
 
 # --- where write-back is not used ---------------------------------------------------------
 
 
-def test_volume_is_served_only_after_its_legs_are_write_through() -> None:
-    async def body(rig: Rig) -> None:
-        rig.world.kill_daemon(rig.hosts[0], down_s=10)
-        await rig.cluster.ask(requests.ServeVolume(volume="v", initiators=(IQN,)))
-        await rig.cluster.until("it is served", 60, lambda: served_on(rig.cluster, HEAD))
-        await rig.write()
-        assert rig.durable() == [CACHED, CACHED]
-        assert "it is served" in (await rig.cluster.volume("v")).cache_note
-
-    run(body)
+@simulated()
+async def test_volume_is_served_only_after_its_legs_are_write_through(rig: Rig) -> None:
+    rig.world.kill_daemon(rig.hosts[0], down_s=10)
+    await rig.cluster.ask(requests.ServeVolume(volume="v", initiators=(IQN,)))
+    await rig.cluster.until("it is served", 60, lambda: served_on(rig.cluster, HEAD))
+    await rig.write()
+    assert rig.durable() == [CACHED, CACHED]
+    assert "it is served" in (await rig.cluster.volume("v")).cache_note
 
 
 @pytest.mark.parametrize(
@@ -559,20 +509,20 @@ def test_volume_is_served_only_after_its_legs_are_write_through() -> None:
         ({"transport": Transport.ISCSI}, "its transport is iscsi"),
     ],
 )
-def test_request_is_refused_and_default_falls_back(options: dict[str, object], why: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        with pytest.raises(ConflictError, match=why):
-            await cluster.do(new_volume(cache=BACK, **options))
-        await cluster.create("older", 8 * MIB)
-        await cluster.ask(requests.SetClusterCache(cache=BACK))
-        await cluster.do(new_volume(**options))
-        await cluster.attach(head=HEAD)
-        view = await cluster.volume("v")
-        assert (view.cache, view.cache_note.startswith("not used, because")) == (BACK, True)
-        assert not any(leg.write_back for leg in view.segments[0].legs)
-        assert (await cluster.volume("older")).cache is THROUGH
-
-    simulate(body, lambda: SimCluster(1, encryption=Encryption.NONE, disk_bytes=512 * MIB))
+@shapes.simulated(lambda: SimCluster(1, encryption=Encryption.NONE, disk_bytes=512 * MIB))
+async def test_request_is_refused_and_default_falls_back(
+    cluster: SimCluster, options: dict[str, object], why: str
+) -> None:
+    with pytest.raises(ConflictError, match=why):
+        await cluster.do(new_volume(cache=BACK, **options))
+    await cluster.create("older", 8 * MIB)
+    await cluster.ask(requests.SetClusterCache(cache=BACK))
+    await cluster.do(new_volume(**options))
+    await cluster.attach(head=HEAD)
+    view = await cluster.volume("v")
+    assert (view.cache, view.cache_note.startswith("not used, because")) == (BACK, True)
+    assert not any(leg.write_back for leg in view.segments[0].legs)
+    assert (await cluster.volume("older")).cache is THROUGH
 
 
 def test_older_storage_host_is_write_through(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -592,29 +542,27 @@ def test_older_storage_host_is_write_through(monkeypatch: pytest.MonkeyPatch) ->
     run(body)
 
 
-def test_older_head_gets_no_write_back_volume(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(rig: Rig) -> None:
-        cluster = rig.cluster
-        await cluster.detach()
-        run_older(monkeypatch, {HEAD})
-        rig.world.kill_daemon(HEAD)
-        await asyncio.sleep(10)
-        attach = requests.AttachVolume(volume="v", head=NodeId(HEAD))
-        for request in (attach, new_volume("w", cache=BACK), requests.SetClusterCache(cache=BACK)):
-            with pytest.raises(ConflictError, match="write-back is not supported"):
-                await cluster.ask(request)
-        with pytest.raises(ConflictError, match="write-back, which is in use"):
-            await cluster.ask(requests.SetManagers(managers=(MANAGER, HEAD, "s1")))
+@simulated()
+async def test_older_head_gets_no_write_back_volume(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = rig.cluster
+    await cluster.detach()
+    run_older(monkeypatch, {HEAD})
+    rig.world.kill_daemon(HEAD)
+    await asyncio.sleep(10)
+    attach = requests.AttachVolume(volume="v", head=NodeId(HEAD))
+    for request in (attach, new_volume("w", cache=BACK), requests.SetClusterCache(cache=BACK)):
+        with pytest.raises(ConflictError, match="write-back is not supported"):
+            await cluster.ask(request)
+    with pytest.raises(ConflictError, match="write-back, which is in use"):
+        await cluster.ask(requests.SetManagers(managers=(MANAGER, HEAD, "s1")))
 
-    run(body)
 
-
-def test_setting_survives_a_database_rebuild() -> None:
-    async def body(rig: Rig) -> None:
-        await lose(rig.cluster)
-        await recover(rig.cluster)
-        await asyncio.sleep(IDLE_S)
-        assert (await rig.cluster.volume("v")).cache is BACK
-        await rig.until_modes(True, True)
-
-    run(body)
+@simulated()
+async def test_setting_survives_a_database_rebuild(rig: Rig) -> None:
+    await lose(rig.cluster)
+    await recover(rig.cluster)
+    await asyncio.sleep(IDLE_S)
+    assert (await rig.cluster.volume("v")).cache is BACK
+    await rig.until_modes(True, True)

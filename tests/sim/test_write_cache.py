@@ -6,13 +6,13 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from tests.sim import runs
 from tests.sim.by_hand import Stack
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.caches import GRAINS, Program, with_caches
-from tests.sim.fixtures.volumes import simulate
+from tests.sim.shapes import simulate
 from tests.tiers import long_except
 from vastskyd.model.units import MIB
-from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.blocks import Bio, Op
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.write_cache import WriteCache
@@ -25,7 +25,7 @@ def sim(test: Callable[[Stack], Awaitable[None]], seed: int = 1) -> None:
         with_caches(stack.world)
         await test(stack)
 
-    loop.run(main())
+    runs.run(main())
 
 
 def test_unflushed_write_is_lost_or_kept() -> None:

@@ -10,7 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, Shape, SimCluster
-from tests.sim.fixtures.volumes import attached, simulate
+from tests.sim.fixtures.volumes import attached
+from tests.sim.shapes import simulate, simulated
 from tests.xmlrpc.client_fixtures import Client, large, small
 from vastskyd.model.api.requests import ShowJob
 from vastskyd.model.cluster.records import Role
@@ -71,166 +72,140 @@ def extents(part: dict[str, Any]) -> list[dict[str, Any]]:
 # --- lists -----------------------------------------------------------------------------------
 
 
-def test_disks_are_listed_as_pdsk_list_prints_them() -> None:
+@simulated(mixed)
+async def test_disks_are_listed_as_pdsk_list_prints_them(cluster: SimCluster) -> None:
     """The command for SRP also prints a disk's SRP name."""
-
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        found = await client.call("listPhysicalDisks")
-        assert [disk["local_path"].rpartition("/")[2] for disk in found] == [
-            "b1-0", "s1-0", "s1-1", "s2-0"
-        ]  # fmt: skip
-        assert {(disk["srp_name"], *disk["iscsi_path"]) for disk in found} == {("", "", "")}
-
-    simulate(body, mixed)
+    client = Client(cluster)
+    found = await client.call("listPhysicalDisks")
+    assert [disk["local_path"].rpartition("/")[2] for disk in found] == [
+        "b1-0", "s1-0", "s1-1", "s2-0"
+    ]  # fmt: skip
+    assert {(disk["srp_name"], *disk["iscsi_path"]) for disk in found} == {("", "", "")}
 
 
-def test_the_space_of_a_server_is_that_of_its_disks() -> None:
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await client.call("createLogicalVolume", lvolname="web", capacity=1, redundancy=2)
-        disks = await client.call("listPhysicalDisks")
-        for store in await client.call("listStorageServers"):
-            own = [disk for disk in disks if disk["ssvrid"] == store["ssvrid"]]
-            for member in ("available", "capacity"):
-                assert store[member] == sum(disk[member] for disk in own), (member, own)
-
-    simulate(body, mixed_large)
+@simulated(mixed_large)
+async def test_the_space_of_a_server_is_that_of_its_disks(cluster: SimCluster) -> None:
+    client = Client(cluster)
+    await client.call("createLogicalVolume", lvolname="web", capacity=1, redundancy=2)
+    disks = await client.call("listPhysicalDisks")
+    for store in await client.call("listStorageServers"):
+        own = [disk for disk in disks if disk["ssvrid"] == store["ssvrid"]]
+        for member in ("available", "capacity"):
+            assert store[member] == sum(disk[member] for disk in own), (member, own)
 
 
-def test_an_empty_disk_is_not_shown_as_used() -> None:
-    async def body(cluster: SimCluster) -> None:
-        for disk in await Client(cluster).call("listPhysicalDisks"):
-            assert disk["available"] == disk["capacity"] > 0
-
-    simulate(body, mixed_large)
+@simulated(mixed_large)
+async def test_an_empty_disk_is_not_shown_as_used(cluster: SimCluster) -> None:
+    for disk in await Client(cluster).call("listPhysicalDisks"):
+        assert disk["available"] == disk["capacity"] > 0
 
 
-def test_a_disk_that_takes_no_volumes_has_no_space() -> None:
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        cluster.world.power_cut("s2")
-        await asyncio.sleep(20)
-        away = (await disks_by_path(client))["s2-0"]
-        assert (away["priority"], away["available"]) == (OFFLINE, 0)
-        assert away["capacity"] > 0
-        stores = {each["ssvrid"]: each for each in await client.call("listStorageServers")}
-        assert stores[away["ssvrid"]]["available"] == 0
-
-    simulate(body, mixed_large)
+@simulated(mixed_large)
+async def test_a_disk_that_takes_no_volumes_has_no_space(cluster: SimCluster) -> None:
+    client = Client(cluster)
+    cluster.world.power_cut("s2")
+    await asyncio.sleep(20)
+    away = (await disks_by_path(client))["s2-0"]
+    assert (away["priority"], away["available"]) == (OFFLINE, 0)
+    assert away["capacity"] > 0
+    stores = {each["ssvrid"]: each for each in await client.call("listStorageServers")}
+    assert stores[away["ssvrid"]]["available"] == 0
 
 
-def test_only_rebuilding_legs_count_as_resync() -> None:
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await attached(cluster, 3, "h1")
-        cluster.world.power_cut("s3")
+@simulated(small)
+async def test_only_rebuilding_legs_count_as_resync(cluster: SimCluster) -> None:
+    client = Client(cluster)
+    await attached(cluster, 3, "h1")
+    cluster.world.power_cut("s3")
 
-        async def is_degraded() -> bool:
-            return bool((await client.volume("v"))["fault"])
+    async def is_degraded() -> bool:
+        return bool((await client.volume("v"))["fault"])
 
-        await cluster.until("the volume has lost a copy", 30, is_degraded)
-        for method in ("listHeadServers", "listStorageServers", "listPhysicalDisks"):
-            assert {each["resync"] for each in await client.call(method)} == {0}, method
-
-    simulate(body, small)
+    await cluster.until("the volume has lost a copy", 30, is_degraded)
+    for method in ("listHeadServers", "listStorageServers", "listPhysicalDisks"):
+        assert {each["resync"] for each in await client.call(method)} == {0}, method
 
 
 # --- volumes ---------------------------------------------------------------------------------
 
 
-def test_ids_may_be_given_as_text() -> None:
+@simulated(small)
+async def test_ids_may_be_given_as_text(cluster: SimCluster) -> None:
     """The storage driver for XCP does so when it attaches a volume."""
-
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await cluster.create("v")
-        number = str((await client.volume("v"))["lvolid"])
-        head = (await client.call("listHeadServers"))[0]["hsvrid"]
-        assert await client.call("attachLogicalVolume", lvolid=number, hsvrid=str(head)) == 0
-        assert (await client.volume("v"))["hsvrid"] == head
-        for wrong in ("-1", "1e3", "٣", "", " 7", "9" * 5000, "0x7"):
-            code = await client.fault("attachLogicalVolume", lvolid=wrong, hsvrid=head)
-            assert code == errno.EINVAL, wrong
-
-    simulate(body, small)
+    client = Client(cluster)
+    await cluster.create("v")
+    number = str((await client.volume("v"))["lvolid"])
+    head = (await client.call("listHeadServers"))[0]["hsvrid"]
+    assert await client.call("attachLogicalVolume", lvolid=number, hsvrid=str(head)) == 0
+    assert (await client.volume("v"))["hsvrid"] == head
+    for wrong in ("-1", "1e3", "٣", "", " 7", "9" * 5000, "0x7"):
+        code = await client.fault("attachLogicalVolume", lvolid=wrong, hsvrid=head)
+        assert code == errno.EINVAL, wrong
 
 
-def test_id_zero_means_unset() -> None:
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await cluster.create("v")
-        assert len(await client.call("listHeadServers", hsvrid=0)) == 2
-        assert len(await client.call("listStorageServers", ssvrid=0)) == 3
-        assert len(await client.call("listPhysicalDisks", ssvrid=0)) == 3
-        shown = await client.call("showLogicalVolume", lvolid=0, lvolname="v")
-        assert shown["lvolspec"]["lvolname"] == "v"
-        for method in ("showLogicalVolume", "listLogicalVolumes", "deleteLogicalVolume"):
-            assert await client.fault(method, lvolid=0, lvolname="") == errno.EINVAL, method
-
-    simulate(body, small)
+@simulated(small)
+async def test_id_zero_means_unset(cluster: SimCluster) -> None:
+    client = Client(cluster)
+    await cluster.create("v")
+    assert len(await client.call("listHeadServers", hsvrid=0)) == 2
+    assert len(await client.call("listStorageServers", ssvrid=0)) == 3
+    assert len(await client.call("listPhysicalDisks", ssvrid=0)) == 3
+    shown = await client.call("showLogicalVolume", lvolid=0, lvolname="v")
+    assert shown["lvolspec"]["lvolname"] == "v"
+    for method in ("showLogicalVolume", "listLogicalVolumes", "deleteLogicalVolume"):
+        assert await client.fault(method, lvolid=0, lvolname="") == errno.EINVAL, method
 
 
-def test_volume_in_use_is_not_detached_or_deleted() -> None:
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await attached(cluster, 2, "h1")
-        cluster.world.hosts["h1"].mount("v")
-        assert await client.fault("detachLogicalVolume", lvolname="v") == errno.EBUSY
-        found = await client.volume("v")
-        assert (found["bind_status"], found["bind_event"], found["fault"]) == (1, 0, False)
-
-    simulate(body, small)
+@simulated(small)
+async def test_volume_in_use_is_not_detached_or_deleted(cluster: SimCluster) -> None:
+    client = Client(cluster)
+    await attached(cluster, 2, "h1")
+    cluster.world.hosts["h1"].mount("v")
+    assert await client.fault("detachLogicalVolume", lvolname="v") == errno.EBUSY
+    found = await client.volume("v")
+    assert (found["bind_status"], found["bind_event"], found["fault"]) == (1, 0, False)
 
 
-def test_volume_fault_follows_its_extents() -> None:
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await cluster.create("v")
-        assert not (await client.volume("v"))["fault"]
-        shown = await client.call("showLogicalVolume", lvolname="v")
-        stores = await stores_of(client, cluster)
-        host = next(n for n in stores if stores[n] == extents(shown)[0]["lvolspec"]["ssvrid"])
-        cluster.world.power_cut(host)
-        await asyncio.sleep(10)
-        shown = await client.call("showLogicalVolume", lvolname="v")
-        broken = [part for part in extents(shown) if part["mirror_status"] != IN_SYNC]
-        assert {part["lvolspec"]["ssvrid"] for part in broken} == {stores[host]}
-        assert (await client.volume("v"))["fault"]
-
-    simulate(body, small)
+@simulated(small)
+async def test_volume_fault_follows_its_extents(cluster: SimCluster) -> None:
+    client = Client(cluster)
+    await cluster.create("v")
+    assert not (await client.volume("v"))["fault"]
+    shown = await client.call("showLogicalVolume", lvolname="v")
+    stores = await stores_of(client, cluster)
+    host = next(n for n in stores if stores[n] == extents(shown)[0]["lvolspec"]["ssvrid"])
+    cluster.world.power_cut(host)
+    await asyncio.sleep(10)
+    shown = await client.call("showLogicalVolume", lvolname="v")
+    broken = [part for part in extents(shown) if part["mirror_status"] != IN_SYNC]
+    assert {part["lvolspec"]["ssvrid"] for part in broken} == {stores[host]}
+    assert (await client.volume("v"))["fault"]
 
 
-def test_the_parts_of_a_volume_add_up_to_its_capacity() -> None:
+@simulated(mixed_large)
+async def test_the_parts_of_a_volume_add_up_to_its_capacity(cluster: SimCluster) -> None:
     """Segments seldom are whole GiB long."""
-
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await cluster.create("odd", 5 * GIB + 300 * MIB)
-        volume = await client.call("showLogicalVolume", lvolname="odd")
-        mirrors = volume["components"][0]["components"][0]["components"]
-        assert len(mirrors) == 2
-        assert sum(mirror["capacity"] for mirror in mirrors) == volume["capacity"] == 6
-        assert volume["labels"] == ["odd", f"lvol-{volume['lvolid']:08x}"]
-
-    simulate(body, mixed_large)
+    client = Client(cluster)
+    await cluster.create("odd", 5 * GIB + 300 * MIB)
+    volume = await client.call("showLogicalVolume", lvolname="odd")
+    mirrors = volume["components"][0]["components"][0]["components"]
+    assert len(mirrors) == 2
+    assert sum(mirror["capacity"] for mirror in mirrors) == volume["capacity"] == 6
+    assert volume["labels"] == ["odd", f"lvol-{volume['lvolid']:08x}"]
 
 
-def test_a_volume_moves_off_a_dead_head() -> None:
+@simulated(small)
+async def test_a_volume_moves_off_a_dead_head(cluster: SimCluster) -> None:
     """VastSky's manager detaches all volumes of a head that does not answer."""
-
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await attached(cluster, 2, "h2")
-        heads = await heads_of(client, cluster)
-        busy = await client.fault("attachLogicalVolume", lvolname="v", hsvrid=heads["h1"])
-        assert busy == errno.EBUSY
-        cluster.world.power_cut("h2")
-        await asyncio.sleep(20)
-        assert await client.call("attachLogicalVolume", lvolname="v", hsvrid=heads["h1"]) == 0
-        assert (await client.volume("v"))["hsvrid"] == heads["h1"]
-
-    simulate(body, small)
+    client = Client(cluster)
+    await attached(cluster, 2, "h2")
+    heads = await heads_of(client, cluster)
+    busy = await client.fault("attachLogicalVolume", lvolname="v", hsvrid=heads["h1"])
+    assert busy == errno.EBUSY
+    cluster.world.power_cut("h2")
+    await asyncio.sleep(20)
+    assert await client.call("attachLogicalVolume", lvolname="v", hsvrid=heads["h1"]) == 0
+    assert (await client.volume("v"))["hsvrid"] == heads["h1"]
 
 
 def test_a_volume_that_takes_long_to_prepare_has_an_id(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -274,77 +249,71 @@ def test_call_survives_a_brief_manager_outage() -> None:
 # --- removing --------------------------------------------------------------------------------
 
 
-def test_a_disk_that_was_reported_can_be_deleted_once_it_is_empty() -> None:
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await cluster.create("v")
-        shown = await client.call("showLogicalVolume", lvolname="v")
-        number = extents(shown)[0]["lvolspec"]["pdskid"]
-        name = next(n for n, d in (await disks_by_path(client)).items() if d["pdskid"] == number)
-        assert await client.call("notifyFailure", target=DISK, targetid=number) == 0
+@simulated(small)
+async def test_a_disk_that_was_reported_can_be_deleted_once_it_is_empty(
+    cluster: SimCluster,
+) -> None:
+    client = Client(cluster)
+    await cluster.create("v")
+    shown = await client.call("showLogicalVolume", lvolname="v")
+    number = extents(shown)[0]["lvolspec"]["pdskid"]
+    name = next(n for n, d in (await disks_by_path(client)).items() if d["pdskid"] == number)
+    assert await client.call("notifyFailure", target=DISK, targetid=number) == 0
 
-        async def is_faulty() -> bool:
-            return bool((await disks_by_path(client))[name]["priority"] == FAULTY)
+    async def is_faulty() -> bool:
+        return bool((await disks_by_path(client))[name]["priority"] == FAULTY)
 
-        await cluster.until("its data has moved", 120, is_faulty)
-        assert await client.call("deletePhysicalDisk", pdskid=number) == 0
-        assert name not in await disks_by_path(client)
-        assert not (await client.volume("v"))["fault"]
-
-    simulate(body, small)
+    await cluster.until("its data has moved", 120, is_faulty)
+    assert await client.call("deletePhysicalDisk", pdskid=number) == 0
+    assert name not in await disks_by_path(client)
+    assert not (await client.volume("v"))["fault"]
 
 
-def test_deleting_a_head_server_leaves_its_disks_alone() -> None:
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        heads, stores = await heads_of(client, cluster), await stores_of(client, cluster)
-        cluster.world.power_cut("b1")
-        cluster.world.power_cut("h2")
-        await asyncio.sleep(60)
-        assert await client.fault("deleteHeadServer", hsvrid=heads["b1"]) == errno.EBUSY
-        assert "b1-0" in await disks_by_path(client)
-        assert await client.call("deleteHeadServer", hsvrid=heads["h2"]) == 0
-        assert await client.call("deleteStorageServer", ssvrid=stores["b1"]) == 0
-        assert set(await heads_of(client, cluster)) == {"h1"}
-
-    simulate(body, mixed)
+@simulated(mixed)
+async def test_deleting_a_head_server_leaves_its_disks_alone(cluster: SimCluster) -> None:
+    client = Client(cluster)
+    heads, stores = await heads_of(client, cluster), await stores_of(client, cluster)
+    cluster.world.power_cut("b1")
+    cluster.world.power_cut("h2")
+    await asyncio.sleep(60)
+    assert await client.fault("deleteHeadServer", hsvrid=heads["b1"]) == errno.EBUSY
+    assert "b1-0" in await disks_by_path(client)
+    assert await client.call("deleteHeadServer", hsvrid=heads["h2"]) == 0
+    assert await client.call("deleteStorageServer", ssvrid=stores["b1"]) == 0
+    assert set(await heads_of(client, cluster)) == {"h1"}
 
 
 # --- agents ----------------------------------------------------------------------------------
 
 
-def test_agents_left_on_a_host_do_no_harm() -> None:
+@simulated(mixed)
+async def test_agents_left_on_a_host_do_no_harm(cluster: SimCluster) -> None:
     """After EEXIST the one for storage shuts its host down, and the one for heads asks again at
     once, for ever. After EHOSTDOWN both wait a minute."""
-
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        heads, stores = await heads_of(client, cluster), await stores_of(client, cluster)
-        addresses = list(cluster.world.hosts["b1"].addresses)
-        assert await client.call("registerHeadServer", ip_data=addresses) == heads["b1"]
-        assert await client.call("registerStorageServer", ip_data=addresses) == stores["b1"]
-        for method in ("registerHeadServer", "registerStorageServer"):
-            assert await client.fault(method, ip_data=["192.0.2.1"]) == errno.EHOSTDOWN
-            assert await client.fault(method, ip_data=[]) == errno.EINVAL
-        for path, code in (("b1-0", errno.EBUSY), ("none", errno.EINVAL)):
-            disk = {"local_path": f"/dev/disk/by-id/{path}", "capacity": "1024", "srp_name": ""}
-            got = await client.fault("registerPhysicalDisk", ssvrid=stores["b1"], **disk)
-            assert got == code, path
-        assert cluster.state().nodes[NodeId("b1")].lost is False
-
-    simulate(body, mixed)
+    client = Client(cluster)
+    heads, stores = await heads_of(client, cluster), await stores_of(client, cluster)
+    addresses = list(cluster.world.hosts["b1"].addresses)
+    assert await client.call("registerHeadServer", ip_data=addresses) == heads["b1"]
+    assert await client.call("registerStorageServer", ip_data=addresses) == stores["b1"]
+    for method in ("registerHeadServer", "registerStorageServer"):
+        assert await client.fault(method, ip_data=["192.0.2.1"]) == errno.EHOSTDOWN
+        assert await client.fault(method, ip_data=[]) == errno.EINVAL
+    for path, code in (("b1-0", errno.EBUSY), ("none", errno.EINVAL)):
+        disk = {"local_path": f"/dev/disk/by-id/{path}", "capacity": "1024", "srp_name": ""}
+        got = await client.fault("registerPhysicalDisk", ssvrid=stores["b1"], **disk)
+        assert got == code, path
+    assert cluster.state().nodes[NodeId("b1")].lost is False
 
 
-def test_the_reason_of_a_fault_is_in_the_journal(caplog: pytest.LogCaptureFixture) -> None:
+@simulated(small)
+async def test_the_reason_of_a_fault_is_in_the_journal(
+    cluster: SimCluster, caplog: pytest.LogCaptureFixture
+) -> None:
     """The programs only show what the error number means."""
-
-    async def body(cluster: SimCluster) -> None:
-        client = Client(cluster)
-        await attached(cluster, 2, "h1")
-        with caplog.at_level(logging.INFO, "vastskyd.xmlrpc"):
-            assert await client.fault("deleteLogicalVolume", lvolname="v") == errno.EBUSY
-        (line,) = [record.getMessage() for record in caplog.records if "XML-RPC" in record.message]
-        for word in ("192.0.2.9", "deleteLogicalVolume", "EBUSY", "attached to h1"):
-            assert word in line
-
-    simulate(body, small)
+    client = Client(cluster)
+    await attached(cluster, 2, "h1")
+    with caplog.at_level(logging.INFO, "vastskyd.xmlrpc"):
+        assert await client.fault("deleteLogicalVolume", lvolname="v") == errno.EBUSY
+    (line,) = [record.getMessage() for record in caplog.records if "XML-RPC" in record.message]
+    for word in ("192.0.2.9", "deleteLogicalVolume", "EBUSY", "attached to h1"):
+        assert word in line
