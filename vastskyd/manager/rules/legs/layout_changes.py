@@ -276,7 +276,7 @@ def begin_change(
 
 def _is_unrecorded(context: PlanningContext, segment: Segment) -> bool:
     """Returns whether it is a clone's segment, which no disk records until it has new legs."""
-    return any(is_on_source(context, leg) for leg in segment.legs)
+    return segment.change is None and any(is_on_source(context, leg) for leg in segment.legs)
 
 
 def _is_busy(
