@@ -295,6 +295,14 @@ done
 
 %changelog
 * Wed Dec 30 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.6.0-1
+- Read "From 0.5.0" in the upgrade guide
+- Fix data loss in scrubs, database rebuilds, deferred deletions and clock steps
+- Keep standby volumes current after a compaction; add volume replace
+- Finish emptying several disks of one segment
+- Report missing protection and stalled work in status
+- Shorten write pauses in restarts, reboots and failures
+- Fix faults of the CSI driver, the Proxmox VE plugin and the object store
+- Include the manual as searchable HTML
 - Raise the peer protocol to level 4
 
 * Mon Dec 28 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.5.0-1
