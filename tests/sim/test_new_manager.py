@@ -214,7 +214,8 @@ async def test_maintenance_recorded_by_0_3_0(
 ) -> None:
     with monkeypatch.context() as older:
         older.setattr(maintenance, "Maintenance", lambda life, **rest: Maintenance(**rest))
-        older.setattr("vastskyd.manager.service.reconcile", lambda *_: None)
+        for module in ("vastskyd.manager.service", "tests.sim.full_pass"):
+            older.setattr(f"{module}.reconcile", lambda *_: None)
         await cluster.ask(requests.MaintainNode(node="n3", until_back=True))
         cluster.world.kill_daemon("n1")
     if restarts:

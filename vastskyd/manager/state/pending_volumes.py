@@ -182,6 +182,8 @@ class PendingVolumes:
                 if not is_exported_as_assumed(volumes[volume], found):
                     self._unsent.volumes[volume] = None
         for volume in records.indexes.attached_on.get(node, ()):
+            if volume in confirmed:
+                self._unsent.volumes[volume] = None  # its leg on the head is no longer expected
             in_use = is_in_full_use(volumes[volume], status.volumes.get(volume))
             confirmed[volume] = in_use and volume in self.unreported and confirmed.get(volume, True)
             if volumes[volume].pool is not None:
