@@ -1,8 +1,8 @@
 """Selects the fields of a volume that its disks, clones, backups and view receive."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from operator import attrgetter
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 import msgspec
 
@@ -24,6 +24,13 @@ _StoredFields: Any = msgspec.defstruct(
     "_StoredFields",
     [(f.name, f.type, f.default) for f in msgspec.structs.fields(Volume) if f.name in STORED],
     bases=(SparseRecord,),
+    namespace={
+        "ADDED": {
+            name: field.level
+            for name, field in VOLUME_FIELDS.items()
+            if field.stored and field.level > _STORED_SINCE_LEVEL
+        }
+    },
 )
 
 
@@ -33,12 +40,6 @@ class VolumeSettings(_StoredFields):  # type: ignore[misc]
     The revision of segment 0 orders the copies; unlike a new counter, it is preserved by managers
     of older releases.
     """
-
-    ADDED: ClassVar[Mapping[str, int]] = {
-        name: field.level
-        for name, field in VOLUME_FIELDS.items()
-        if field.stored and field.level > _STORED_SINCE_LEVEL
-    }
 
     @property
     def grants_access(self) -> bool:

@@ -424,5 +424,5 @@ class NodeReportedState(SparseRecord):
     """Whether the node's release supports shared volumes, in all roles."""
     write_back: bool = False
     """Whether the node's release supports write-back caching."""
-    time_s: float = 0.0
+    time_s: PointInTime = 0.0
     """When the report was sent, by the node's clock."""
