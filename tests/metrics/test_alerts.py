@@ -16,7 +16,7 @@ from tests.metrics.recording import (
     promtool,
 )
 from tests.metrics.scraping import Scraper
-from tests.sim import backups, served, shapes, shares, stores
+from tests.sim import backups, liveness, served, shapes, shares, stores
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import skip
 from tests.sim.fixtures.legs import flip, scrub
@@ -233,6 +233,7 @@ def test_most_of_the_capacity_is_used() -> None:
 
 def test_stalled_rebuild() -> None:
     async def body(cluster: SimCluster, recording: Recording) -> None:
+        liveness.waive("the rebuild is made to stall")
         await cluster.create("v", 8 << 20)  # a second segment could wait, which is degraded
         await cluster.attach("v", "h1")
         await recording.run(1)

@@ -89,6 +89,7 @@ def largest(extents: int) -> DiskDescription:
                 unformatted=True,
                 segment_copies=LEGS_MAX,
                 volume_layout=Layout.RAID6,
+                undecided_bytes=2**64 - 1,
             )
             for number in range(extents)
         ),

@@ -38,7 +38,8 @@ def test_time_fields_are_annotated(record: type[Record]) -> None:
     assert isinstance(described, inspect.StructType)
     for member in described.fields:
         in_seconds = member.name.endswith("_s") and not member.name.endswith(RATES)
-        assert (member.type in SAYS.values()) == in_seconds, member.name
+        kind = member.type.types[0] if isinstance(member.type, inspect.UnionType) else member.type
+        assert (kind in SAYS.values()) == in_seconds, member.name
 
 
 def test_points_in_time_and_durations_are_distinguished() -> None:
