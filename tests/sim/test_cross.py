@@ -60,7 +60,9 @@ DEFAULT_SAMPLE = {
 # The rest of the sample: slow setups, and further combinations.
 LONG_SAMPLE = {
     "two-hosts/mounted/compact": DONE,
-    "two-hosts/host-down/replace": None,
+    "two-hosts/host-down/replace": DONE,
+    "two-hosts-shared/host-down/replace": REFUSED,
+    "three-hosts-two-copies/changing-managers/empty-head": None,
     "one-host/healthy/maintain-head": REFUSED,
     "two-hosts/healthy/snapshot": DONE,
     "one-host/disk-missing/backup": DONE,

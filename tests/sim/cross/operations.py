@@ -281,9 +281,10 @@ class Restore(BackUp):
 class Replace(Restore):
     """Replaces the volume with its restored backup, and that with the volume again."""
 
-    needs_hosts = needs_space = False
+    needs_space = False
 
     async def prepare(self) -> None:
+        self.needs_hosts = self.scenario.setup.shared  # all its users must detach it
         await super().prepare()
         await self.cluster.job(await super().start())
 

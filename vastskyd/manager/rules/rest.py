@@ -121,9 +121,10 @@ class RestJudge:
         if node not in self._extents:
             status = self._context.node_status[node]
             plan = self._context.records.nodes[node].maintenance
-            is_there = status.online and status.fresh and (plan is None or not plan.empty)
+            stays = plan is None or not plan.empty
+            is_there = stays and status.online and status.fresh
             self._extents[node] = status.extents if is_there else None
-            if first_report_left_s(self._context, node) > 0:
+            if stays and first_report_left_s(self._context, node) > 0:
                 self._awaited.add(node)
         return self._extents[node]
 
