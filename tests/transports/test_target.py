@@ -8,6 +8,7 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -177,6 +178,25 @@ async def test_interrupted_add_is_completed(world: QemuWorld) -> None:
         await qmp.execute("block-export-del", 5, id=qmp_commands.export_id(EXPORT), mode="hard")
     await world.exports.remove(HEAD1, EXPORT.extent)
     assert world.devices()[0] not in _open_files(world)
+
+
+@pytest.mark.parametrize("restarts", [True, False])
+async def test_interrupted_removal_is_completed(
+    world: QemuWorld, monkeypatch: pytest.MonkeyPatch, restarts: bool
+) -> None:
+    await world.exports.ensure_server(world.server(HEAD1))
+    other = Export(HEAD1, ExtentId("2" * 16), 3, "2" * 16 + "-" + "a" * 32)
+    for export, device in zip((EXPORT, other), world.devices(), strict=False):
+        await world.exports.add(export, device)
+    await world.exports.exports()
+    monkeypatch.setattr(target, "_delete_node", AsyncMock(side_effect=asyncio.CancelledError))
+    with pytest.raises(asyncio.CancelledError):
+        await world.exports.remove(HEAD1, EXPORT.extent)
+    assert world.devices()[0] in _open_files(world)
+    if restarts:
+        world.restarted()
+    assert await world.exports.exports() == (other,)
+    assert set(world.devices()[:2]) & set(_open_files(world)) == {world.devices()[1]}
 
 
 async def test_stuck_server_is_listed_blocks_nothing_and_is_fenced(

@@ -71,6 +71,8 @@ class QemuExports:
         self._deaths = ExitWatcher()
         # Counts starts of units that have not received a command yet.
         self._start_attempts: Counter[NodeId] = Counter()
+        # The servers that are known to have no device open without an export.
+        self._tidy: set[NodeId] = set()
 
     # --- queries --------------------------------------------------------------------------
 
@@ -105,7 +107,12 @@ class QemuExports:
     async def _exports_of(self, head: NodeId) -> tuple[Export, ...]:
         async with self._server(head) as qmp:
             answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
-        return qmp_commands.read_exports(head, answer)
+            found = qmp_commands.read_exports(head, answer)
+            is_draining = any(qmp_commands.is_shutting_down(answer, each) for each in found)
+            if head not in self._tidy and not is_draining:
+                await _close_unexported(qmp, found)
+                self._tidy.add(head)
+        return found
 
     # --- servers --------------------------------------------------------------------------
 
@@ -212,6 +219,7 @@ class QemuExports:
                 await self._ensure_thread(export.head, device)
                 async with self._server(export.head) as qmp:
                     await _require_no_hung_disk(qmp, export)
+                    self._tidy.discard(export.head)
                     await _delete_node(qmp, export.extent)  # left by an interrupted add
                     await open_device(qmp, add_node(export, device))
                     await _add_export(qmp, export, device)
@@ -244,6 +252,7 @@ class QemuExports:
         """
         try:
             async with self._server(head) as qmp:
+                self._tidy.discard(head)
                 await _cut(qmp, head, extent, DRAIN_TIMEOUT_S)
                 await _delete_node(qmp, extent)
         except NotFoundError:
@@ -267,6 +276,7 @@ class QemuExports:
             try:
                 await _cut(qmp, head, extent, END_PATHS_S)
             except DeviceError as error:
+                self._tidy.discard(head)
                 raise BusyError(error.message, hint=error.hint) from error
             await _add_export(qmp, export, await _device_of(qmp, extent), write_back=write_back)
 
@@ -406,6 +416,16 @@ async def _delete_node(qmp: Qmp, extent: ExtentId) -> None:
         # QEMU has one error class for "no such node" and for "in use": look which it was.
         if await _device_of(qmp, extent):
             raise
+
+
+async def _close_unexported(qmp: Qmp, exports: tuple[Export, ...]) -> None:
+    """Closes the devices that an interrupted change has left open without an export. Nothing else
+    would, and their extents could never be removed."""
+    exported = {qmp_commands.node_name(each.extent) for each in exports}
+    nodes = await qmp.execute("query-named-block-nodes", QMP_TIMEOUT_S, flat=True)
+    for name in (str(item.get("node-name")) for item in nodes if isinstance(item, dict)):
+        if name.startswith(qmp_commands.node_name(ExtentId(""))) and name not in exported:
+            await qmp.execute("blockdev-del", QMP_TIMEOUT_S, node_name=name)
 
 
 def _is_clone_source(device: str) -> bool:
