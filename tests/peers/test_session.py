@@ -23,6 +23,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import Join, Ping
 from vastskyd.model.record import Record
+from vastskyd.peers.dialer import is_silent
 
 # --- calls ---
 
@@ -493,3 +494,10 @@ async def test_accept_resumes_after_running_out_of_descriptors(lab: Lab) -> None
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
     raw = await until_greeted(lab, manager)
     assert (await raw.ask("ping", {}))[2] is None
+
+
+async def test_probe_of_a_head_is_no_warning(lab: Lab) -> None:
+    manager = await lab.node(M1)
+    assert not await is_silent(("127.0.0.1",), manager.hub.port, 5)
+    await until(lambda: bool(lab.log.events("refused")))
+    assert [each.levelname for each in lab.log.events("refused")] == ["DEBUG"]

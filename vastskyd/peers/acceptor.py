@@ -137,7 +137,10 @@ class Acceptor:
                 if not adopted:
                     await stream.close()
         except VastskyError as error:
-            self._log.problem("refused", address, error.message)
+            # Heads connect and close at once to find out whether this host is alive.
+            is_probe = isinstance(error.__cause__, ConnectionResetError)
+            is_probe &= not str(error.__cause__)
+            (self._log.detail if is_probe else self._log.problem)("refused", address, error.message)
         except Exception:  # noqa: BLE001 - logged; other connections must still be accepted
             self._log.internal_error("accept-bug", address, "receiving a connection failed")
         finally:
