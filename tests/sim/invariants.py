@@ -207,6 +207,8 @@ class NoRebuildWithoutFault(_Invariant):
         super().__init__(cluster, faults)
         self._volumes = dict(cluster.state().volumes)
         self._heads: dict[VolumeId, dict[str, float]] = {}
+        # Segments that were placed in a fault or maintenance, which may end before they are ready.
+        self._excused: set[tuple[VolumeId, int]] = set()
 
     def committed(self, volume: Volume) -> None:
         before, self._volumes[volume.id] = self._volumes.get(volume.id), volume
@@ -216,6 +218,8 @@ class NoRebuildWithoutFault(_Invariant):
         heads = self._heads.setdefault(volume.id, {})
         heads |= {each.attachment.head: now_s for each in (before, volume) if each.attachment}
         faulty = self._faults.hosts_since(now_s - AFTERMATH_S)
+        if volume.growing and not self._is_calm(faulty):
+            self._excused |= {(volume.id, segment.index) for segment in volume.growing}
         if before.unclean or any(
             heads.get(host, -math.inf) > now_s - AFTERMATH_S for host in faulty
         ):
@@ -224,6 +228,8 @@ class NoRebuildWithoutFault(_Invariant):
         for segment in volume.active_segments():
             if segment.index in known:
                 self._compare(volume, known[segment.index], segment, faulty)
+            elif (volume.id, segment.index) in self._excused:
+                continue
             elif len(segment.in_sync()) < self._copies(volume, segment) and self._is_calm(faulty):
                 self._violated(f"{volume.name}: new segment {segment.index} lacks copies")
 

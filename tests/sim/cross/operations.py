@@ -284,7 +284,8 @@ class Replace(Restore):
     needs_space = False
 
     async def prepare(self) -> None:
-        self.needs_hosts = self.scenario.setup.shared  # all its users must detach it
+        # All users of a shared volume must detach it, and all managers must know identities.
+        self.needs_hosts = self.scenario.setup.shared or self.scenario.setup.managers > 1
         await super().prepare()
         await self.cluster.job(await super().start())
 
