@@ -49,8 +49,9 @@ def test_a_cluster_is_upgraded_host_by_host(
             writer.begin().goes_on()
             upgrade(cluster, version, debs, writer)
         token = "vastskyctl cluster token"
-        cluster["store1"].run(token, LIMIT_S)
-        cluster.ctl("cluster set --no-trust-storage-hosts")
+        if history.RELEASES[version].level < 3:  # their clusters trust storage hosts
+            cluster["store1"].run(token, LIMIT_S)
+            cluster.ctl("cluster set --no-trust-storage-hosts")
         assert "neither a head" in cluster["store1"].run(token, LIMIT_S, check=False).stderr
         # A storage host is lost: its leg is failed, reconnected and resynchronized.
         cluster["store1"].kill()
