@@ -18,7 +18,7 @@ FILE = "head -c {mib}M /dev/urandom > /mnt/{name} && sync -f /mnt"
 
 def test_a_thin_volume_takes_space_as_it_is_written_to(cluster: Cluster) -> None:
     head = cluster[HEAD]
-    cluster.ctl("volume create filler 64M --copies 2", 90)
+    cluster.ctl("volume create filler 80M --copies 2", 90)
     cluster.ctl(f"volume create {NAME} 256M --thin", 90)
     cluster.ctl(f"volume attach {NAME} {HEAD}", 120)
     head.run(f"mkfs.ext4 -qF -J size=4 /dev/vastsky/{NAME} && mount /dev/vastsky/{NAME} /mnt", 90)
@@ -34,7 +34,7 @@ def test_a_thin_volume_takes_space_as_it_is_written_to(cluster: Cluster) -> None
         30,
     )
 
-    head.run(f"systemd-run --unit fill sh -c '{FILE.format(mib=160, name='b')}'")
+    head.run(f"systemd-run --unit fill sh -c '{FILE.format(mib=136, name='b')}'")
     eventually("it grows", lambda: cluster.volume(NAME).space_bytes > first, 120)
     why = "cannot grow: the disks have no free space; enrol disks"
 
