@@ -10,7 +10,10 @@ BY_HOST = {
     "each host": (
         local_metrics.BUILD, local_metrics.CONNECTED, local_metrics.PROBLEMS, collector.SCRAPE,
     ),
-    "heads": (local_metrics.LOCAL_STATE, *local_metrics.VOLUME_IO, *gateway_metrics.METRICS),
+    "heads": (
+        local_metrics.LOCAL_STATE, *local_metrics.VOLUME_IO, local_metrics.LONGEST_PAUSE,
+        *gateway_metrics.METRICS,
+    ),
     "storage hosts": (
         local_metrics.DISK, local_metrics.DISK_SIZE, local_metrics.DISK_FREE,
         local_metrics.DISK_ZEROED, local_metrics.TEMPERATURE, local_metrics.WEAR,

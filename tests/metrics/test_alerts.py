@@ -175,7 +175,10 @@ def test_writes_stall_while_the_manager_is_unreachable() -> None:
         cluster.world.power_cut(store)
         await recording.run(4)
         away = {"VastskyNodeAway", "VastskyVolumeUnknown"}  # so it looks to the manager
-        recording.check({1: set(), 4.5: {"VastskyManagerAway", "VastskyWritesWait", *away}})
+        stalled = {"VastskyManagerAway", "VastskyWritesWait", *away}
+        cluster.world.heal()
+        await recording.run(2)
+        recording.check({1: set(), 4.5: stalled, 6.5: {"VastskyWritesPaused", "VastskyNodeAway"}})
 
     record(body)
 

@@ -86,7 +86,7 @@ def test_scrape_does_not_block_a_head_with_many_volumes() -> None:
     )  # fmt: skip
     member: Any = SimpleNamespace(
         manager=None, connected=True, progress=SimpleNamespace(problems=list),
-        local_volumes=lambda: volumes, local_disks=tuple, local_gateways=list,
+        local_volumes=lambda: volumes, local_disks=tuple, local_gateways=list, local_pauses_s=dict,
     )  # fmt: skip
 
     class Statistics:

@@ -14,6 +14,7 @@ from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.leg_monitor import LegMonitor
 from vastskyd.head.leg_waits import LegWaits
 from vastskyd.head.observer import Observer, observe, stacks_in
+from vastskyd.head.pauses import Pauses
 from vastskyd.head.planning.actions import (
     Action,
     AddMember,
@@ -115,6 +116,7 @@ class HeadRole:
         self._changed = changed
         self._observer = Observer(kernel, clock)
         self._monitor = LegMonitor(leg_timeout_s)
+        self.pauses = Pauses()
         self._resyncs = ResyncCounters(kernel.dm)
         self._scrubber = Scrubber(kernel.md, kernel.pools, clock, changed)
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._unsettle)
@@ -271,6 +273,7 @@ class HeadRole:
         lost = self._connections.lost_caches(observed.paths)
         made, silent = self._connections.made, self._connections.silent
         seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost, made, silent)
+        self.pauses.look(desired, observed, seen.failures, self._clock.monotonic_s())
         for device in seen.cut:
             self._cut(device)
         for leg in seen.revive:

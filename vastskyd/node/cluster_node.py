@@ -17,7 +17,7 @@ from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, DeniedError, NotFoundError, UnreachableError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
@@ -335,6 +335,9 @@ class ClusterNode:
 
     def local_gateways(self) -> list[tuple[ServedVolume, GatewayReport]]:
         return [] if self._head is None else self._head.gateways()
+
+    def local_pauses_s(self) -> dict[VolumeId, float]:
+        return {} if self._head is None else self._head.pauses.longest_s(self._clock.monotonic_s())
 
     def local_disks(self) -> tuple[views.DiskView, ...]:
         return self._agent.local_disks()

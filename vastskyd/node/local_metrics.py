@@ -5,6 +5,7 @@ from typing import Final
 
 from vastskyd import __version__
 from vastskyd.model.api.views import DiskView, LocalVolume
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.metrics import SERIES_MAX, Family, Metric, Steps
 from vastskyd.node.local_view import DEGRADED, REBUILDING, STALLED
 from vastskyd.ports.block_counters import BlockCounters
@@ -21,6 +22,11 @@ LOCAL_STATE = Metric(
     "vastsky_local_volume_state",
     "The state of a volume that is attached to this host, as its kernel shows it; always 1",
     (*_VOLUME, "state"),
+)
+LONGEST_PAUSE = Metric(
+    "vastsky_volume_longest_pause_seconds",
+    "The longest recent time for which a leg without a working path blocked the volume's I/O",
+    _VOLUME,
 )
 DISK = Metric("vastsky_disk_info", "A disk of this host; always 1", (*_DISK, "serial", "device"))
 DISK_SIZE = Metric("vastsky_disk_size_bytes", "The disk's size", _DISK)
@@ -76,6 +82,10 @@ def volume_metrics(volumes: Sequence[LocalVolume], counters: Mapping[str, BlockC
     yield Family(LOCAL_STATE, (((each.name, each.id, each.state), 1) for each in volumes))
     found = [((each.name, each.id), counters.get(each.device)) for each in volumes]
     yield from _io_families(VOLUME_IO, found)
+
+
+def pause_metric(volumes: Sequence[LocalVolume], pauses_s: Mapping[VolumeId, float]) -> Family:
+    return Family(LONGEST_PAUSE, (((v.name, v.id), pauses_s.get(v.id, 0.0)) for v in volumes))
 
 
 def _io_families(

@@ -49,6 +49,7 @@ class MetricsSource:
         counters = await self._counters(devices)
         async for family in paced(local_metrics.volume_metrics(volumes, counters)):
             yield family
+        yield local_metrics.pause_metric(volumes, member.local_pauses_s())
         async for family in paced(local_metrics.disk_metrics(disks, counters)):
             yield family
         async for family in paced(gateway_metrics(member.local_gateways())):

@@ -100,6 +100,17 @@ groups:
           summary: Writes to volume {{ $labels.volume }} are blocked
           description: Run `vastskyctl volume show {{ $labels.volume }}` for the cause.
 
+      - alert: VastskyWritesPaused
+        # Guests usually time out after 30 s. VastskyWritesWait covers a pause while it lasts.
+        expr: >-
+          vastsky_volume_longest_pause_seconds > 25
+          unless on (volume_id) vastsky_local_volume_state{state="stalled"}
+        labels:
+          severity: warning
+        annotations:
+          summary: I/O to volume {{ $labels.volume }} was paused for {{ $value | humanizeDuration }}
+          description: Its users may have timed out. On {{ $labels.instance }}, `journalctl -u vastskyd -g paused` shows the stages.
+
       - alert: VastskyVolumeUnavailable
         expr: vastsky_volume_health{health="unavailable"} == 1
         for: 1m
