@@ -1,4 +1,4 @@
-"""Splits the cases of a test between the default tier and `long` (./run test --all)."""
+"""Splits the cases of a test between the default tier and `long`."""
 
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -191,7 +191,6 @@ async def verify(cluster: SimCluster, before: dict[str, object]) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.resumable
 @pytest.mark.parametrize("fault", ["power", "database"])
 @pytest.mark.parametrize(("kind", "step"), [(k, n) for k in STEPS for n in range(STEPS[k] + 1)])
 @simulated(spacious)

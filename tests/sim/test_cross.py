@@ -104,7 +104,6 @@ def test_sample(name: str) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.resumable
 @pytest.mark.parametrize("cell", [cell for cell in cells() if str(cell) not in SAMPLE], ids=str)
 def test_cell(cell: Cell) -> None:
     run(cell)
