@@ -1,6 +1,6 @@
 """A row of the fault matrix: a volume under writes, a fault, what is said of it, and the repair.
 
-What each row measured goes to build/matrix.jsonl; docs/reference/failures.md has it for people.
+Each row adds its measurements to build/matrix.jsonl, and fails if a write took too long.
 """
 
 from __future__ import annotations
@@ -8,18 +8,29 @@ from __future__ import annotations
 import json
 import re
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from tools.cluster.checks import CheckError
-from tools.cluster.cluster import LAYOUT, PAUSE_S, Cluster, Writer, eventually, within
+from tools.cluster.checks import CheckError, require
+from tools.cluster.cluster import (
+    LAYOUT,
+    PAUSE_S,
+    TRANSPORT,
+    Cluster,
+    Writer,
+    clock_offset_s,
+    eventually,
+    within,
+)
 from tools.cluster.copies import compare_all_copies
 from tools.cluster.hosts import MANAGER
+from tools.cluster.pauses import LIMIT_S, Missing, Outage, Parts, divide
 from vastskyd.model.api import views
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.units import parse_size
+from vastskyd.ports.transport import REQUEST_TIMEOUT_S
 
 MEASURED = Path("build/matrix.jsonl")
 VOLUMES = {"two": (32, 2), "three": (24, 3)}
@@ -32,6 +43,25 @@ SLACK = 3.0
 STILL_S = 5.0
 MENDED_LIMIT_S = 150
 
+# The limits of a write in emulated hosts. A longer one during a restart could cost a connection.
+RESTART_S = REQUEST_TIMEOUT_S
+REBOOT_S = 2.0
+CRASH_S = 8.0
+PARITY_CRASH_S = 12.0
+LIMITS_S: dict[str, float] = {
+    "storage-daemon-killed": RESTART_S,
+    "head-daemon-killed": RESTART_S,
+    "manager-killed": RESTART_S,
+    "storage-reboot": REBOOT_S,
+    "storage-hosts-rebooted-in-turn": REBOOT_S,
+    "storage-power-cut": CRASH_S,
+    "storage-hang-5s": CRASH_S,
+    "storage-hang-60s": CRASH_S,
+    "storage-hang-past-rebuild-delay": CRASH_S,
+    "network-both-cut-silent": CRASH_S,
+}
+"""By row, for NBD and raid1. Everything else has `LIMIT_S`."""
+
 
 class Row:
     """What a row's test says and asks for."""
@@ -41,6 +71,8 @@ class Row:
         self.name = name
         self.writers = writers
         self.measured: dict[str, float] = {}
+        self._outages: dict[str, list[Outage]] = {volume: [] for volume in writers}
+        self._worst: dict[str, Parts] = {}
         self._struck_s = 0.0
         self._clock_s = 0.0
         self._events = 0
@@ -83,9 +115,27 @@ class Row:
 
     def stop(self, volume: str) -> None:
         """The writer ends in good order; `begin_again` goes on with it."""
-        stall_s = round(self.writers[volume].end()["longest_stall_s"], 1)
+        writer, outages = self.writers[volume], self._outages[volume]
+        stall_s = round(writer.end()["longest_stall_s"], 1)
         key = f"longest_stall_s_{volume}"
         self.measured[key] = max(stall_s, self.measured.get(key, 0.0))
+        writes = writer.writes(clock_offset_s(writer.guest) if outages else 0.0)
+        parts = [divide(began_s, ended_s, outages) for began_s, ended_s in writes]
+        parts += [self._worst[volume]] if volume in self._worst else []
+        self._worst[volume] = max(parts, key=lambda each: each.own_s)
+        self.measured[f"own_stall_s_{volume}"] = round(self._worst[volume].own_s, 1)
+
+    def manager_returns(self, *volumes: str) -> None:
+        """Waits until the manager answers. These volumes have needed it since the fault."""
+        eventually("the manager answers", self.cluster.hosts.online, MENDED_LIMIT_S)
+        for volume in volumes:
+            self._outages[volume].append(Outage(Missing.MANAGER, self._struck_s, time.monotonic()))
+
+    def check_pauses(self) -> None:
+        is_default = (TRANSPORT, LAYOUT) == ("nbd", "raid1")
+        limit_s = LIMITS_S.get(self.name, LIMIT_S) if is_default else LIMIT_S
+        for volume, parts in self._worst.items():
+            require(parts.own_s <= limit_s, f"a write to {volume} took {parts}; limit {limit_s} s")
 
     # --- a volume that moves
 
@@ -295,7 +345,12 @@ def row(
         made.stop(volume)
         writer.verify()
     compare_all_copies(cluster.hosts, HEAD, cluster.hosts.stores)
+    record(name, made.measured)
+    made.check_pauses()
+
+
+def record(name: str, measured: Mapping[str, float]) -> None:
     MEASURED.parent.mkdir(exist_ok=True)
     with MEASURED.open("a") as out:
-        out.write(json.dumps({"row": name, **made.measured}) + "\n")
-    print(name, made.measured)
+        out.write(json.dumps({"row": name, **measured}) + "\n")
+    print(name, measured)

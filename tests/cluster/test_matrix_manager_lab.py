@@ -58,6 +58,7 @@ def test_manager_away_while_a_leg_dies(cluster: Cluster) -> None:
             it.writers["three"].goes_on(5)
         it.waits(*waiting)
         start_manager(cluster)
+        it.manager_returns(*waiting)
         it.goes_on()
         cluster.power_on(victim)
 

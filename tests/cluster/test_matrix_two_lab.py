@@ -81,6 +81,7 @@ def test_manager_and_storage_host(cluster: Cluster) -> None:
             it.writers["three"].goes_on(5)
         it.waits(*waiting)
         cluster.power_on(MANAGER)
+        it.manager_returns(*waiting)
         it.goes_on()
         cluster.power_on(victim)
 

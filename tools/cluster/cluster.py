@@ -24,6 +24,7 @@ from tools.cluster.hosts import (
     TIMEOUTS_FILE,
     Hosts,
 )
+from tools.cluster.writer import NOTE
 from tools.lab.guest import CommandError, Disk, Guest, Result
 from tools.lab.host import LabError
 from tools.lab.lab import Lab
@@ -80,6 +81,17 @@ def exposure(guest: Guest, unit: str) -> float:
     found = re.search(r"Overall exposure level for \S+: ([0-9.]+)", said)
     assert found is not None, said
     return float(found[1])
+
+
+def clock_offset_s(guest: Guest, command: str = "echo $(</proc/uptime)") -> float:
+    """Returns this machine's monotonic time minus the guest's clock, from the fastest answer."""
+    samples = []
+    for _ in range(3):
+        before_s = time.monotonic()
+        guest_s = float(guest.run(command).stdout.split()[0])
+        after_s = time.monotonic()
+        samples.append((after_s - before_s, (before_s + after_s) / 2 - guest_s))
+    return min(samples)[1]
 
 
 class Writer:
@@ -171,6 +183,13 @@ class Writer:
         """Returns the number of acknowledged blocks."""
         said = self.guest.run(f"stat -c %s {self.notes} || echo 0", check=False).stdout
         return int(said or 0) // 24
+
+    def writes(self, offset_s: float = 0.0) -> list[tuple[float, float]]:
+        """Returns when each acknowledged write began and ended: the guest's uptime, plus the
+        offset."""
+        notes = self.guest.get(self.notes)
+        complete = NOTE.iter_unpack(notes[: len(notes) // NOTE.size * NOTE.size])
+        return [(began_s + offset_s, ended_s + offset_s) for _, began_s, ended_s in complete]
 
     def stall(self) -> float:
         """Returns the longest write latency so far, in seconds."""
@@ -482,10 +501,10 @@ def unite(hosts: Hosts, disk: str, encryption: str = "none") -> None:
     eventually("all hosts are online", lambda: hosts.online() == len(names), 60)
     for name in names:
         enrol(lab[name], disk)
-    eventually("all disks are zeroed", lambda: all(map(_is_settled, hosts.disks())), 90)
+    eventually("all disks are zeroed", lambda: all(map(is_settled, hosts.disks())), 90)
 
 
-def _is_settled(disk: views.DiskView) -> bool:
+def is_settled(disk: views.DiskView) -> bool:
     """Background zeroing must have ended before tests and benchmarks count writes."""
     return disk.state == "online" and disk.zeroing not in ("running", "waiting")
 
@@ -529,7 +548,7 @@ def make_cluster(
     hosts.enrol(hosts.offered())
     eventually(
         "all disks are enrolled and zeroed",
-        lambda: sum(map(_is_settled, hosts.disks())) == count,
+        lambda: sum(map(is_settled, hosts.disks())) == count,
         90,
     )
     return cluster

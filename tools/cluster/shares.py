@@ -1,10 +1,8 @@
 """Shares in a lab: creating them, mounting them on another host, and timing their failover."""
 
-import time
-
 from tools.cluster.checks import require
-from tools.cluster.cluster import Cluster, Writer, eventually
-from tools.cluster.writer import BLOCK_BYTES, NOTE
+from tools.cluster.cluster import Cluster, Writer, clock_offset_s, eventually
+from tools.cluster.writer import BLOCK_BYTES
 from tools.lab.guest import Guest
 from vastskyd.model.api import views
 from vastskyd.model.cluster.serving import ServiceState
@@ -99,26 +97,13 @@ def finish_writers(writers: dict[str, Writer]) -> None:
         writer.verify()
 
 
-def _clock_offset_s(guest: Guest, command: str) -> float:
-    """Returns this machine's monotonic time minus the guest's clock, from the fastest answer."""
-    samples = []
-    for _ in range(3):
-        before_s = time.monotonic()
-        guest_s = float(guest.run(command).stdout.split()[0])
-        after_s = time.monotonic()
-        samples.append((after_s - before_s, (before_s + after_s) / 2 - guest_s))
-    return min(samples)[1]
-
-
 def resumption_s(share: LabShare, writer: Writer) -> float:
     """Returns the time from the volume's latest attachment to the writer's next completed write."""
     hosts = share.cluster.hosts
     events = hosts.look(views.EventList, "ListEvents", subject=share.name).events
     attached_s = max(each.time_s for each in events if each.kind == "volume-attached")
-    attached_s += _clock_offset_s(share.cluster[hosts.manager], "echo $EPOCHREALTIME")
-    attached_s -= _clock_offset_s(writer.guest, "echo $(</proc/uptime)")
-    notes = writer.guest.get(writer.notes)
-    complete = notes[: len(notes) // NOTE.size * NOTE.size]
-    later = [ended_s for _, _, ended_s in NOTE.iter_unpack(complete) if ended_s > attached_s]
+    attached_s += clock_offset_s(share.cluster[hosts.manager], "echo $EPOCHREALTIME")
+    attached_s -= clock_offset_s(writer.guest)
+    later = [ended_s for _, ended_s in writer.writes() if ended_s > attached_s]
     require(bool(later), "no write has completed since the volume was attached")
     return float(later[0] - attached_s)
