@@ -316,6 +316,19 @@ export async function setStandby(volume) {
     });
 }
 
+export const protectionHelp = () =>
+    _("A protected volume cannot be deleted, rolled back, replaced or overwritten by an import.");
+
+export const setProtected = volume => openDialog({
+    title: format(_("Protection of volume $0"), volume.name),
+    button: volume.protected ? _("Remove protection") : _("Protect"),
+    dangerous: volume.protected,
+    intro: () => h("p", null, protectionHelp()),
+    request: () => volumeRequest(volume, "SetProtected", "b", [!volume.protected]),
+    command: () => ["volume", "set", volume.name, volume.protected ? "--no-protect" : "--protect"],
+    success: () => format(_("Changed the protection of volume $0"), volume.name),
+});
+
 export const scrubIntro = volumes => [
     volumes.some(volume => !volume.parity_legs) && h("p", null,
         _("A scrub compares all copies. It repairs a difference if a majority of three or more copies agrees, and reports it otherwise.")),

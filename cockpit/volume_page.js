@@ -88,6 +88,7 @@ function summaryCard(volume) {
             [_("Device"), volume.device && h("code", null, volume.device)],
             [_("Standby hosts"), volume.standby.length ? commaList(volume.standby.map(hostLink)) : _("None (no automatic failover)")],
             ...spaceProperties(volume),
+            [_("Protection"), volume.protected && _("Protected against deletion")],
             [_("Purpose"), volume.for_guest && _("Disk of a virtual machine")],
             [_("Labels"), volume.labels?.length > 0 && commaList(volume.labels.map(each => h("code", null, each)))],
             [_("Last scrub"), volume.scrubbed && [time(volume.scrubbed.ended), ": ", volume.scrubbed.message]],
@@ -140,11 +141,12 @@ function actions(volume) {
                 blocker: volume.snapshots.length > 0 ? _("Delete its snapshots first") : volume.head && _("Detach the volume first"),
                 needs: request(volume, "Compact"),
             }),
-        remove(storeBlocker(volume) || (volume.head && _("Detach the volume first"))),
+        remove(protectionBlocker(volume) || storeBlocker(volume) || (volume.head && _("Detach the volume first"))),
     ];
 }
 
 const storeBlocker = volume => volume.service?.kind === "store" && _("The volume belongs to an object store");
+const protectionBlocker = volume => volume.protected && _("Remove the volume's protection first");
 const unusedName = volume => `new-${volume.id}`;
 const cloneRequest = (volume, snapshot) => request(volume, "Clone", "s", [unusedName(volume)], { snapshot });
 /** It is refused while no setting of the volume can be changed. */
@@ -155,6 +157,9 @@ const otherActions = volume => [
     button(_("Rename"), () => dialogs.rename(volume),
         { blocker: storeBlocker(volume), needs: request(volume, "Rename", "s", [unusedName(volume)]) }),
     volume.labels && button(_("Labels"), () => dialogs.setLabels(volume), anySetting(volume)),
+    !volume.origin && volume.protected !== undefined &&
+        button(volume.protected ? _("Remove protection") : _("Protect"), () => dialogs.setProtected(volume),
+            { needs: request(volume, "SetProtected", "b", [!volume.protected]) }),
     !volume.origin && button(_("Clone"), () => dialogs.clone(volume), { needs: cloneRequest(volume) }),
     button(_("Change class"), () => setVolumeClass(volume), anySetting(volume)),
     !volume.origin && (volume.local_copy || !volume.parity_legs) && button(_("Local copy"), () => setLocalCopy(volume),
@@ -259,7 +264,8 @@ function snapshotActions(volume, { name, device, pending }) {
                 ? action(_("Detach"), snapshotDialogs.detach, call("DetachSnapshot"))
                 : action(_("Attach"), snapshotDialogs.attach, call("AttachSnapshot"), { blocker: !volume.head && _("Attach the volume first") }),
             action(_("Clone"), dialogs.clone, cloneRequest(volume, name)),
-            action(_("Roll back"), snapshotDialogs.rollBack, call("Rollback"), { blocker: volume.head && _("Detach the volume first") }),
+            action(_("Roll back"), snapshotDialogs.rollBack, call("Rollback"),
+                { blocker: protectionBlocker(volume) || (volume.head && _("Detach the volume first")) }),
         ],
         action(_("Delete"), snapshotDialogs.remove, call("DeleteSnapshot"),
             { kind: "danger", blocker: device && _("Detach the snapshot first") }));

@@ -68,6 +68,12 @@ my sub create ($undo, @command) {
     die $error;
 }
 
+# The manager would refuse only the last step, after the disk has lost its snapshots or its guest.
+my sub check_unprotected ($view) {
+    return unless $view->{protected};
+    die "volume $view->{name} is protected: run `vastskyctl volume set $view->{name} --no-protect`\n";
+}
+
 my sub settings ($scfg, @names) {
     return map { "--$_=" . $scfg->{"vastsky-$_"} } grep { $scfg->{"vastsky-$_"} } @names;
 }
@@ -165,6 +171,7 @@ sub alloc_image ($class, $storeid, $scfg, $vmid, $format, $name, $kib, @) {
 
 sub free_image ($class, $storeid, $scfg, $volname, @) {
     my $view = view($storeid, $volname) or return;
+    check_unprotected($view);
     attachment('vacate', $view->{name});
     # Proxmox forgets the disk even if this fails, so clones must not prevent it. Snapshots would
     # keep the volume for ever.
@@ -236,6 +243,7 @@ sub volume_snapshot_delete ($class, $scfg, $storeid, $volname, $snapshot, @) {
 
 sub volume_snapshot_rollback ($class, $scfg, $storeid, $volname, $snapshot, @) {
     my $old = view($storeid, $volname) or die "disk '$storeid:$volname' does not exist\n";
+    check_unprotected($old);
     attachment('vacate', $old->{name});
     my $new = ctl($CHANGE_S, qw(snapshot rollback --yes), volume($storeid, $volname, $snapshot));
     # Proxmox does not know the snapshot of the previous contents, and would never delete it.

@@ -405,6 +405,7 @@ class FakeCluster:
             requests.ListBackups: lambda: views.VolumeBackupList(backups=self.backups),
             requests.SetVolumeCache: requests.Done,
             requests.SetShared: requests.Done,
+            requests.SetProtected: requests.Done,
             requests.SetVolumeTransport: requests.Done,
             requests.DeleteSnapshot: requests.Done,
             requests.RollBackVolume: requests.Done,

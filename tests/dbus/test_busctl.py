@@ -84,8 +84,8 @@ async def test_introspection_lists_properties_and_methods(
         ".RemoveShareUser", ".Rename", ".Replace", ".Rollback",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
         ".SetCopies", ".SetForGuest", ".SetLabels",
-        ".SetLayout", ".SetLocalCopy", ".SetShare", ".SetSharePassword", ".SetShared",
-        ".SetSnapshotSchedule", ".SetStandby",
+        ".SetLayout", ".SetLocalCopy", ".SetProtected", ".SetShare", ".SetSharePassword",
+        ".SetShared", ".SetSnapshotSchedule", ".SetStandby",
         ".SetTransport", ".Share", ".Snapshot", ".StopServing", ".Unshare", ".UpdateStandby",
     ]  # fmt: skip
 

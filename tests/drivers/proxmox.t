@@ -97,6 +97,14 @@ if ($ARGV[1]) {
     cmp_ok show($base)->{snapshots}[1]{number}, '>', $old, 'a leftover is replaced';
     ok $plugin->volume_snapshot_needs_fsfreeze;
 
+    qx(vastskyctl volume set s-base-100-disk-0 --protect);
+    eval { $plugin->free_image('s', $scfg, $base) };
+    like $@, qr/is protected/;
+    eval { $plugin->volume_snapshot_rollback($scfg, 's', $base, 'vzdump') };
+    like $@, qr/is protected/;
+    is_deeply snapshots($base), [qw(before-a vzdump)], 'a protected disk keeps its snapshots';
+    qx(vastskyctl volume set s-base-100-disk-0 --no-protect);
+
     $clone = $plugin->clone_image($scfg, 's', $base, 104);
     $plugin->free_image('s', $scfg, $base);
     like $last, qr/volume delete .*--when-unused/, 'its copy is too short to refuse a plain deletion';

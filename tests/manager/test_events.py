@@ -33,6 +33,8 @@ def raised() -> Iterator[tuple[str, str]]:
                     words = [each for each in ast.walk(kind) if isinstance(each, ast.Constant)]
                     for name in severities(tree, severity):
                         yield from ((str(each.value), name) for each in words)
+                case ast.Call(func=ast.Name(id="_set"), args=[_, _, ast.Constant(value=kind), _]):
+                    yield kind, "info"
                 case ast.Call(func=ast.Name(id="add_leg"), keywords=[event, *_]):
                     yield ast.literal_eval(event.value), "info"
 

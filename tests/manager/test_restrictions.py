@@ -56,9 +56,10 @@ STATES: dict[str, Callable[[PlanningContext], None]] = {
     "compacting": compact,
     "replacement": lambda context: change(context, replaces=Replacement(source=OTHER_ID, name="o")),
     "deleted": lambda context: change(context, deleting=True),
+    "protected": lambda context: change(context, protected=True),
 }
 
-IN_USE = "backing-up store attached-store"
+IN_USE = "backing-up store attached-store protected"
 ALLOWED_IN = {
     f"{IN_USE} restoring standby updating deleted": "verify_backups",
     f"{IN_USE} standby updating deleted": "set_copies",
@@ -71,11 +72,11 @@ ALLOWED_IN = {
         create_snapshot delete_share detach_snapshot failover_volume grow_volume move_volume
         remove_share_user scrub_volume set_backup_schedule set_for_guest set_local_copy set_share
         set_share_password set_shared set_snapshot_schedule set_standby set_volume_cache
-        unshare_volume
+        set_protected unshare_volume
     """,
     "backing-up store": "roll_back_volume",
-    "backing-up standby updating": "rename_volume",
-    "backing-up": """
+    "backing-up standby updating protected": "rename_volume",
+    "backing-up protected": """
         compact_volume replace_volume serve_mount serve_volume share_volume stop_serving
     """,
     "standby replacement deleted": "delete_volume",
@@ -148,11 +149,14 @@ def test_store_adopts_no_restricted_volume(state: str) -> None:
 
 
 @pytest.mark.parametrize("state", STATES)
-def test_deletion_with_a_share_or_store_waits_only_for_backups(state: str) -> None:
+def test_deletion_with_a_share_or_store_is_refused_only_in_some_states(state: str) -> None:
     context = context_in(state)
     volume = context.records.volumes[VOLUME]
     if state in ("restoring", "updating", "backing-up"):
         with pytest.raises(BusyError):
+            RESTRICTED.check_deletion(context, volume)
+    elif state == "protected":
+        with pytest.raises(ConflictError, match="is protected"):
             RESTRICTED.check_deletion(context, volume)
     else:
         RESTRICTED.check_deletion(context, volume)

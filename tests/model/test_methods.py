@@ -12,7 +12,8 @@ METHODS_BY_ANSWER = {
         resume_node roll_back_volume serve_mount set_backup_schedule
         set_cluster_copies
         set_cluster_cache set_cluster_transport set_copies_apart set_disk_class set_for_guest
-        set_key set_labels set_local_copy set_shared set_snapshot_schedule set_standby
+        set_key set_labels
+        set_local_copy set_protected set_shared set_snapshot_schedule set_standby
         set_storage_trust set_volume_cache set_volume_transport stop_serving unshare_volume
     """,
     "EventList": "list_events",

@@ -10,6 +10,20 @@ def _mutant(name: str, off: str, file: str, change: tuple[str, str], test: str) 
 
 
 MUTANTS = (
+    mutant(
+        "deletion-of-a-protected-share",
+        "a share's volume is deleted although it was protected while it was detaching",
+        "vastskyd/manager/rules/deletion.py",
+        ("volume)\n    check_deletion(context, volume)", "volume)"),
+        "tests/sim/test_protection_flag.py::test_protection_stops_a_deletion_in_progress",
+    ),
+    mutant(
+        "deletion-of-a-protected-volume",
+        "a protected volume is deleted or rolled back",
+        "vastskyd/manager/features/restrictions.py",
+        ("if volume.protected and not is_spare else", "if False else"),
+        "tests/sim/test_protection_flag.py::test_destructive_requests_are_refused_until_cleared",
+    ),
     _mutant(
         "after-failed-snapshot",
         "a volume is deleted although the snapshot that was to remain has failed",

@@ -377,6 +377,10 @@ VOLUME = Interface(
             raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
+            "SetProtected", requests.SetProtected, "Sets or clears the protection from deletion.",
+            Action.CHANGE_VOLUME, target=("volume",), raises=(ConflictError, NotFoundError),
+        ),
+        Method(
             "SetStandby", requests.SetStandby,
             "Sets the volume's standby heads. An empty list disables failover.",
             Action.CHANGE_VOLUME, target=("volume",),
@@ -591,6 +595,7 @@ VOLUME = Interface(
         Property("ReclaimableBytes", "reclaimable_bytes"),
         Property("Deleting", "deleting"),
         Property("Identity", "identity"),
+        Property("Protected", "protected"),
     ),
 )  # fmt: skip
 

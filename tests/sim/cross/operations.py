@@ -5,6 +5,7 @@ import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+import pytest
 from msgspec.structs import replace
 
 from tests.sim import backups, moves, stores
@@ -17,7 +18,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
 from vastskyd.model.cluster.records import CacheMode, Layout, Transport
-from vastskyd.model.errors import BusyError
+from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
@@ -235,6 +236,18 @@ class Label(Operation):
     async def completed(self, job: Job | None) -> None:
         found = await self.cluster.ask(requests.ListVolumes(labels=("vm",)))
         assert [each.name for each in found.volumes] == [self.scenario.name]
+
+
+class Protect(Operation):
+    async def prepare(self) -> None:
+        self.needs_hosts = self.scenario.setup.managers > 1  # all of them must know the flag
+
+    async def start(self) -> None:
+        await self.cluster.ask(requests.SetProtected(volume=self.scenario.name, protected=True))
+
+    async def completed(self, job: Job | None) -> None:
+        with pytest.raises(ConflictError, match="is protected"):
+            await self.cluster.ask(requests.DeleteVolume(volume=self.scenario.name))
 
 
 class BackUp(Operation):
@@ -686,6 +699,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "larger-clone": LargerClone,
     "compact": Compact,
     "label": Label,
+    "protect": Protect,
     "backup": BackUp,
     "restore": Restore,
     "replace": Replace,

@@ -87,6 +87,7 @@ def show_volume(view: views.VolumeView) -> None:
             ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
             ("Guest disk", f"yes{exact}" if view.for_guest else ""),
             ("Labels", " ".join(view.labels)),
+            ("Protected", "against deletion and overwriting" if view.protected else ""),
             ("Encryption", f"LUKS2, key {view.key_id}" if view.key_id else ""),
             ("Created", format_time(view.created_s) if view.created_s else ""),
             ("State", paint(view.state)),

@@ -11,7 +11,9 @@ from vastskyd.drivers.csi.catalog import CLUSTER_KEY, KIND_LABEL, NODE_KEY, UNFO
 from vastskyd.drivers.csi.messages import Fields, Message
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import VolumeState
+from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.errors import (
+    BusyError,
     ConflictError,
     ExistsError,
     InvalidError,
@@ -123,6 +125,8 @@ class Controller:
     async def delete_volume(self, request: Message) -> None:
         with suppress(NotFoundError):
             volume = await self._catalog.volume(request.volume_id)
+            if volume.protected:  # before it loses its scheduled snapshots
+                raise protection_error(volume.name, BusyError)
             if volume.attachment is not None:
                 await self._detach_if_abandoned(volume)
             for each in await self._catalog.select(volume=volume.id):

@@ -17,16 +17,18 @@ from vastskyd.manager.commands.uses import check_shared
 from vastskyd.manager.state.caches import may_cache
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
-from vastskyd.manager.state.support import check_heads, check_support
+from vastskyd.manager.state.support import all_managers, check_cluster, check_heads, check_support
 from vastskyd.manager.state.volumes import check_detached, check_name_free
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.records import Role, Severity, Volume
 from vastskyd.model.cluster.serving import mount_point
+from vastskyd.model.cluster.volume_settings import values_of
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId, volume_name
 from vastskyd.model.record import Record
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import SECTOR_BYTES
 
 
@@ -46,6 +48,15 @@ def _change(context: PlanningContext, volume: Volume, **values: Any) -> None:
     changed = msgspec.structs.replace(volume, **values)
     check_volume(context, changed, values)
     context.records.put(changed)
+
+
+def _set(context: PlanningContext, name: str, event: str, what: str, **values: Any) -> None:
+    """Changes the volume and writes the event, unless it has these values already."""
+    if values_of(volume := context.records.volume(name), values) != values:
+        if values.keys() & {"for_guest", "shared"}:
+            check_detached(volume)
+        _change(context, volume, **values)
+        context.event(Severity.INFO, event, volume.id, f"volume {volume.name}{what}")
 
 
 def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> None:
@@ -76,28 +87,22 @@ def set_standby(context: PlanningContext, request: requests.SetStandby) -> None:
 def set_labels(context: PlanningContext, request: requests.SetLabels) -> None:
     volume = context.records.volume(request.volume)
     labels = changed_labels(volume.labels, request.add, request.remove)
-    if labels != volume.labels:
-        _change(context, volume, labels=labels)
-        message = f"volume {volume.name}: labels: {' '.join(labels) or 'none'}"
-        context.event(Severity.INFO, "labels-set", volume.id, message)
+    _set(context, volume.id, "labels-set", f": labels: {' '.join(labels) or 'none'}", labels=labels)
 
 
 def set_for_guest(context: PlanningContext, request: requests.SetForGuest) -> None:
-    volume = context.records.volume(request.volume)
-    if volume.for_guest != request.for_guest:
-        check_detached(volume)
-        _change(context, volume, for_guest=request.for_guest)
-        what = "now a guest disk" if request.for_guest else "no longer a guest disk"
-        context.event(Severity.INFO, "for-guest-set", volume.id, f"volume {volume.name} is {what}")
+    what = " is now a guest disk" if request.for_guest else " is no longer a guest disk"
+    _set(context, request.volume, "for-guest-set", what, for_guest=request.for_guest)
 
 
 def set_shared(context: PlanningContext, request: requests.SetShared) -> None:
-    volume = context.records.volume(request.volume)
-    if volume.shared != request.shared:
-        check_detached(volume)
-        _change(context, volume, shared=request.shared)
-        message = f"volume {volume.name} is {'shared' if request.shared else 'no longer shared'}"
-        context.event(Severity.INFO, "shared-set", volume.id, message)
+    what = " is shared" if request.shared else " is no longer shared"
+    _set(context, request.volume, "shared-set", what, shared=request.shared)
+
+
+def set_protected(context: PlanningContext, request: requests.SetProtected) -> None:
+    what = " is protected" if request.protected else " is no longer protected"
+    _set(context, request.volume, "protection-set", what, protected=request.protected)
 
 
 def set_local_copy(context: PlanningContext, request: requests.SetLocalCopy) -> None:
@@ -111,20 +116,14 @@ def set_local_copy(context: PlanningContext, request: requests.SetLocalCopy) -> 
 
 def set_volume_cache(context: PlanningContext, request: requests.SetVolumeCache) -> None:
     """Sets the volume's cache mode. Its head then reconnects the legs."""
-    volume = context.records.volume(request.volume)
-    if volume.cache is not request.cache:
-        _change(context, volume, cache=request.cache)
-        message = f"volume {volume.name}: its cache mode is {request.cache} from now on"
-        context.event(Severity.INFO, "cache-set", volume.id, message)
+    what = f": its cache mode is {request.cache} from now on"
+    _set(context, request.volume, "cache-set", what, cache=request.cache)
 
 
 def set_volume_transport(context: PlanningContext, request: requests.SetVolumeTransport) -> None:
     """Sets the volume's transport. A rule then switches its legs, one at a time."""
-    volume = context.records.volume(request.volume)
-    if volume.transport is not request.transport:
-        _change(context, volume, transport=request.transport)
-        message = f"volume {volume.name}: its legs use {request.transport} from now on"
-        context.event(Severity.INFO, "transport-set", volume.id, message)
+    what = f": its legs use {request.transport} from now on"
+    _set(context, request.volume, "transport-set", what, transport=request.transport)
 
 
 def set_volume(
@@ -173,6 +172,10 @@ def _check_standby(context: PlanningContext, volume: Volume) -> None:
             check_service_head(context, head, volume)
 
 
+def check_policies(context: PlanningContext, what: str) -> None:
+    check_cluster(context, Capability.POLICIES, what, all_managers(context))
+
+
 def check_guest_sectors(context: PlanningContext, volume: Volume) -> None:
     """Raises ConflictError unless the volume has 512-byte sectors on every head."""
     if sector_bytes(context, volume) != SECTOR_BYTES or differing_disks(context, volume):
@@ -192,10 +195,12 @@ _CHECKS: Final[Mapping[str, Callable[[PlanningContext, Volume], None]]] = {
     "shared": check_shared,
     "cache": check_cache,
     "for_guest": check_guest_sectors,
+    "protected": lambda context, _: check_policies(context, "protecting a volume"),
 }
 
 SETTERS: Final[Mapping[type[Record], Callable[[PlanningContext, Any], None]]] = {
     requests.SetShared: set_shared,
+    requests.SetProtected: set_protected,
     requests.SetStandby: set_standby,
     requests.RenameVolume: rename_volume,
     requests.SetLabels: set_labels,

@@ -12,6 +12,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
 from vastskyd.model.api import requests as r
 from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.errors import BusyError, ConflictError, VastskyError
 
 _Allows = Callable[[r.ChangeRequest], bool]
@@ -53,7 +54,20 @@ def _deleted(_context: PlanningContext, volume: Volume) -> ConflictError | None:
     return ConflictError(message, hint=hint) if volume.deleting else None
 
 
+def _protected(_context: PlanningContext, volume: Volume) -> VastskyError | None:
+    """Of the two volumes in a compaction, only the one that has the name counts."""
+    is_spare = volume.deleting or (volume.replaces and volume.replaces.name != volume.name)
+    return protection_error(volume.name) if volume.protected and not is_spare else None
+
+
+def _keeps_data(request: r.ChangeRequest) -> bool:
+    if isinstance(request, r.ScrubVolume):
+        return not request.keep
+    return not isinstance(request, r.DeleteVolume | r.RollBackVolume)
+
+
 RESTRICTIONS: Final = (
+    Restriction(_protected, _keeps_data, prevents_deletion=True),
     Restriction(backups.being_restored, _only(r.VerifyBackups)),
     Restriction(
         backups.not_promoted,

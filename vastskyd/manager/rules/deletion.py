@@ -61,6 +61,13 @@ def check_deletion(context: PlanningContext, volume: Volume) -> None:
         extension.check_deletion(context, volume)
 
 
+def check_deletable(context: PlanningContext, volume: Volume, hint: str) -> None:
+    """Repeats the checks of a deletion that has had to wait."""
+    check_detached(context, volume, hint)
+    check_no_clones(context, volume)
+    check_deletion(context, volume)
+
+
 def check_detached(context: PlanningContext, volume: Volume, hint: str) -> None:
     """Raises the reason why a volume is still attached after its detach has ended."""
     if volume.user_attachment() is not None:

@@ -405,6 +405,7 @@ VOLUME_FIELDS: Final = {
     "identity": VolumeField(4, Kept.ALWAYS, stored=True),
     "crowded_racks": VolumeField(4, Kept.NEVER),
     "lost_standby": VolumeField(4, Kept.ALWAYS),
+    "protected": VolumeField(4, Kept.COMPACTED, stored=True, shown=True),
 }
 
 
@@ -510,6 +511,7 @@ class Volume(SparseRecord):
     search for them is needed."""
     lost_standby: bool = False
     """Its last standby head was removed from the cluster, and no others were chosen since."""
+    protected: bool = False
 
     @property
     def repository(self) -> VolumeId:

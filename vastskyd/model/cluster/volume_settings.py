@@ -8,6 +8,7 @@ import msgspec
 
 from vastskyd.model.cluster.records import VOLUME_FIELDS, Kept, Volume
 from vastskyd.model.cluster.uses import UseState
+from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.record import Record, SparseRecord
 
 STORED: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.stored)
@@ -54,6 +55,11 @@ _DEFAULT_VALUES: Final = _stored_values(_DEFAULTS)
 
 def values_of(record: Record, names: Iterable[str]) -> dict[str, Any]:
     return {name: getattr(record, name) for name in names}
+
+
+def protection_error(name: str, kind: type[VastskyError] = ConflictError) -> VastskyError:
+    hint = f"clear the flag first: `vastskyctl volume set {name} --no-protect`"
+    return kind(f"volume {name} is protected against deletion and overwriting", hint=hint)
 
 
 def settings_of(volume: Volume) -> VolumeSettings:

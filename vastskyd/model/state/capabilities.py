@@ -277,6 +277,13 @@ class Capability(Enum):
         roles=_MANAGER_AND_HEAD,
         volumes=lambda volume: volume.identity,
     )
+    POLICIES = Row(
+        "protecting a volume",
+        "0.6.0",
+        Scope.ALL,  # storage hosts record the flag, and an import checks it on the head
+        roles=(Role.MANAGER,),
+        volumes=lambda volume: volume.protected,
+    )
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

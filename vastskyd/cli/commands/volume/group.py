@@ -232,6 +232,7 @@ class WithSize(click.Command):
 @option("--for-guest", field=requests.CreateVolume.for_guest, is_flag=True)
 @option("--label", "labels", field=requests.CreateVolume.labels, multiple=True, metavar="LABEL")
 @option("--shared", field=requests.CreateVolume.shared, is_flag=True)
+@option("--protect/--no-protect", "protected", field=requests.CreateVolume.protected, default=None)
 @option("--encrypt", field=requests.CreateVolume.encrypt, is_flag=True)
 @attach_option
 @job_options

@@ -53,6 +53,7 @@ _UNKNOWN = ("the running vastskyd does not understand", "there is no request", "
         metavar="LABEL")  # fmt: skip
 @option("--for-guest/--no-for-guest", field=requests.SetForGuest.for_guest, default=None)
 @option("--shared/--no-shared", field=requests.SetShared.shared, default=None)
+@option("--protect/--no-protect", "protected", field=requests.SetProtected.protected, default=None)
 @option("--snapshot-every", "every_s", field=requests.SetSnapshotSchedule.every_s,
         callback=optional_duration_s, metavar="TIME")  # fmt: skip
 @option("--keep", field=requests.SetSnapshotSchedule.keep, metavar="N",
@@ -131,7 +132,7 @@ def set_(
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
             " --label, --remove-label, --for-guest, --no-for-guest, --class CLASS, --local-copy,"
-            " --shared, --snapshot-every TIME, and either --standby HEAD or --no-standby"
+            " --shared, --protect, --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
     with connect() as client:
         if layout or legs != NO_LEGS:

@@ -3,6 +3,7 @@
 from msgspec.structs import replace
 
 from vastskyd.manager.commands.settings import check_volume
+from vastskyd.manager.rules.deletion import check_deletion
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.new_ids import new_volume_id
@@ -42,6 +43,7 @@ def _check(context: PlanningContext, old: Volume, new: Volume) -> None:
             raise BusyError(
                 f"volume {volume.name} has a backup job", hint=f"{WAIT_HINT}, or cancel it"
             )
+    check_deletion(context, old)
     if new.serving is not None:
         hint = f"remove them: `vastskyctl volume serve {new.name} --stop`"
         raise ConflictError(f"volume {new.name} has services of its own", hint=hint)

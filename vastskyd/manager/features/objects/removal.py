@@ -16,7 +16,7 @@ from vastskyd.manager.features.objects.state import (
 )
 from vastskyd.manager.features.objects.status import current_report
 from vastskyd.manager.rules.attachment.attach import detach
-from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
+from vastskyd.manager.rules.deletion import check_deletable, check_detached, delete_detached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume
@@ -93,7 +93,7 @@ def _release(context: PlanningContext, store: Store, volume: Volume) -> str:
         name = volume.name if context.records.volume_named(former.name) else former.name
         standby = tuple(each for each in former.standby if each in context.records.nodes)
         volume = msgspec.structs.replace(volume, name=name, standby=standby)
-    elif adopted and volume.id == store.id and volume.pool is None:
+    elif adopted and volume.id == store.id and volume.pool is None and not volume.protected:
         delete_detached(context, volume)
         return ""
     context.records.put(msgspec.structs.replace(volume, serving=None, store=None))
@@ -156,8 +156,7 @@ def _delete(context: PlanningContext, volumes: list[Volume], job: Job, again: st
         return False
     try:
         for volume in volumes:
-            check_detached(context, volume, f"remove the cause, and run `{again}` again")
-            check_no_clones(context, volume)
+            check_deletable(context, volume, f"remove the cause, and run `{again}` again")
     except VastskyError as error:
         context.fail_job(job, error)
         return False

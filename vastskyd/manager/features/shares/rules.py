@@ -3,7 +3,7 @@
 from vastskyd.manager.derived.job_progress import create_progress, of_volume, waiting_for_head
 from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rules.attachment.services import attach_new_service
-from vastskyd.manager.rules.deletion import check_detached, check_no_clones, delete_detached
+from vastskyd.manager.rules.deletion import check_deletable, delete_detached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Phase, Progress
 from vastskyd.manager.state.services import is_stopped, service_report, service_state
@@ -76,8 +76,7 @@ def _follow_deletion(context: PlanningContext, job: Job) -> None:
         "the share is removed, but its volume remains; when it is not in use, run `vastskyctl"
         f" volume detach {volume.name}` and `vastskyctl volume delete {volume.name}`"
     )
-    check_detached(context, volume, hint)
-    check_no_clones(context, volume)
+    check_deletable(context, volume, hint)
     delete_detached(context, volume)
     context.end_job(job, f"share {volume.name} and its volume are deleted")
 

@@ -109,6 +109,7 @@ class CreateVolume(JobRequest):
         "near": 2,
         "cache": 2,
         "shared": 2,
+        "protected": 4,
     }
 
     name: str
@@ -152,6 +153,8 @@ class CreateVolume(JobRequest):
     writes are, as on a local disk. API: Omit it for the cluster's default."""
     shared: bool = False
     """Allow several hosts to attach the volume, and its head to change under I/O."""
+    protected: bool | None = None
+    """Refuse to delete, roll back, replace or overwrite the volume."""
 
 
 class RenameVolume(ChangeRequest):
@@ -334,6 +337,14 @@ class SetShared(ChangeRequest):
     """Allow several hosts to attach the volume, and its head to change under I/O."""
 
 
+class SetProtected(ChangeRequest):
+    """Sets or clears a volume's protection against deletion."""
+
+    volume: str
+    protected: bool
+    """Refuse to delete, roll back, replace or overwrite the volume."""
+
+
 class ServeVolume(ChangeRequest):
     """Exports a volume over iSCSI, or changes its export. The CHAP credentials never change."""
 
@@ -423,6 +434,8 @@ class SetVolume(JobRequest):
     """The number of scheduled snapshots to keep, by default 24. It requires `snapshot_every_s`."""
     standby: tuple[NodeId, ...] | None = None
     """The heads to fail over to, in order of preference."""
+    protected: bool | None = None
+    """Whether the volume is protected against deletion."""
 
     def parts(self) -> dict[str, ChangeRequest]:
         """Returns the requests for the single settings, each after those that its check reads."""
@@ -446,6 +459,8 @@ class SetVolume(JobRequest):
             "snapshots": every_s is not None
             and SetSnapshotSchedule(volume=v, every_s=every_s, keep=keep),
             "standby": self.standby is not None and SetStandby(volume=v, heads=self.standby),
+            "protected": self.protected is not None
+            and SetProtected(volume=v, protected=self.protected),
         }  # fmt: skip
         return {name: each for name, each in parts.items() if isinstance(each, ChangeRequest)}
 

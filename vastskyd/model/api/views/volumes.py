@@ -219,6 +219,7 @@ class VolumeView(Record):
         "deleting": 3,
         "reclaimable_bytes": 3,
         "identity": 4,
+        "protected": 4,
     }
 
     id: VolumeId
@@ -328,6 +329,8 @@ class VolumeView(Record):
     """Whether the volume was deleted, and remains only for its snapshots and clones."""
     identity: str = ""
     """The id under which it is backed up. Unlike `id`, it survives compaction and replacement."""
+    protected: bool = False
+    """Whether deleting, rolling back, replacing and overwriting it are refused."""
 
     def can_be_backed_up(self) -> bool:
         return not (self.origin or self.deleting)

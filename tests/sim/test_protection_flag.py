@@ -1,0 +1,148 @@
+"""A protected volume is neither deleted nor overwritten, whichever request asks for it."""
+
+import asyncio
+from pathlib import Path
+
+import grpc
+import pytest
+
+from tests.sim import backups, stores
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.csi import Driver, run_drivers
+from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
+from tests.sim.fixtures.releases import run_older
+from tests.sim.shares import new_share
+from tests.sim.sharing import TWO_HOSTS
+from vastskyd.drivers.csi.service import status_of
+from vastskyd.model.api import requests
+from vastskyd.model.errors import ConflictError, VastskyError
+from vastskyd.model.units import MIB
+
+DELETE = requests.DeleteVolume(volume="v")
+
+
+async def protect(cluster: SimCluster, name: str = "v", *, protected: bool = True) -> None:
+    await cluster.ask(requests.SetProtected(volume=name, protected=protected))
+
+
+async def refused(cluster: SimCluster, *changes: requests.ChangeRequest) -> None:
+    for request in changes:
+        with pytest.raises(ConflictError, match="is protected"):
+            await cluster.ask(request)
+
+
+async def create(cluster: SimCluster, name: str = "v", **options: object) -> None:
+    await cluster.do(requests.CreateVolume(name=name, size_bytes=8 * MIB, **options))
+
+
+@stores.simulated(hosts=2)
+async def test_destructive_requests_are_refused_until_cleared(cluster: SimCluster) -> None:
+    await create(cluster, protected=True)
+    await cluster.attach(head="n1")
+    await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+    await refused(cluster, requests.ScrubVolume(volume="v", keep="n1"))
+    await cluster.detach()
+    await cluster.do(requests.CloneVolume(volume="v", name="c"))
+    assert not (await cluster.volume("c")).protected
+    await refused(
+        cluster,
+        DELETE,
+        requests.DeleteVolume(volume=cluster.state_of("v").id, when_unused=True),
+        requests.RollBackVolume(volume="v", snapshot="s"),
+        requests.ReplaceVolume(volume="v", replacement="c"),
+    )
+    await cluster.do(requests.SetVolume(volume="v", protected=False))
+    await protect(cluster, "c")
+    await cluster.ask(requests.ReplaceVolume(volume="v", replacement="c"))
+    await refused(cluster, DELETE)
+    await protect(cluster, protected=False)
+    await cluster.do(DELETE)
+
+
+@stores.simulated(hosts=2)
+async def test_protection_stops_a_deletion_in_progress(cluster: SimCluster) -> None:
+    await cluster.do(new_share())
+    await protect(cluster, "docs")
+    await refused(cluster, deletion := requests.DeleteShare(volume="docs"))
+    await protect(cluster, "docs", protected=False)
+    job = await cluster.start_job(deletion)
+    await protect(cluster, "docs")
+    assert "is protected" in (await cluster.job(job)).message
+    assert (await cluster.volume("docs")).protected
+
+
+@pytest.mark.long
+@stores.simulated(hosts=2)
+async def test_one_protected_set_keeps_its_store(cluster: SimCluster) -> None:
+    await cluster.do(stores.new_store())
+    await protect(cluster, "media-set-1")
+    deletion = requests.DeleteStore(store="media")
+    await refused(cluster, deletion, stores.removal(1, force=True))
+    await protect(cluster, "media-set-1", protected=False)
+    job = await cluster.start_job(deletion)
+    await protect(cluster, "media-set-1")
+    assert "is protected" in (await cluster.job(job)).message
+    assert len(cluster.state().volumes) == 2
+    await protect(cluster, "media-set-1", protected=False)
+    await cluster.do(deletion)
+    assert not cluster.state().volumes
+
+
+@stores.simulated(hosts=2)
+async def test_flag_survives_compaction_and_a_lost_database(cluster: SimCluster) -> None:
+    await create(cluster, protected=True, thin=True)
+    old, compact = cluster.state_of("v").id, requests.CompactVolume(volume="v")
+    await cluster.attach(head="n1")
+    await cluster.detach()
+    await cluster.start_job(compact)
+    await cluster.do(requests.DeleteVolume(volume=f"compacting-{old}"))
+    await cluster.until("it is idle", 60, lambda: not cluster.state_of("v").pool.clones)
+    await cluster.until("it is detached", 60, lambda: not cluster.state_of("v").attachment)
+    await cluster.do(compact)
+    await cluster.until("the source is gone", 60, lambda: old not in cluster.state().volumes)
+    await asyncio.sleep(RECORDED_S)
+    await lose(cluster)
+    await recover(cluster)
+    await refused(cluster, DELETE)
+
+
+@pytest.mark.long
+@backups.simulated()
+async def test_volume_that_is_updated_cannot_be_protected(cluster: SimCluster) -> None:
+    await backups.prepare(cluster)
+    await cluster.do(backups.BACK_UP)
+    await cluster.do(requests.RestoreBackup(backup="v", name="s", every_s=86400.0))
+    with pytest.raises(ConflictError, match="is a standby volume"):
+        await protect(cluster, "s")
+    await cluster.do(requests.PromoteVolume(volume="s"))
+    await protect(cluster, "s")
+
+
+def test_older_host_prevents_protection(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create(cluster)
+        for request in (
+            requests.SetProtected(volume="v", protected=True),
+            requests.CreateVolume(name="w", size_bytes=8 * MIB, protected=True),
+        ):
+            with pytest.raises(ConflictError, match="not supported on n2"):
+                await cluster.ask(request)
+        await protect(cluster, protected=False)
+
+    run_older(monkeypatch, ["n2"], "0.5.0")
+    stores.simulate(body, hosts=2)
+
+
+def test_csi_driver_keeps_the_scheduled_snapshots(tmp_path: Path) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        await driver.create("v")
+        await driver.stage()
+        await cluster.do(requests.SetVolume(volume="v", snapshot_every_s=3600, protected=True))
+        await cluster.until("one is due", 90, lambda: cluster.state_of("v").pool)
+        await driver.unstage("v")
+        with pytest.raises(VastskyError, match="is protected") as raised:
+            await driver("DeleteVolume", volume_id="v")
+        assert status_of("DeleteVolume", raised.value) is grpc.StatusCode.FAILED_PRECONDITION
+        assert (await cluster.volume("v")).snapshots
+
+    run_drivers(tmp_path, body, TWO_HOSTS)
