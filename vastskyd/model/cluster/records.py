@@ -123,6 +123,8 @@ class Cluster(SparseRecord):
         "key_choices": 3,
         "sealing_key": 3,
         "copies": 3,
+        "auto_managers": 4,
+        "managers_error": 4,
     }
 
     id: ClusterId
@@ -140,6 +142,10 @@ class Cluster(SparseRecord):
     """The requested managers, while they differ from the current ones."""
     abandoned_managers: tuple[NodeId, ...] = ()
     """The managers of replaced requests. They keep the role meanwhile, because they may vote."""
+    auto_managers: bool = False
+    """The cluster is new, and gets three managers as soon as it has suitable hosts."""
+    managers_error: str = ""
+    """Why that failed."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The cache mode of new volumes."""
     key_id: str = ""
