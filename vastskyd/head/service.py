@@ -34,12 +34,13 @@ from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.leg_paths import free_releases, legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
-from vastskyd.head.planning.pool_actions import CloneOverflowError
+from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.scrubber import Scrubber
+from vastskyd.head.snapshot_groups import SnapshotGroups
 from vastskyd.head.sync_settings import SyncSettings
 from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
@@ -122,6 +123,7 @@ class HeadRole:
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._unsettle)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
+        self._groups = SnapshotGroups(kernel.pools)
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, changed)
         self._acts: dict[VolumeId, _Act] = {}
         self._uses = Uses(node, addresses, kernel, peers, clock, self._unsettle)
@@ -421,7 +423,7 @@ class HeadRole:
         if act is not None and act.exposes:
             plan = plan.assembling("its device is being created")
         if users := self._snapshot_users.get(spec.id):
-            plan = plan.with_snapshot_users(users)
+            plan = plan.with_pool(users=users)
         problem = self._problems.get(spec.id)
         if problem is None or plan.status is None or plan.status.message:
             return plan
@@ -463,14 +465,15 @@ class HeadRole:
             for action in actions:
                 if isinstance(action, UnmapVolume):
                     acted |= await self._unmap_volume(volume, action)
-                    continue
-                if isinstance(action, ReleaseBase):
+                elif isinstance(action, ReleaseBase):
                     acted |= await self._release_base(volume, action)
-                    continue
-                if isinstance(action, AddMember | FillMirror):
-                    await self._resyncs.begin(action.extent, action.leg)
-                await action.run(self._kernel)
-                acted = True
+                elif isinstance(action, TakeStep) and action.group:
+                    acted |= await self._groups.take(action)
+                else:
+                    if isinstance(action, AddMember | FillMirror):
+                        await self._resyncs.begin(action.extent, action.leg)
+                    await action.run(self._kernel)
+                    acted = True
                 if isinstance(action, CreateArray | AssembleArray | StartParity):
                     self._syncs.forget()  # the array may have the name of an earlier one
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error

@@ -1,6 +1,7 @@
 """Defines the interface to device-mapper's thin pools."""
 
 import re
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 import msgspec
@@ -15,6 +16,8 @@ SNAPSHOT_TIMES_MAX = 16
 STATUS_WAIT_S = 1.0
 MAPPED_WINDOW_BYTES = 4 * TIB
 """Limits the bitmap of MappedBlocks to 8 MiB."""
+Meet = Callable[[str], Awaitable[None]]
+"""Returns when all members of a snapshot group have reached the named stage, or raises an error."""
 _NONZERO = re.compile(rb"[^\0]")
 
 
@@ -128,6 +131,11 @@ class ThinPools(Protocol):
         lacks the space for such a snapshot (`snapshot_obstacle`). Other steps also work while the
         pool or its metadata is full.
         """
+
+    async def take_in_group(self, name: PoolName, step: PoolStep, volume: str, meet: Meet) -> None:
+        """Like `take_step`, creates a snapshot of the volume, but only while the whole group is
+        suspended. Writes wait only after the first `meet`, and continue after any error. Completes
+        the step only when all snapshots exist. Raises DeviceError if this one exists already."""
 
     async def delete_thin(self, name: PoolName, device: int) -> None:
         """Deletes the thin device, if it exists, ahead of its step. Also works while an earlier

@@ -15,6 +15,7 @@ from vastskyd.head.planning.actions import (
     Connect,
     Disconnect,
     MakeWritable,
+    MapThinVolume,
     MapVolume,
     MoveVolume,
     RenameVolume,
@@ -22,7 +23,7 @@ from vastskyd.head.planning.actions import (
     StopQueueing,
     UnmapLeg,
 )
-from vastskyd.head.planning.encryption import plan_unencrypted_device, plan_volume_crypt
+from vastskyd.head.planning.encryption import MapCrypt, plan_unencrypted_device, plan_volume_crypt
 from vastskyd.head.planning.layout_changes import (
     Target,
     device_of,
@@ -48,6 +49,7 @@ from vastskyd.head.planning.observed import (
     ObservedSegment,
     kernel_name,
 )
+from vastskyd.head.planning.pool_actions import ThinDeviceError
 from vastskyd.head.planning.pools import (
     first_bytes,
     plain_bytes,
@@ -84,32 +86,27 @@ class Plan(msgspec.Struct, frozen=True):
         )
 
     def explained(self, error: VastskyError) -> "Plan":
-        if self.status is None:
-            return self
-        status = msgspec.structs.replace(
-            self.status, message=error.message, error_code=error.code, hint=error.hint
-        )
-        return msgspec.structs.replace(self, status=status)
+        plan = self._with(message=error.message, error_code=error.code, hint=error.hint)
+        if isinstance(error, ThinDeviceError):
+            return plan.with_pool(failed_device=error.device, needed_bytes=error.needed_bytes)
+        return plan
 
-    def with_snapshot_users(self, users: tuple[str, ...]) -> "Plan":
-        if self.status is None or self.status.pool is None:
-            return self
-        pool = msgspec.structs.replace(self.status.pool, users=users)
-        return msgspec.structs.replace(self, status=msgspec.structs.replace(self.status, pool=pool))
+    def with_pool(self, **members: object) -> "Plan":
+        pool = self.status and self.status.pool
+        return self._with(pool=pool and msgspec.structs.replace(pool, **members))
 
     def detaching(self) -> "Plan":
         """Returns the plan with a status that says that the volume is being detached."""
-        if self.status is None:
-            return self
-        status = msgspec.structs.replace(self.status, condition=VolumeCondition.DETACHING)
-        return msgspec.structs.replace(self, status=status)
+        return self._with(condition=VolumeCondition.DETACHING)
 
     def assembling(self, message: str) -> "Plan":
         """Returns the plan with a status that says that the volume is not ready yet."""
         if self.status is None or self.status.condition is not VolumeCondition.ACTIVE:
             return self
-        condition = VolumeCondition.ASSEMBLING
-        status = msgspec.structs.replace(self.status, condition=condition, message=message)
+        return self._with(condition=VolumeCondition.ASSEMBLING, message=message)
+
+    def _with(self, **members: object) -> "Plan":
+        status = self.status and msgspec.structs.replace(self.status, **members)
         return msgspec.structs.replace(self, status=status)
 
 
@@ -172,7 +169,9 @@ def plan_leg_repairs(
         return ()
     plan = plan_volume(spec, observed, failures, ())
     connects = (a for a in plan.actions if isinstance(a, Connect) and a.extent in observed.legs)
-    return (*plan.releases, *new_paths(plan.actions, observed, frozenset()), *connects)
+    is_suspended = observed.volumes[spec.id].suspended  # by an interrupted snapshot
+    resumes = (a for a in plan.actions if is_suspended and isinstance(a, MapThinVolume | MapCrypt))
+    return (*plan.releases, *new_paths(plan.actions, observed, frozenset()), *connects, *resumes)
 
 
 def _drop_legs(draft: Draft, segments: tuple[ObservedSegment, ...]) -> tuple[StopQueueing, ...]:

@@ -2,7 +2,7 @@
 
 from vastskyd.head.planning.actions import DeviceAction
 from vastskyd.head.planning.clone_extents import extent_table, fits, packed_contents
-from vastskyd.model.cluster.pools import PoolStep, overflow_message, thin_clone_devices
+from vastskyd.model.cluster.pools import GroupMember, PoolStep, overflow_message, thin_clone_devices
 from vastskyd.model.device_names import (
     CipherName,
     CloneExtentName,
@@ -10,7 +10,7 @@ from vastskyd.model.device_names import (
     SnapshotDeviceName,
     SourceName,
 )
-from vastskyd.model.errors import NoSpaceError
+from vastskyd.model.errors import NoSpaceError, VastskyError
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import CloneExtentSpec, CloneSourceSpec
 from vastskyd.ports.devicemapper import LinearTarget
@@ -18,9 +18,16 @@ from vastskyd.ports.host import Kernel
 from vastskyd.ports.thin_pools import PoolTable
 
 
-class CloneOverflowError(NoSpaceError):
-    """A thin clone is too small for its contents. The manager extends it when the head reports
-    this."""
+class ThinDeviceError(VastskyError):
+    """A thin device cannot be created as requested, so the manager has to change its request."""
+
+    def __init__(self, message: str, device: int, needed_bytes: int = 0) -> None:
+        super().__init__(message)
+        self.device, self.needed_bytes = device, needed_bytes
+
+
+class CloneOverflowError(ThinDeviceError, NoSpaceError):
+    """A thin clone is too small for its contents."""
 
 
 class WriteMetadata(DeviceAction, frozen=True):
@@ -47,11 +54,12 @@ class MakePool(DeviceAction, frozen=True):
 
 class TakeStep(DeviceAction, frozen=True):
     """Creates or deletes a thin device. `volume` is the device-mapper name of the volume's device,
-    if there is one."""
+    if there is one. A step with a `group` is run by SnapshotGroups instead."""
 
     pool: PoolName
     step: PoolStep
     volume: str
+    group: tuple[GroupMember, ...] = ()
 
     async def run(self, kernel: Kernel) -> None:
         await kernel.pools.take_step(self.pool, self.step, self.volume)
@@ -114,7 +122,8 @@ class MapCloneSource(DeviceAction, frozen=True):
             ranges = await kernel.pools.mapped_ranges(pool, original)
             if not fits(source, ranges):
                 needed_bytes = sum(each.length_bytes for each in ranges)
-                raise CloneOverflowError(overflow_message(source.device, needed_bytes))
+                message = f"{overflow_message(source.device)}{needed_bytes}"
+                raise CloneOverflowError(message, source.device, needed_bytes)
             path = await _activate(kernel, pool, metadata, source.metadata_bytes)
             contents = packed_contents(source, device, path, ranges)
         guard = LinearTarget(device, source.size_bytes, GUARD_BYTES)

@@ -32,6 +32,7 @@ from vastskyd.head.planning.pool_actions import (
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
     POOL_BLOCK_BYTES,
+    GroupMember,
     PoolCondition,
     PoolStep,
     StepKind,
@@ -184,6 +185,9 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
         active = _deleted_versions(draft, pool) | _ciphers(draft)
         for step in steps:
             if step.kind is StepKind.DELETE and step.device in active:
+                break
+            if GroupMember(spec.id, step.number, spec.epoch) in pool.group:
+                draft.actions.append(TakeStep(seen.name, step, used, pool.group))
                 break
             draft.actions += [*before_step(pool, seen, step), TakeStep(seen.name, step, used)]
     elif spec.exposed and (volume is None or not volume.usable):

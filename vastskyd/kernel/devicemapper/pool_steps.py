@@ -39,7 +39,7 @@ def take(name: PoolName, step: PoolStep, volume: str) -> float | None:
     suspended. Returns the time at which a snapshot of the volume was created, if one was."""
     active_table.own(name.dm_name(), name.dm_uuid())
     if volume:
-        _resume_if_suspended(volume)
+        resume(volume)
     last = _state_in_time(name).step
     if last >= step.number:
         return None
@@ -124,26 +124,35 @@ def check_space(name: PoolName, volume: str) -> PoolState:
 def _snapshot_volume(name: PoolName, step: PoolStep, volume: str) -> float | None:
     """Creates the snapshot while the volume is suspended, as the kernel requires.
 
-    A commit comes first: if it blocks on a leg, the volume must not be suspended as well. The
-    suspend freezes a file system (lockfs) unless freeze.py has, and waits for all writes. Of an
+    The suspend freezes a file system (lockfs) unless freeze.py has, and waits for all writes. Of an
     encrypted volume only the dm-crypt device is suspended, which is the thin device's only writer.
     """
+    prepare_snapshot(name, volume)
+    suspend_in_time(volume)
+    try:
+        return create_snapshot(name, step)
+    finally:
+        resume(volume)
+
+
+def prepare_snapshot(name: PoolName, volume: str) -> None:
+    """Commits the metadata. If that blocks on a leg, the volume must not be suspended as well."""
     last = check_space(name, volume).step
     waiting = f"the thin metadata of {name.dm_name()}"
     timeouts.within(WRITES_TIMEOUT_S, waiting, partial(set_transaction_id, name, last, last))
-    suspend_in_time(volume)
-    try:
-        is_new = send(name, f"create_snap {step.number} {step.device}", errno.EEXIST)
-        return time.time() if is_new else None
-    finally:
-        _resume(volume)
+
+
+def create_snapshot(name: PoolName, step: PoolStep) -> float | None:
+    """Returns the time of the new snapshot, or None if it exists already."""
+    is_new = send(name, f"create_snap {step.number} {step.device}", errno.EEXIST)
+    if (found := state(name)).condition is PoolCondition.DAMAGED or is_out_of_metadata(found):
+        raise DeviceError(f"the thin metadata of {name.dm_name()} cannot be written")
+    return time.time() if is_new else None
 
 
 def suspend_in_time(volume: str) -> None:
     """Suspends the volume, or raises BusyError and leaves it running."""
-    timeouts.within(
-        WRITES_TIMEOUT_S, volume, partial(_suspend, volume), undo=partial(_resume, volume)
-    )
+    timeouts.within(WRITES_TIMEOUT_S, volume, partial(_suspend, volume), partial(resume, volume))
 
 
 def _suspend(volume: str) -> None:
@@ -152,11 +161,7 @@ def _suspend(volume: str) -> None:
     ioctl.call(Command.DEV_SUSPEND, volume, flags=Flag.SUSPEND | lockfs)
 
 
-def _resume(volume: str) -> None:
+def resume(volume: str) -> None:
     answer = ioctl.call(Command.DEV_STATUS, volume)
-    ioctl.call(Command.DEV_SUSPEND, volume, udev=ioctl.udev_flags(answer.uuid))
-
-
-def _resume_if_suspended(volume: str) -> None:
-    if ioctl.call(Command.DEV_STATUS, volume).flags & Flag.SUSPEND:
-        _resume(volume)
+    if answer.flags & Flag.SUSPEND:
+        ioctl.call(Command.DEV_SUSPEND, volume, udev=ioctl.udev_flags(answer.uuid))

@@ -39,6 +39,7 @@ from vastskyd.ports.thin_pools import (
     SNAPSHOT_TIMES_MAX,
     STATUS_WAIT_S,
     MappedBlocks,
+    Meet,
     PoolStatus,
     PoolTable,
     PoolUsage,
@@ -153,17 +154,47 @@ class LinuxThinPools:
             await freeze.thaw(owner)
             del self._frozen[name]
 
+    async def take_in_group(self, name: PoolName, step: PoolStep, volume: str, meet: Meet) -> None:
+        what, start = f"write back {volume}", partial(self._write_back, name, step, volume)
+        device, place = await self._in_background(what, (name, (step,)), start)
+        change = partial(self._dm.change, volume, "take a snapshot of", timeout_s=STEP_TIMEOUT_S)
+        await change(partial(pool_steps.prepare_snapshot, name, volume))
+        await meet("ready")
+        async with contextlib.AsyncExitStack() as undo:
+            async with asyncio.timeout(pool_steps.WRITES_TIMEOUT_S):
+                if owner := await _freeze_mount(volume, device, place):
+                    undo.push_async_callback(freeze.thaw, owner)
+            undo.push_async_callback(change, partial(pool_steps.resume, volume))
+            # Mounted members come first: their freeze may write to a log on another member.
+            for stage, is_due in (("frozen", bool(place)), ("suspended", not place)):
+                if is_due:
+                    await change(partial(pool_steps.suspend_in_time, volume))
+                await meet(stage)
+            created_s = await change(partial(pool_steps.create_snapshot, name, step))
+        if not created_s:
+            raise DeviceError("an earlier attempt was interrupted")
+        self._note_time(name, step, created_s)
+        await meet("copied")
+        await self._take(name, step, "")
+
     async def _take(self, name: PoolName, step: PoolStep, volume: str) -> None:
         act = partial(pool_steps.take, name, step, volume)
         lane = volume or name.dm_name()
-        if created_s := await self._dm.change(lane, "change the pool of", act, STEP_TIMEOUT_S):
-            times = (*self._times.get(name, ()), (step.number, created_s))
-            self._times[name] = times[-SNAPSHOT_TIMES_MAX:]
+        created_s = await self._dm.change(lane, "change the pool of", act, STEP_TIMEOUT_S)
+        self._note_time(name, step, created_s)
         self._last.pop(name, None)
 
+    def _note_time(self, name: PoolName, step: PoolStep, created_s: float | None) -> None:
+        if created_s:
+            times = (*self._times.get(name, ()), (step.number, created_s))
+            self._times[name] = times[-SNAPSHOT_TIMES_MAX:]
+
     async def _freeze(self, name: PoolName, step: PoolStep, volume: str) -> Process | None:
-        """Freezes the volume's file system after a sync, which keeps the freeze short. Without
-        a file system, writes back the page cache of its device.
+        return await _freeze_mount(volume, *await self._write_back(name, step, volume))
+
+    async def _write_back(self, name: PoolName, step: PoolStep, volume: str) -> tuple[str, str]:
+        """Syncs the volume's file system, which keeps its freeze short, or else the page cache of
+        its device. Returns the device and the mount point.
 
         The freeze writes what has become dirty during the sync, which under a steady load is about
         as much again. Raises BusyError if that may fill the pool.
@@ -173,7 +204,7 @@ class LinuxThinPools:
             if device:
                 act = partial(freeze.write_back, device)
                 await self._dm.ask(f"write back {volume}", act, TOOL_TIMEOUT_S)
-            return None
+            return device, place
         what, check = f"status of {name.dm_name()}", partial(pool_steps.check_space, name, volume)
         before = await self._dm.ask(what, check)
         sync = ("--", "sync", "--file-system", "--", place)
@@ -182,7 +213,7 @@ class LinuxThinPools:
         after = await self._dm.ask(what, check)
         if after.size_bytes - after.used_bytes < 2 * (after.used_bytes - before.used_bytes):
             raise BusyError("the snapshot waits, because its pool is filling up")
-        return await freeze.freeze(place, sysfs.device_number(device), nested=not is_base(volume))
+        return device, place
 
     async def delete_thin(self, name: PoolName, device: int) -> None:
         # Calls on the pool and on the volume may be blocked by the lack of the space that it frees.
@@ -239,6 +270,12 @@ class LinuxThinPools:
             task = self._running.pop(key)
             if not task.cancel() and not task.cancelled():
                 task.exception()  # or asyncio would log it
+
+
+async def _freeze_mount(volume: str, device: str, place: str) -> Process | None:
+    if not place:
+        return None
+    return await freeze.freeze(place, sysfs.device_number(device), nested=not is_base(volume))
 
 
 def _origin(step: PoolStep, volume: str) -> tuple[str, str]:

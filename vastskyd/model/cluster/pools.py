@@ -30,6 +30,9 @@ drivers/md/persistent-data/dm-space-map-metadata.h."""
 SNAPSHOTS_MAX = 200
 """Per volume. This many names fit into the disk metadata."""
 
+GROUP_MAX = 32
+"""How many volumes can get their snapshots at one instant."""
+
 CLONES_MAX = 32
 """How many clones can be copied from one volume at a time."""
 
@@ -79,6 +82,15 @@ class Snapshot(SparseRecord, array_like=True):
     """Identifies the contents of an imported snapshot."""
 
 
+class GroupMember(SparseRecord, array_like=True):
+    """One of the pending snapshots that several volumes get at one instant."""
+
+    volume: VolumeId
+    device: int
+    epoch: int
+    """The volume's attachment, or 0 if it is detached."""
+
+
 class CloneSource(SparseRecord, array_like=True):
     """A thin device with the initial contents of a clone. The clone uses it until it has been
     copied to its own disks."""
@@ -109,20 +121,10 @@ def thin_clone_devices(device: int) -> tuple[int, int]:
     return device - 2, device - 1
 
 
-def overflow_message(device: int, needed_bytes: int) -> str:
-    """Returns the error by which a head tells the manager that a thin clone is too small."""
-    return f"the clone of thin device {device} needs more space; in bytes: {needed_bytes}"
-
-
-def overflow_bytes(message: str, device: int) -> int:
-    """Returns the size in an `overflow_message` about the device, or 0 for other messages.
-
-    >>> [overflow_bytes(overflow_message(7, 4096), device) for device in (7, 8)]
-    [4096, 0]
-    """
-    last = message.rpartition(" ")[2]
-    needed_bytes = int(last) if last.isdecimal() else 0
-    return needed_bytes if message == overflow_message(device, needed_bytes) else 0
+def overflow_message(device: int) -> str:
+    """Returns the error about a thin clone that is too small. The size that it needs follows.
+    Releases before 0.6.0 neither send nor read the fields of PoolReport that say the same."""
+    return f"the clone of thin device {device} needs more space; in bytes: "
 
 
 class SnapshotSchedule(SparseRecord):
@@ -152,6 +154,7 @@ class Pool(SparseRecord):
         "unzeroed": 2,
         "block_bytes": 2,
         "skipped": 4,
+        "group": 4,
     }
 
     device: int
@@ -179,6 +182,8 @@ class Pool(SparseRecord):
     """It never changes. Only an unzeroed pool has another size, which keeps it from 0.3.0 too."""
     skipped: int = 0
     """How much database rebuilds have added to `last` since the latest step."""
+    group: tuple[GroupMember, ...] = ()
+    """The pending snapshot group, of which each member has the same record."""
 
     def automatic(self) -> list[Snapshot]:
         """Returns the scheduled snapshots in the order of their creation, whatever their times."""

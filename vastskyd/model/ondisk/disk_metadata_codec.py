@@ -131,17 +131,12 @@ def _without_snapshots(description: DiskDescription) -> DiskDescription:
 
     Only a rebuild of the manager's database needs them.
     """
-    return msgspec.structs.replace(
-        description,
-        extents=tuple(
-            extent
-            if extent.pool is None
-            else msgspec.structs.replace(
-                extent, pool=msgspec.structs.replace(extent.pool, snapshots=(), steps=())
-            )
-            for extent in description.extents
-        ),
+    replace = msgspec.structs.replace
+    extents = (
+        replace(each, pool=each.pool and replace(each.pool, snapshots=(), steps=(), group=()))
+        for each in description.extents
     )
+    return replace(description, extents=tuple(extents))
 
 
 def decode(slot: bytes) -> tuple[DiskDescription, int]:

@@ -13,7 +13,7 @@ from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.parity import Parity
-from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, Pool, PoolStep
+from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, GroupMember, Pool, PoolStep
 from vastskyd.model.cluster.records import (
     DEFAULT_LAYOUT,
     Encryption,
@@ -378,7 +378,7 @@ class CloneSourceSpec(SparseRecord):
 class PoolSpec(SparseRecord):
     """The desired state of a volume's thin pool on the head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"versions": 2, "backup": 2, "block_bytes": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"versions": 2, "backup": 2, "block_bytes": 2, "group": 4}
 
     device: int
     """The id of the thin device that holds the volume."""
@@ -393,6 +393,8 @@ class PoolSpec(SparseRecord):
     backup: SnapshotSpec | None = None
     """The snapshot that a backup reads. It gets a device even if the volume has none."""
     block_bytes: int = POOL_BLOCK_BYTES
+    group: tuple[GroupMember, ...] = ()
+    """The attached members of the volume's pending snapshot group."""
 
 
 class VolumeSpec(SparseRecord):

@@ -245,7 +245,10 @@ class PoolReport(SparseRecord):
     Usage is rounded, so that the report does not change with every write.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"snapshot_times": 2, "recent_bytes": 2, "block_bytes": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        **dict.fromkeys(("snapshot_times", "recent_bytes", "block_bytes"), 2),
+        **dict.fromkeys(("failed_device", "needed_bytes"), 4),
+    }
 
     step: int
     """The number of the last pool operation that was applied."""
@@ -263,6 +266,10 @@ class PoolReport(SparseRecord):
     recent_bytes: int = 0
     """By how much `used_bytes` has grown within the last RECENT_S."""
     block_bytes: int = POOL_BLOCK_BYTES
+    failed_device: int = 0
+    """The snapshot of a group, or the source of a thin clone, that the volume's error is about."""
+    needed_bytes: int = 0
+    """The size of the contents that do not fit into that clone."""
 
 
 class ServiceReport(SparseRecord):

@@ -21,7 +21,7 @@ from vastskyd.model.cluster.pools import (
     Pool,
     StepKind,
     ThinClone,
-    overflow_bytes,
+    overflow_message,
     thin_clone_devices,
     tree_bytes,
 )
@@ -129,8 +129,13 @@ def _follow_overflow(context: PlanningContext, volume: Volume, source: CloneSour
     """Extends a thin clone whose contents do not fit, or else deletes it. Only its source's head
     knows their size. Its extents were never exported, so nobody has written to it."""
     status, clone = volume_status(context, volume), context.records.volumes.get(source.clone)
-    needed_bytes = 0 if status is None else overflow_bytes(status.message, source.device)
-    if clone is None or not needed_bytes:
+    if clone is None or status is None:
+        return
+    if status.pool is not None and status.pool.failed_device == source.device:
+        needed_bytes = status.pool.needed_bytes
+    elif (text := status.message.removeprefix(overflow_message(source.device))).isdecimal():
+        needed_bytes = int(text)
+    else:
         return
     try:
         _extend(context, volume, source, clone, needed_bytes)

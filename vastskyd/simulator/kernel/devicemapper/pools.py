@@ -22,6 +22,7 @@ from vastskyd.ports.thin_pools import (
     SNAPSHOT_TIMES_MAX,
     STATUS_WAIT_S,
     MappedBlocks,
+    Meet,
     PoolStatus,
     PoolTable,
     PoolUsage,
@@ -196,13 +197,20 @@ class FakeThinPools(FakeDm):
                 self._last.pop(name, None)
                 return
             if step.kind is StepKind.SNAPSHOT:
-                await self._snapshot(name, step, device)
+                await self._snapshot(name, step, device, lambda _: asyncio.sleep(0))
             elif step.kind is StepKind.CREATE:
                 await self._message(name, lambda found: found.create_thin(step.number))
             else:
                 await self._delete(name, step.device)
             await self._door.point("pools.take_step.number")
             await self._message(name, lambda found: found.set_transaction_id(step.number))
+
+    async def take_in_group(self, name: PoolName, step: PoolStep, volume: str, meet: Meet) -> None:
+        async with self._door.step("pools.take_in_group"):
+            if not await self._snapshot(name, step, self._present(volume), meet):
+                raise DeviceError("an earlier attempt was interrupted")
+            await meet("copied")
+            await self.take_step(name, step, "")
 
     async def delete_thin(self, name: PoolName, device: int) -> None:
         async with self._door.step("pools.delete_thin"):
@@ -330,8 +338,12 @@ class FakeThinPools(FakeDm):
             raise BusyError(f"{name.dm_name()}: device {device} is in use")
         await self._message(name, lambda found: found.delete(device))
 
-    async def _snapshot(self, name: PoolName, step: PoolStep, device: DmBlock | None) -> None:
-        """Creates a snapshot of a thin device. Only the volume may be written to meanwhile."""
+    async def _snapshot(
+        self, name: PoolName, step: PoolStep, device: DmBlock | None, meet: Meet
+    ) -> bool:
+        """Creates a snapshot of a thin device, and returns whether it is new. Only the volume may
+        be written to meanwhile."""
+        is_new = step.number not in self._pool(name).metadata.devices
         change = partial(PoolMetadata.create_snap, number=step.number, origin=step.device)
         table: Table | None = None if device is None else device.base.table
         if isinstance(table, LinearTable):
@@ -339,15 +351,17 @@ class FakeThinPools(FakeDm):
         is_origin = isinstance(table, ThinTable) and table.number == step.device
         if device is None or not is_origin:
             await self._message(name, change)
-            return
+            return is_new
         if obstacle := snapshot_obstacle(self._status(name), device.size_bytes):
             raise BusyError(f"the snapshot waits, because {obstacle}")
         await self._in_time(name, self._pool(name).commit())
+        await meet("ready")
         await self._door.point("pools.take_step.suspend")
         try:
             await self._in_time(name, device.suspend(flush=True))
+            await meet("suspended")
             await self._door.point("pools.take_step.copy")
-            if step.number not in self._pool(name).metadata.devices:
+            if is_new:
                 created = (step.number, EPOCH_S + self._kernel.loop.time())
                 self._times[name] = (*self._times.get(name, ()), created)[-SNAPSHOT_TIMES_MAX:]
             await self._message(name, change)
@@ -356,6 +370,7 @@ class FakeThinPools(FakeDm):
             device.resume()
             raise
         device.resume()
+        return is_new
 
     async def _in_time(self, name: PoolName, work: Coroutine[Any, Any, None]) -> None:
         task = self._kernel.spawn(work)
