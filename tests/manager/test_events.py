@@ -35,6 +35,8 @@ def raised() -> Iterator[tuple[str, str]]:
                         yield from ((str(each.value), name) for each in words)
                 case ast.Call(func=ast.Name(id="_set"), args=[_, _, ast.Constant(value=kind), _]):
                     yield kind, "info"
+                case ast.Call(func=ast.Name(id="set_cluster"), args=[_, kind, _]):
+                    yield ast.literal_eval(kind), "info"
                 case ast.Call(func=ast.Name(id="add_leg"), keywords=[event, *_]):
                     yield ast.literal_eval(event.value), "info"
 

@@ -13,7 +13,7 @@ from click.core import ParameterSource
 
 from vastskyd.cli.field_docs import option_text
 from vastskyd.cli.outcome import outcome
-from vastskyd.cli.output.text import say
+from vastskyd.cli.output.text import require_terminal, say
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import InvalidError
@@ -178,6 +178,12 @@ class RequestOptions(msgspec.Struct, frozen=True):
         different `part` for each, so that their keys differ."""
         key = f"{self.key}:{part}" if self.key and part else self.key
         return msgspec.structs.replace(request, dry_run=self.dry_run, idempotency_key=key)
+
+    def is_confirmed(self, yes: bool) -> bool:
+        """Returns whether no question is needed. Otherwise requires a terminal to ask it on."""
+        if not (yes or self.dry_run):
+            require_terminal()
+        return yes or self.dry_run
 
     def apply_each(self, requests: Mapping[str, A]) -> dict[str, A]:
         """Returns the requests with these options. If there are several, each key gets the

@@ -19,7 +19,7 @@ from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, print_accepted, start_jobs
 from vastskyd.cli.options import RequestOptions, change_options, job_options, not_empty, yes_option
-from vastskyd.cli.output.text import format_time, print_json, require_terminal, say
+from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.cli.output.volume import print_snapshots
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
@@ -165,9 +165,7 @@ def rollback(name: str, yes: bool, options: RequestOptions, as_json: bool) -> No
     """
     volume, target = split_name(name)
     request = options.apply(requests.RollBackVolume(volume=volume, snapshot=target))
-    confirmed = yes or options.dry_run
-    if not confirmed:
-        require_terminal()
+    confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
             _confirm_rollback(client, name, request)

@@ -6,12 +6,9 @@ from vastskyd.cli.exit_codes import print_error
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import format_interval, format_time, paint, print_list
 from vastskyd.model.api import views
+from vastskyd.model.cluster.backups import KEEP_MEMBERS
 from vastskyd.model.errors import from_code
 from vastskyd.model.units import format_size
-
-KEEP_MEMBERS = (
-    "keep_last", "keep_hourly", "keep_daily", "keep_weekly", "keep_monthly", "keep_yearly",
-)  # fmt: skip
 
 _VOLUMES_SHOWN = 5
 _TARGET_COLUMNS = (

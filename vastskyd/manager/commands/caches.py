@@ -1,26 +1,21 @@
 """Sets the cluster's default cache mode, and checks the cache mode of a volume."""
 
-import msgspec
-
+from vastskyd.manager.commands.nodes import set_cluster
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterCache
-from vastskyd.model.cluster.records import CacheMode, Severity, Volume
+from vastskyd.model.cluster.records import CacheMode, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.state.capabilities import Capability
 
 
 def set_cluster_cache(context: PlanningContext, request: SetClusterCache) -> None:
     """Sets the cache mode of new volumes."""
-    cluster = context.records.the_cluster()
-    if cluster.cache is request.cache:
-        return
-    if request.cache is CacheMode.WRITE_BACK:
+    if request.cache is CacheMode.WRITE_BACK is not context.records.the_cluster().cache:
         check_cluster(context, Capability.WRITE_BACK)
-    context.records.put(msgspec.structs.replace(cluster, cache=request.cache))
     message = f"new volumes use {request.cache} from now on"
-    context.event(Severity.INFO, "default-cache-set", cluster.id, message)
+    set_cluster(context, "default-cache-set", message, cache=request.cache)
 
 
 def check_cache(context: PlanningContext, volume: Volume) -> None:

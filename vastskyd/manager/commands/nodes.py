@@ -25,24 +25,26 @@ from vastskyd.model.state.capabilities import Capability
 HEAD_ROLE_HINT = "`vastskyctl node list` shows the roles, and `node set` changes them"
 
 
-def set_copies_apart(context: PlanningContext, request: SetCopiesApart) -> None:
+def set_cluster(context: PlanningContext, event: str, message: str, **values: object) -> None:
+    """Changes the cluster's settings and writes the event, unless it has these values already."""
     cluster = context.records.the_cluster()
-    if cluster.copies_apart is request.copies_apart:
-        return
-    context.records.put(msgspec.structs.replace(cluster, copies_apart=request.copies_apart))
+    if (changed := msgspec.structs.replace(cluster, **values)) != cluster:
+        context.records.put(changed)
+        context.event(Severity.INFO, event, cluster.id, message)
+
+
+def set_copies_apart(context: PlanningContext, request: SetCopiesApart) -> None:
     message = f"copies of a volume are kept on different {request.copies_apart}s from now on"
-    context.event(Severity.INFO, "copies-apart-set", cluster.id, message)
+    set_cluster(context, "copies-apart-set", message, copies_apart=request.copies_apart)
 
 
 def set_cluster_copies(context: PlanningContext, request: SetClusterCopies) -> None:
-    cluster = context.records.the_cluster()
     if not 1 <= request.copies <= COPIES_MAX:
         raise InvalidError(f"a volume has 1 to {COPIES_MAX} copies")
-    if cluster.copies != request.copies:
+    if context.records.the_cluster().copies != request.copies:
         check_cluster(context, Capability.NODE_SETTINGS, "a default number of copies")
-        context.records.put(msgspec.structs.replace(cluster, copies=request.copies))
         message = f"the default number of copies is {request.copies} from now on"
-        context.event(Severity.INFO, "default-copies-set", cluster.id, message)
+        set_cluster(context, "default-copies-set", message, copies=request.copies)
 
 
 def set_node(context: PlanningContext, request: SetNode) -> Job:
@@ -98,15 +100,13 @@ def follow_node(context: PlanningContext, job: Job) -> None:
 
 
 def set_storage_trust(context: PlanningContext, request: SetStorageTrust) -> None:
-    cluster = context.records.the_cluster()
-    if request.trusted == (not cluster.sealing_key):
+    if request.trusted == (not context.records.the_cluster().sealing_key):
         return
     if not request.trusted:
         check_cluster(context, Capability.SEALING, also=all_managers(context))
     key = "" if request.trusted else context.new_token(SECRET_DIGITS)
-    context.records.put(msgspec.structs.replace(cluster, sealing_key=key))
     message = f"storage hosts may {'now' if request.trusted else 'no longer'} change the cluster"
-    context.event(Severity.INFO, "trust-set", cluster.id, message)
+    set_cluster(context, "trust-set", message, sealing_key=key)
 
 
 def remove_node(context: PlanningContext, request: RemoveNode) -> None:

@@ -1,13 +1,12 @@
 """Sets the cluster's default transport, and checks the transport of a volume."""
 
-import msgspec
-
+from vastskyd.manager.commands.nodes import set_cluster
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterTransport
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
-from vastskyd.model.cluster.records import Encryption, Severity, Transport, Volume
+from vastskyd.model.cluster.records import Encryption, Transport, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import FOR_TRANSPORT
@@ -22,13 +21,10 @@ _MISSING = {
 
 def set_cluster_transport(context: PlanningContext, request: SetClusterTransport) -> None:
     """Sets the transport of new volumes."""
-    cluster = context.records.the_cluster()
-    if cluster.transport is request.transport:
-        return
-    check_transport(context, request.transport)
-    context.records.put(msgspec.structs.replace(cluster, transport=request.transport))
+    if context.records.the_cluster().transport is not request.transport:
+        check_transport(context, request.transport)
     message = f"new volumes use {request.transport} from now on"
-    context.event(Severity.INFO, "default-transport-set", cluster.id, message)
+    set_cluster(context, "default-transport-set", message, transport=request.transport)
 
 
 def check_transport(context: PlanningContext, transport: Transport) -> None:

@@ -1,6 +1,7 @@
 """Lists the cluster's current problems, each with the object that it concerns."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 
 import msgspec
 
@@ -42,6 +43,7 @@ from vastskyd.model.times import format_duration
 UNREACHABLE_NOTICE_S = 3.0
 
 LOST_DISKS = (DiskState.FAILED, DiskState.MISSING, DiskState.UNSEEN)
+_Reporter = Callable[[str, Severity, str], Problem]
 _ORDER = [Severity.ERROR, Severity.WARNING, Severity.INFO]
 
 
@@ -239,19 +241,13 @@ def _describe_absence(
     return message, ""
 
 
+def _reporter(what: SubjectType, subject: str, name: str, prefix: str = "") -> _Reporter:
+    about = partial(Problem, subject_type=what, subject=subject, about=name)
+    return lambda kind, severity, text: about(kind=kind, severity=severity, message=prefix + text)
+
+
 def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
-    name = disk_name(disk)
-
-    def problem(kind: str, severity: Severity, message: str) -> Problem:
-        return Problem(
-            kind=kind,
-            severity=severity,
-            subject_type=SubjectType.DISK,
-            subject=disk.id,
-            about=name,
-            message=f"disk {name}{message}",
-        )
-
+    problem = _reporter(SubjectType.DISK, disk.id, name := disk_name(disk), f"disk {name}")
     if disk.state in LOST_DISKS:
         yield problem(f"disk-{disk.state}", Severity.ERROR, f" is {disk.state}: {disk.reason}")
         return
@@ -284,16 +280,7 @@ def _latency_note(context: PlanningContext, disk: Disk) -> str:
 def volume_problems(
     context: PlanningContext, volume: Volume, health: Health, why: str
 ) -> Iterator[Problem]:
-    def problem(kind: str, severity: Severity, message: str) -> Problem:
-        return Problem(
-            kind=kind,
-            severity=severity,
-            subject_type=SubjectType.VOLUME,
-            subject=volume.id,
-            about=volume.name,
-            message=message,
-        )
-
+    problem = _reporter(SubjectType.VOLUME, volume.id, volume.name)
     if context.failure_domain is FailureDomain.HOST:
         for each in _legs_on_one_host(context, volume):
             yield problem("copies-together", Severity.WARNING, each)

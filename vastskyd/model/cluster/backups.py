@@ -77,6 +77,9 @@ class Keep(SparseRecord):
     yearly: int = 0
 
 
+KEEP_MEMBERS: Final = tuple(f"keep_{name}" for name in Keep.__struct_fields__)
+
+
 class BackupSchedule(SparseRecord):
     """Backups are due at `first_s` plus multiples of `every_s`, counted in local time."""
 

@@ -46,7 +46,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.outcome import absent
 from vastskyd.cli.output.backup import print_backups, print_statuses, report_unreadable
-from vastskyd.cli.output.text import print_json, require_terminal, say
+from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests, views
@@ -355,9 +355,7 @@ def delete(
     changes = options.apply_each(
         {name: requests.DeleteBackup(backup=name, target=target or "") for name in names}
     )
-    confirmed = yes or options.dry_run
-    if not confirmed:
-        require_terminal()
+    confirmed = options.is_confirmed(yes)
     with connect() as client:
         batch = _validated(client, changes, target)
         if not confirmed:

@@ -17,9 +17,10 @@ from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import print_accepted, send_settings
 from vastskyd.cli.options import RequestOptions, change_options, option, optional_duration_s
-from vastskyd.cli.output.backup import KEEP_MEMBERS, describe_schedule
+from vastskyd.cli.output.backup import describe_schedule
 from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.backups import KEEP_MEMBERS
 from vastskyd.model.errors import InvalidError
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ _SETTINGS = ("every_s", "at", "time_zone", *KEEP_MEMBERS)
 _KEEP_MAX = 10_000
 
 
-def _keep_options(command: F) -> F:
+def keep_options(command: F) -> F:
     for name in reversed(KEEP_MEMBERS):
         command = option(
             f"--{name.replace('_', '-')}", field=getattr(requests.SetBackupSchedule, name),
@@ -50,7 +51,7 @@ def _keep_options(command: F) -> F:
 @option("--at", field=requests.SetBackupSchedule.at, metavar="'[DAY] HH:MM'")
 @option("--time-zone", metavar="ZONE", help="The time zone of --at, such as Europe/Berlin.",
         default_text="this host's")  # fmt: skip
-@_keep_options
+@keep_options
 @option("--full-every", "full_every_s", field=requests.SetBackupSchedule.full_every_s,
         metavar="TIME", callback=optional_duration_s)  # fmt: skip
 @option("--off", is_flag=True,

@@ -19,7 +19,7 @@ from vastskyd.cli.options import (
     yes_option,
 )
 from vastskyd.cli.output.backup import print_targets
-from vastskyd.cli.output.text import require_terminal, say
+from vastskyd.cli.output.text import say
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.secrets import ask_secret, secret_from
 from vastskyd.model.api import requests, views
@@ -153,9 +153,7 @@ def remove(name: str, force: bool, yes: bool, options: RequestOptions, as_json: 
     With --json: Done.
     """
     request = options.apply(requests.RemoveBackupTarget(name=name, force=force))
-    confirmed = yes or options.dry_run
-    if not confirmed:
-        require_terminal()
+    confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
             check_request(client, request)

@@ -28,7 +28,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.output.objects import show_store, show_stores, show_versions
 from vastskyd.cli.output.objects_top import Rates
-from vastskyd.cli.output.text import print_json, require_terminal, say
+from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError
@@ -223,9 +223,7 @@ def delete(
     With --json: Job.
     """
     request = options.apply(requests.DeleteStore(store=store, keep_volumes=keep_volumes))
-    confirmed = yes or options.dry_run
-    if not confirmed:
-        require_terminal()
+    confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
             found = ask_store(client, store)

@@ -19,7 +19,7 @@ from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import NETWORK, RequestOptions, job_options, not_empty, option, yes_option
 from vastskyd.cli.output.share import show_share, show_shares
-from vastskyd.cli.output.text import print_json, require_terminal
+from vastskyd.cli.output.text import print_json
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 
@@ -164,9 +164,7 @@ def delete(
     With --json: Job; Done with --keep-volume.
     """
     kind = requests.UnshareVolume if keep_volume else requests.DeleteShare
-    confirmed = yes or options.dry_run
-    if not confirmed:
-        require_terminal()
+    confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
             found = ask_share(client, name)

@@ -15,7 +15,7 @@ from vastskyd.cli.commands.volume.arguments import (
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, start_jobs
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
-from vastskyd.cli.output.text import print_json, require_terminal, say
+from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests
 
@@ -56,9 +56,7 @@ def delete_all(
     changes: Changes = options.apply_each(
         {name: _request(name, when_unused=when_unused) for name in names}
     )
-    confirmed = yes or options.dry_run
-    if not confirmed:
-        require_terminal()
+    confirmed = options.is_confirmed(yes)
     batch = Batch(tuple(changes))
     with connect() as client:
         validate_names(client, changes)
