@@ -1,5 +1,7 @@
 """Builds the disk, extent and volume specs of desired states."""
 
+from typing import NamedTuple
+
 from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.derived.uses import user_specs
 from vastskyd.manager.rules.attachment.states import is_omitted
@@ -283,6 +285,13 @@ def export_servers(context: PlanningContext, heads: set[NodeId]) -> tuple[Export
     )
 
 
+class _Attached(NamedTuple):
+    context: PlanningContext
+    head: Node
+    volume: Volume
+    attachment: Attachment
+
+
 def volume_spec(
     context: PlanningContext,
     head: Node,
@@ -291,36 +300,8 @@ def volume_spec(
     admitted: frozenset[ExtentId],
     scrubs: frozenset[VolumeId],
 ) -> VolumeSpec:
-    scrub = volume.scrub if volume.id in scrubs else None
-    is_attaching = attachment.state is AttachmentState.ATTACHING
-    is_forced = attachment.forced and is_attaching and not has_rebooted(context, attachment)
-    specs = tuple(
-        SegmentSpec(
-            index=segment.index,
-            length_bytes=segment.length_bytes,
-            initialised=segment.initialised,
-            in_doubt=segment.in_doubt,
-            legs=_leg_specs(context, head, volume, attachment, segment, segment.legs, admitted),
-            scrub=volume.scrub_order if scrub and scrub.segment == segment.index else 0,
-            layout=segment.layout,
-            map_bytes=segment.map_bytes,
-            change=None
-            if segment.change is None
-            else _change_spec(context, head, volume, attachment, segment, segment.change),
-            parity=segment.parity,
-            copies=segment.copies,
-            cached=is_cached(volume, segment),
-            forced=is_forced and segment.parity is not None,
-            keep=next((each for each in segment.in_sync() if each in scrub.keep), None)
-            if scrub and scrub.segment == segment.index
-            else None,
-            undecided=scrub is not None and segment.undecided_bytes > 0,
-            rewrite_parity=scrub is not None
-            and scrub.rewrite_parity
-            and segment.parity is not None,
-        )
-        for segment in volume.active_segments()
-    )
+    on, is_scrubbed = _Attached(context, head, volume, attachment), volume.id in scrubs
+    specs = tuple(_segment_spec(on, s, admitted, is_scrubbed) for s in volume.active_segments())
     spec = VolumeSpec(
         id=volume.id,
         name=RESTORE_PREFIX + volume.id if volume.restoring else volume.name,
@@ -405,47 +386,51 @@ def _clone_source_spec(
     )
 
 
-def _change_spec(
-    context: PlanningContext,
-    head: Node,
-    volume: Volume,
-    attachment: Attachment,
-    segment: Segment,
-    change: LayoutChange,
-) -> LayoutChangeSpec:
-    wanted = frozenset(leg.extent for leg in change.legs)
-    legs = _leg_specs(context, head, volume, attachment, segment, change.legs, wanted)
+def _segment_spec(
+    on: _Attached, segment: Segment, admitted: frozenset[ExtentId], is_scrubbed: bool
+) -> SegmentSpec:
+    context, _, volume, attachment = on
+    scrub, has_parity = volume.scrub if is_scrubbed else None, segment.parity is not None
+    own = scrub if scrub and scrub.segment == segment.index else None
+    is_forced = attachment.forced and attachment.state is AttachmentState.ATTACHING
+    return SegmentSpec(
+        index=segment.index,
+        length_bytes=segment.length_bytes,
+        initialised=segment.initialised,
+        in_doubt=segment.in_doubt,
+        legs=_leg_specs(on, segment, segment.legs, admitted),
+        scrub=volume.scrub_order if own else 0,
+        layout=segment.layout,
+        map_bytes=segment.map_bytes,
+        change=segment.change and _change_spec(on, segment, segment.change),
+        parity=segment.parity,
+        copies=segment.copies,
+        cached=is_cached(volume, segment),
+        forced=is_forced and has_parity and not has_rebooted(context, attachment),
+        keep=next((each for each in segment.in_sync() if each in own.keep), None) if own else None,
+        undecided=scrub is not None and segment.undecided_bytes > 0,
+        rewrite_parity=scrub is not None and scrub.rewrite_parity and has_parity,
+    )
+
+
+def _change_spec(on: _Attached, segment: Segment, change: LayoutChange) -> LayoutChangeSpec:
+    legs = _leg_specs(on, segment, change.legs, frozenset(leg.extent for leg in change.legs))
     return LayoutChangeSpec(layout=change.layout, legs=legs, parity=change.parity)
 
 
 def _leg_specs(
-    context: PlanningContext,
-    head: Node,
-    volume: Volume,
-    attachment: Attachment,
-    segment: Segment,
-    legs: tuple[Leg, ...],
-    admitted: frozenset[ExtentId],
+    on: _Attached, segment: Segment, legs: tuple[Leg, ...], admitted: frozenset[ExtentId]
 ) -> tuple[LegSpec, ...]:
-    leaving = leg_to_drop(context, volume, segment)
-    specs = [
-        _leg_spec(context, head, volume, attachment, segment, leg, admitted, leaving)
-        for leg in legs
-    ]
+    leaving = leg_to_drop(on.context, on.volume, segment)
+    specs = [_leg_spec(on, segment, leg, leg.extent in admitted, leaving) for leg in legs]
     return tuple([spec for spec in specs if spec is not None])
 
 
 def _leg_spec(
-    context: PlanningContext,
-    head: Node,
-    volume: Volume,
-    attachment: Attachment,
-    segment: Segment,
-    leg: Leg,
-    admitted: frozenset[ExtentId],
-    leaving: ExtentId | None,
+    on: _Attached, segment: Segment, leg: Leg, is_admitted: bool, leaving: ExtentId | None
 ) -> LegSpec | None:
     """Returns what the head needs to use the leg, or None if it must not use it."""
+    context, head, volume, attachment = on
     extent = context.records.extents.get(leg.extent)
     disk = context.records.disk_of(leg.extent)
     if leg.state is _LEG_FAILED or extent is None or disk is None:
@@ -460,16 +445,12 @@ def _leg_spec(
     transport = _NBD if own else leg.transport
     # If the head shuts down too, a clean detach may still spare the leg its resync.
     departing = is_departing(node.maintenance) and not is_departing(head.maintenance)
-    ready = _is_ready(status, attachment, None if local else (head.id, transport)) and (
-        leg.state in (_IN_SYNC, _JOINING)
-        or (leg.extent in admitted and not departing)
-        or _may_be_needed(context, segment)
-    )
+    ready = _is_ready(status, attachment, None if local else (head.id, transport))
+    ready = ready and ((is_admitted and not departing) or _is_needed(context, segment, leg))
     if not node_status.seen and not local:
         ready = was_exported(attachment, leg)
-    is_starting = leg.state is _IN_SYNC and not (
-        ready and segment.initialised and node_status.fresh
-    )
+    has_started = ready and segment.initialised and node_status.fresh
+    is_starting = leg.state is _IN_SYNC and not has_started
     omitted = is_starting and segment.initialised and is_omitted(context, volume, leg.extent)
     write_back = volume.cached and is_write_back(volume, segment, leg)
     return LegSpec(
@@ -480,9 +461,7 @@ def _leg_spec(
         endpoints=_endpoints(node, head, volume, transport) if ready and not local else (),
         export_name=export_name(leg.extent, attachment.export_key),
         length_bytes=extent.length_bytes,
-        condemned=is_condemned(
-            context.records, leg.extent, None if status is None else status.condition
-        ),
+        condemned=is_condemned(context.records, leg.extent, status and status.condition),
         failed=disk.state is _DISK_FAILED,
         leaving=leg.extent == leaving,
         port=node.port,
@@ -494,7 +473,7 @@ def _leg_spec(
         expected=is_starting and not omitted and (own or (node_status.online and node_status.seen)),
         omitted=omitted,
         departing=departing,
-        suspect=_is_suspect(context, volume, attachment, segment, node.id),
+        suspect=_is_suspect(on, segment, node.id),
         write_back=write_back and not volume.shared,
         shared_write_back=write_back and volume.shared,
     )
@@ -512,9 +491,10 @@ def _is_ready(
     )
 
 
-def _may_be_needed(context: PlanningContext, segment: Segment) -> bool:
-    """Returns whether a parity array can start only with a leg from outside the in-sync set."""
-    return segment.parity is not None and not is_readable(context, segment)
+def _is_needed(context: PlanningContext, segment: Segment, leg: Leg) -> bool:
+    """Returns whether the leg is complete, or a parity array can start only with further legs."""
+    is_complete = leg.state in (_IN_SYNC, _JOINING)
+    return is_complete or (segment.parity is not None and not is_readable(context, segment))
 
 
 def _endpoints(
@@ -534,11 +514,10 @@ def _endpoints(
     return tuple(endpoints)
 
 
-def _is_suspect(
-    context: PlanningContext, volume: Volume, attachment: Attachment, segment: Segment, node: NodeId
-) -> bool:
+def _is_suspect(on: _Attached, segment: Segment, node: NodeId) -> bool:
     """Returns whether a head may have dropped a leg on this node unnoticed. A head that assembles
     a volume that is already attached has rebooted, so its own legs are suspect too."""
+    context, _, volume, attachment = on
     was_unclean = node in volume.unclean_heads and not attachment.forced
     if node == attachment.head and (not attachment.mending or has_readers(volume)):
         is_unknown = attachment.state is _ATTACHED or not context.node_status[node].fresh

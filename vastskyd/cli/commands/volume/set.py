@@ -4,6 +4,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
+import msgspec
 from msgspec.structs import replace
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, name_argument
@@ -24,7 +25,6 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transport
 from vastskyd.model.errors import ConflictError, FailedError, InvalidError
-from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
@@ -62,15 +62,8 @@ _UNKNOWN = ("the running vastskyd does not understand", "there is no request", "
 @job_options
 def set_(
     name: str,
-    standby: tuple[str, ...],
-    no_standby: bool,
-    copies: int | None,
     layout: str | None,
     legs: Legs,
-    disk_class: str | None,
-    no_class: bool,
-    transport: str | None,
-    cache: str | None,
     every_s: float | None,
     keep: int | None,
     options: RequestOptions,
@@ -116,32 +109,36 @@ def set_(
     The schedule never deletes snapshots that were created manually. Turning it off keeps the
     existing snapshots.
     """
-    reshaped = copies or layout or legs != NO_LEGS
-    if (disk_class or no_class) and (reshaped or (disk_class and no_class)):
+    reshaped, scheduled = layout or legs != NO_LEGS, every_s is not None or keep is not None
+    request = _request(name, bool(reshaped), scheduled, **legs, **settings)
+    with connect() as client:
+        if reshaped:
+            chosen = Layout(layout) if layout else ask_volume(client, name).layout
+            check_count(chosen, request.copies, legs)
+            request = replace(request, layout=chosen)
+        if scheduled:
+            request = _with_schedule(client, request, every_s, keep)
+        _send(client, request, options, no_wait=no_wait, as_json=as_json)
+
+
+def _request(name: str, reshaped: bool, scheduled: bool, **given: Any) -> requests.SetVolume:
+    """Returns the request without the layout and the schedule, which depend on the volume."""
+    no_class, no_standby = given.pop("no_class"), given.pop("no_standby")
+    settings = {option: value for option, value in given.items() if value not in (None, ())}
+    if sum(map(bool, (no_class, given["disk_class"], reshaped or given["copies"]))) > 1:
         raise click.UsageError(
             "specify only one of --class, --no-class and a change of copies, layout or legs"
         )
-    request = requests.SetVolume(
-        volume=name, copies=copies or 0, disk_class="" if no_class else disk_class,
-        transport=Transport(transport) if transport else None,
-        cache=CacheMode(cache) if cache else None,
-        standby=tuple(map(NodeId, standby)) if standby or no_standby else None, **legs, **settings,
-    )  # fmt: skip
-    scheduled = every_s is not None or keep is not None
-    if (standby and no_standby) or not (request.parts() or reshaped or scheduled):
+    settings |= {"disk_class": ""} if no_class else {}
+    settings |= {"standby": ()} if no_standby else {}
+    request = msgspec.convert({"volume": name, **settings}, requests.SetVolume)
+    if (given["standby"] and no_standby) or not (request.parts() or reshaped or scheduled):
         raise click.UsageError(
             "specify at least one of --copies N, --layout, --legs N, --transport, --cache,"
             " --label, --remove-label, --for-guest, --no-for-guest, --class CLASS, --local-copy,"
             " --shared, --protect, --snapshot-every TIME, and either --standby HEAD or --no-standby"
         )
-    with connect() as client:
-        if layout or legs != NO_LEGS:
-            chosen = Layout(layout) if layout else ask_volume(client, name).layout
-            check_count(chosen, copies, legs)
-            request = replace(request, layout=chosen)
-        if scheduled:
-            request = _with_schedule(client, request, every_s, keep)
-        _send(client, request, options, no_wait=no_wait, as_json=as_json)
+    return request
 
 
 def _with_schedule(
