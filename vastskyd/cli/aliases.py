@@ -6,22 +6,17 @@ import click
 
 # Aliases that apply in every group, and aliases by group.
 _EVERYWHERE = {"ls": "list", "info": "show", "describe": "show"}
+_CREATED = {"add": "create", "new": "create", "rm": "delete", "remove": "delete"}
 _BY_GROUP = {
     "volume": {
-        **dict.fromkeys(("add", "new"), "create"),
-        **dict.fromkeys(("rm", "remove"), "delete"),
+        **_CREATED,
         **dict.fromkeys(("resize", "extend", "expand"), "grow"),
         **dict.fromkeys(("revert", "restore"), "rollback"),
         **dict.fromkeys(("copy", "cp"), "clone"),
     },
-    "snapshot": {
-        **dict.fromkeys(("add", "new"), "create"),
-        **dict.fromkeys(("rm", "remove"), "delete"),
-        **dict.fromkeys(("revert", "restore"), "rollback"),
-    },
-    "share": {"add": "create", "new": "create", "rm": "delete", "remove": "delete"},
+    "snapshot": _CREATED | dict.fromkeys(("revert", "restore"), "rollback"),
+    **dict.fromkeys(("share", "objects"), _CREATED),
     "user": {"create": "add", "rm": "remove", "delete": "remove", "passwd": "password"},
-    "objects": {"add": "create", "new": "create", "rm": "delete", "remove": "delete"},
     **{name: {"create": "add", "rm": "remove", "delete": "remove"} for name in ("key", "set")},
     "backup": {"new": "create", "rm": "delete", "remove": "delete", "check": "verify"},
     "target": {"create": "add", "new": "add", "rm": "remove", "delete": "remove"},

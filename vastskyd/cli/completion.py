@@ -4,7 +4,8 @@ It never starts vastskyd, and offers nothing if there is no answer within LIMIT_
 """
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
+from itertools import chain
+from typing import Any, TypeVar
 
 import click
 
@@ -28,9 +29,12 @@ def _ask(request: Record, answer: type[A]) -> A | None:
         return None
 
 
-def _completer(names: Callable[[], list[str]]) -> Completer:
+def _completer(request: requests.UserRequest, names: Callable[[Any], Iterable[str]]) -> Completer:
+    """Returns a completer for the names in the request's answer."""
+
     def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-        return _matching(names(), ctx, param, incomplete)
+        answer = _ask(request, request.ANSWER)
+        return _matching(names(answer) if answer else (), ctx, param, incomplete)
 
     return complete
 
@@ -41,11 +45,6 @@ def _matching(
     """Returns the matching names that are not on the command line yet."""
     before = ctx.params.get(param.name or "") or ()
     return [name for name in names if name.startswith(incomplete) and name not in before]
-
-
-def _volumes() -> list[str]:
-    answer = _ask(requests.ListVolumes(), views.VolumeList)
-    return [volume.name for volume in answer.volumes] if answer else []
 
 
 def volume_and_snapshot_names(
@@ -73,27 +72,12 @@ def snapshots_of_argument(ctx: click.Context, param: click.Parameter, incomplete
     return _matching([each for each in found if each != chosen], ctx, param, incomplete)
 
 
-def _snapshots() -> list[str]:
-    answer = _ask(requests.ListVolumes(), views.VolumeList)
-    return [name for volume in answer.volumes for name in _snapshots_of(volume)] if answer else []
-
-
-def _shares() -> list[str]:
-    answer = _ask(requests.ListShares(), views.ShareList)
-    return [share.name for share in answer.shares] if answer else []
-
-
 def share_user_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Offers the users of the share in the command's SHARE argument."""
     share = ctx.params.get("share")
     answer = _ask(requests.ListShares(share=share), views.ShareList) if share else None
     users = answer.shares[0].users if answer else ()
     return _matching((user.name for user in users), ctx, param, incomplete)
-
-
-def _stores() -> list[str]:
-    answer = _ask(requests.ListStores(), views.StoreList)
-    return [store.name for store in answer.stores] if answer else []
 
 
 def _store_completer(names: Callable[[views.StoreView], Iterable[str]]) -> Completer:
@@ -107,31 +91,13 @@ def _store_completer(names: Callable[[views.StoreView], Iterable[str]]) -> Compl
     return complete
 
 
-def _backup_targets() -> list[str]:
-    answer = _ask(requests.ListBackupTargets(), views.BackupTargetList)
-    return [target.name for target in answer.targets] if answer else []
-
-
-def _latest_backups() -> list[str]:
+def _latest_backups(answer: views.VolumeList) -> list[str]:
     """Returns only the backups that the manager knows, because listing a target is too slow."""
-    answer = _ask(requests.ListVolumes(with_backups=True, brief=True), views.VolumeList)
-    statuses = [each for volume in answer.volumes for each in volume.backups] if answer else []
-    return sorted({each.last_backup for each in statuses if each.last_backup})
+    return sorted({each.last_backup for volume in answer.volumes for each in volume.backups} - {""})
 
 
-def _nodes() -> list[str]:
-    answer = _ask(requests.ListNodes(), views.NodeList)
-    return [str(node.id) for node in answer.nodes] if answer else []
-
-
-def _classes() -> list[str]:
-    answer = _ask(requests.ListDisks(), views.DiskList)
-    return sorted({disk.disk_class for disk in answer.disks} - {""}) if answer else []
-
-
-def _heads() -> list[str]:
-    answer = _ask(requests.ListNodes(), views.NodeList)
-    return [str(node.id) for node in answer.nodes if Role.HEAD in node.roles] if answer else []
+def _heads(answer: views.NodeList) -> list[str]:
+    return [node.id for node in answer.nodes if Role.HEAD in node.roles]
 
 
 def unit_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
@@ -148,16 +114,11 @@ def unit_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> l
     return _matching(sorted(units), ctx, param, incomplete)
 
 
-def _jobs(*, running: bool) -> list[str]:
-    answer = _ask(requests.ListJobs(running=running), views.JobList)
-    return [str(job.id) for job in answer.jobs] if answer else []
-
-
-def _settings() -> list[str]:
+def setting_keys(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     from vastskyd.config.settings import EFFECTS  # noqa: PLC0415 - only this needs it
 
     tables = dict.fromkeys(key.partition(".")[0] for key in EFFECTS if "." in key)
-    return [*EFFECTS, *tables]
+    return _matching((*EFFECTS, *tables), ctx, param, incomplete)
 
 
 def disk_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
@@ -219,23 +180,26 @@ def disks_to_enrol(ctx: click.Context, param: click.Parameter, incomplete: str) 
         offered = [path(disk) for disk in local]
         if before or ":" in incomplete:
             return offered + [f"{disk.node}:{path(disk)}" for disk in others]
-        return _nodes() + offered
+        return node_names(ctx, param, "") + offered
 
     candidates = (names(path) for path in (_short, lambda disk: disk.path))
     return _first_matching(candidates, ctx, param, incomplete)
 
 
-volume_names = _completer(_volumes)
-snapshot_names = _completer(_snapshots)
-share_names = _completer(_shares)
-store_names = _completer(_stores)
+volume_names = _completer(requests.ListVolumes(), lambda a: (each.name for each in a.volumes))
+snapshot_names = _completer(requests.ListVolumes(), lambda a: chain(*map(_snapshots_of, a.volumes)))
+share_names = _completer(requests.ListShares(), lambda a: (each.name for each in a.shares))
+store_names = _completer(requests.ListStores(), lambda a: (each.name for each in a.stores))
 store_key_names = _store_completer(lambda store: (key.name for key in store.keys))
 store_set_ids = _store_completer(lambda store: (str(each.id) for each in store.sets))
-backup_names = _completer(_latest_backups)
-backup_target_names = _completer(_backup_targets)
-node_names = _completer(_nodes)
-head_names = _completer(_heads)
-class_names = _completer(_classes)
-job_ids = _completer(lambda: _jobs(running=False))
-running_job_ids = _completer(lambda: _jobs(running=True))
-setting_keys = _completer(_settings)
+backup_names = _completer(requests.ListVolumes(with_backups=True, brief=True), _latest_backups)
+backup_target_names = _completer(
+    requests.ListBackupTargets(), lambda a: (each.name for each in a.targets)
+)
+node_names = _completer(requests.ListNodes(), lambda a: (each.id for each in a.nodes))
+head_names = _completer(requests.ListNodes(), _heads)
+class_names = _completer(
+    requests.ListDisks(), lambda a: sorted({each.disk_class for each in a.disks} - {""})
+)
+job_ids = _completer(requests.ListJobs(), lambda a: (each.id for each in a.jobs))
+running_job_ids = _completer(requests.ListJobs(running=True), lambda a: (j.id for j in a.jobs))

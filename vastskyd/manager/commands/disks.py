@@ -2,9 +2,9 @@
 
 import shlex
 
+from vastskyd.manager.rules.hosts.disk_discovery import begin_enrolment
 from vastskyd.manager.rules.hosts.disk_retirement import retire
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk, names_of
-from vastskyd.manager.state.new_ids import new_disk_id
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.api.requests import EnrolDisk, RetireDisk
 from vastskyd.model.cluster.disks import Disk, DiskState
@@ -39,20 +39,8 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
                 )
             ),
         )
-    disk = Disk(
-        id=new_disk_id(context),
-        node=node.id,
-        path=candidate.path,
-        serial=candidate.serial,
-        size_bytes=candidate.size_bytes,
-        area_start_bytes=0,
-        area_end_bytes=0,
-        state=DiskState.ENROLLING,
-        smart_ignored=request.failing,
-        wipe=request.wipe,
-    )
-    context.records.put(disk)
-    return context.start_job(JobKind.ENROL, disk.id, disk_name(disk))
+    flags = {"smart_ignored": request.failing, "wipe": request.wipe}
+    return begin_enrolment(context, node.id, candidate, **flags)
 
 
 def _enrolled_already(context: PlanningContext, disk: Disk, *, wipe: bool) -> Job:

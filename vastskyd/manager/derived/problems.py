@@ -43,7 +43,7 @@ from vastskyd.model.times import format_duration
 UNREACHABLE_NOTICE_S = 3.0
 
 LOST_DISKS = (DiskState.FAILED, DiskState.MISSING, DiskState.UNSEEN)
-_Reporter = Callable[[str, Severity, str], Problem]
+Reporter = Callable[[str, Severity, str], Problem]
 _ORDER = [Severity.ERROR, Severity.WARNING, Severity.INFO]
 
 
@@ -162,16 +162,9 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     def problem(
         kind: str, message: str, hint: str = "", severity: Severity = Severity.WARNING
     ) -> Problem:
-        return Problem(
-            kind=kind,
-            severity=severity,
-            subject_type=SubjectType.NODE,
-            subject=node.id,
-            about=node.id,
-            message=f"node {node.id}{message}",
-            hint=hint,
-            rebuild_start_s=rebuild_start_s(context, node),
-        )
+        about = reporter(SubjectType.NODE, node.id, node.id, f"node {node.id}")
+        more = {"hint": hint, "rebuild_start_s": rebuild_start_s(context, node)}
+        return msgspec.structs.replace(about(kind, severity, message), **more)
 
     node_status = context.node_status[node.id]
     if node.unseen:
@@ -241,13 +234,13 @@ def _describe_absence(
     return message, ""
 
 
-def _reporter(what: SubjectType, subject: str, name: str, prefix: str = "") -> _Reporter:
+def reporter(what: SubjectType, subject: str, name: str, prefix: str = "") -> Reporter:
     about = partial(Problem, subject_type=what, subject=subject, about=name)
     return lambda kind, severity, text: about(kind=kind, severity=severity, message=prefix + text)
 
 
 def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
-    problem = _reporter(SubjectType.DISK, disk.id, name := disk_name(disk), f"disk {name}")
+    problem = reporter(SubjectType.DISK, disk.id, name := disk_name(disk), f"disk {name}")
     if disk.state in LOST_DISKS:
         yield problem(f"disk-{disk.state}", Severity.ERROR, f" is {disk.state}: {disk.reason}")
         return
@@ -280,7 +273,7 @@ def _latency_note(context: PlanningContext, disk: Disk) -> str:
 def volume_problems(
     context: PlanningContext, volume: Volume, health: Health, why: str
 ) -> Iterator[Problem]:
-    problem = _reporter(SubjectType.VOLUME, volume.id, volume.name)
+    problem = reporter(SubjectType.VOLUME, volume.id, volume.name)
     if context.failure_domain is FailureDomain.HOST:
         for each in _legs_on_one_host(context, volume):
             yield problem("copies-together", Severity.WARNING, each)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from vastskyd.manager.derived.health import Health, volume_health
+from vastskyd.manager.derived.problems import reporter
 from vastskyd.manager.features.objects.state import (
     Store,
     all_stores,
@@ -172,14 +173,7 @@ def store_problems(context: PlanningContext) -> Iterator[views.Problem]:
     """Yields the stores' problems. One whose volumes are all detached was stopped on purpose."""
 
     def problem(kind: str, severity: Severity, volume: Volume, message: str) -> views.Problem:
-        return views.Problem(
-            kind=kind,
-            severity=severity,
-            subject_type=views.SubjectType.VOLUME,
-            subject=volume.id,
-            about=volume.name,
-            message=message,
-        )
+        return reporter(views.SubjectType.VOLUME, volume.id, volume.name)(kind, severity, message)
 
     records = context.records
     for store in all_stores(records):

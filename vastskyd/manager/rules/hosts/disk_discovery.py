@@ -2,13 +2,14 @@
 ones that match auto_enroll."""
 
 from collections.abc import Iterator
+from typing import Any
 
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.new_ids import new_disk_id
 from vastskyd.model.cluster.disks import Disk, DiskState
-from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import Candidate, Retired
 from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import VastskyError
@@ -104,6 +105,12 @@ def _enrol(context: PlanningContext, node: NodeId, candidate: CandidateStatus) -
     )
     if waits or enrolling:  # one at a time per host
         return
+    begin_enrolment(context, node, candidate, automatic=True)
+
+
+def begin_enrolment(
+    context: PlanningContext, node: NodeId, candidate: CandidateStatus, **flags: Any
+) -> Job:
     disk = Disk(
         id=new_disk_id(context),
         node=node,
@@ -113,10 +120,10 @@ def _enrol(context: PlanningContext, node: NodeId, candidate: CandidateStatus) -
         area_start_bytes=0,
         area_end_bytes=0,
         state=DiskState.ENROLLING,
-        automatic=True,
+        **flags,
     )
     context.records.put(disk)
-    context.start_job(JobKind.ENROL, disk.id, disk_name(disk))
+    return context.start_job(JobKind.ENROL, disk.id, disk_name(disk))
 
 
 def why_not_enrolled(context: PlanningContext, node: NodeId, candidate: CandidateStatus) -> str:
