@@ -3,8 +3,8 @@
 import re
 import sys
 import time
-from collections.abc import Callable, Container, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -275,6 +275,18 @@ def _wait(client: "Client", job: Job, until: Callable[[], bool] | None, *, quiet
 
     with JobBar() as progress:
         return _wait_for_end(client, job, _with_hint(progress.show), until)
+
+
+@contextmanager
+def show_progress(text: str, total_bytes: int = 0) -> Iterator[Callable[..., None]]:
+    """Yields a callback for the bytes done, and optionally their total. A bar needs a terminal."""
+    if not sys.stderr.isatty():
+        yield lambda *_: None
+        return
+    from vastskyd.cli.output.progress_bar import JobBar  # noqa: PLC0415 - rich is slow to load
+
+    with JobBar() as bar:
+        yield lambda done_bytes, total=total_bytes: bar.count(text, done_bytes, total)
 
 
 def _reason_printer() -> Callable[[Job], None]:

@@ -125,6 +125,12 @@ def require_terminal() -> None:
         raise click.UsageError("confirmation required: without a terminal, use --yes")
 
 
+def confirm(question: str, *, yes: bool = False) -> None:
+    if not yes:
+        require_terminal()
+        click.confirm(question, abort=True)
+
+
 def format_time(time_s: float) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(time_s)) if time_s else ""
 

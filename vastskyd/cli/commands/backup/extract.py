@@ -1,10 +1,6 @@
 """Defines `vastskyctl backup extract`, which reads a target without vastskyd."""
 
 import os
-import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,6 +8,7 @@ import click
 
 from vastskyd.cli.commands.backup.access import AccessOptions, access_options
 from vastskyd.cli.commands.backup.arguments import backup_name
+from vastskyd.cli.job_wait import show_progress
 from vastskyd.cli.options import json_option, not_empty, option
 from vastskyd.cli.output.backup import print_backups, report_unreadable
 from vastskyd.cli.output.text import print_json, say
@@ -69,7 +66,7 @@ def extract(
         raise ExistsError(f"{file} already exists", hint="give the name of a new file")
     target = _open(url, access)
     backup = target.find(name)
-    with _progress(f"extract {backup.name}", visible=not as_json and sys.stderr.isatty()) as show:
+    with show_progress(f"extract {backup.name}") as show:
         target.extract(backup, Path(file), show)
     if as_json:
         print_json(_view(backup, url))
@@ -111,14 +108,3 @@ def _view(backup: "Backup", url: str) -> views.VolumeBackup:
         made_s=backup.made_s,
         scheduled=backup.scheduled,
     )
-
-
-@contextmanager
-def _progress(text: str, *, visible: bool) -> Iterator[Callable[[int, int], None] | None]:
-    if not visible:
-        yield None
-        return
-    from vastskyd.cli.output.progress_bar import JobBar  # noqa: PLC0415 - rich is slow to load
-
-    with JobBar() as bar:
-        yield partial(bar.count, text)

@@ -15,7 +15,7 @@ import click
 
 from vastskyd.cli.new_file import new_file
 from vastskyd.cli.options import json_option, option, yes_option
-from vastskyd.cli.output.text import print_json, print_properties, require_terminal, say
+from vastskyd.cli.output.text import confirm, print_json, print_properties, say
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.errors import DeniedError, DeviceError, InvalidError
 from vastskyd.model.times import shown_time
@@ -142,9 +142,7 @@ def restore(file: str, dry_run: bool, config: Path | None, yes: bool, as_json: b
     if not as_json:
         _show(view)
     if not dry_run:
-        if not yes:
-            require_terminal()
-            click.confirm(f"Restore manager {view.node} on this host?", abort=True)
+        confirm(f"Restore manager {view.node} on this host?", yes=yes)
         backups.restore(found, state_dir)
         _restart()
     if as_json:

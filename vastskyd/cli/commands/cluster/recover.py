@@ -8,7 +8,7 @@ import click
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option, option, yes_option
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import print_json, print_list, print_properties, require_terminal, say
+from vastskyd.cli.output.text import confirm, print_json, print_list, print_properties, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import format_size
@@ -56,7 +56,7 @@ def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool, as_jso
             if not as_json:
                 _show(view)
             _check(view, without_missing=without_missing)
-            _confirm("Use this as the manager's database?", yes=yes)
+            confirm("Use this as the manager's database?", yes=yes)
             request = requests.FinishRecovery(without_missing=without_missing)
             view = client.ask(request, views.RecoveryView)
     if as_json:
@@ -77,7 +77,7 @@ def _begin(client: "Client", *, again: bool, yes: bool) -> views.RecoveryView:
             hint="to add hosts that were missing in the last recovery: `vastskyctl cluster recover"
             " --again`",
         )
-    _confirm("Discard the manager's database and rebuild it from the disks?", yes=yes)
+    confirm("Discard the manager's database and rebuild it from the disks?", yes=yes)
     view = client.ask(requests.BeginRecovery(), views.RecoveryView)
     return _await_hosts(client, view, REPORTS_WITHIN_S)
 
@@ -104,13 +104,6 @@ def _check(view: views.RecoveryView, *, without_missing: bool) -> None:
             hint="start any missing hosts and try again, or continue without what is missing:"
             " `vastskyctl cluster recover --allow-missing`",
         )
-
-
-def _confirm(question: str, *, yes: bool) -> None:
-    if yes:
-        return
-    require_terminal()
-    click.confirm(question, abort=True)
 
 
 _COLUMNS = (
