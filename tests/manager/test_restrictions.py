@@ -14,6 +14,7 @@ from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.api import requests
 from vastskyd.model.api.methods import ADMIN_METHODS
 from vastskyd.model.cluster.backups import BackupAccess, BackupTask, Operation, Origin, Work
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import Replacement
 from vastskyd.model.cluster.records import AttachmentState
 from vastskyd.model.cluster.serving import Serving
@@ -56,6 +57,7 @@ STATES: dict[str, Callable[[PlanningContext], None]] = {
     "compacting": compact,
     "replacement": lambda context: change(context, replaces=Replacement(source=OTHER_ID, name="o")),
     "deleted": lambda context: change(context, deleting=True),
+    "importing": lambda context: change(context, labels=(INCOMPLETE_IMPORT,)),
     "protected": lambda context: change(context, protected=True),
 }
 
@@ -82,6 +84,11 @@ ALLOWED_IN = {
     "standby replacement deleted": "delete_volume",
 }
 """For each set of states, the requests that exactly these allow."""
+
+NEED_CONTENTS = """
+    clone_volume create_backup create_snapshot replace_volume serve_mount serve_volume share_volume
+"""
+"""The requests that an incomplete import rules out."""
 
 WITHOUT_VOLUMES = """
     add_backup_target add_store_key add_store_set cancel_job create_share create_store create_token
@@ -126,6 +133,8 @@ def test_every_request_is_classified() -> None:
     expected = {name: set(STATES) for name in WITHOUT_VOLUMES.split()}
     for states, names in ALLOWED_IN.items():
         expected |= {name: set(states.split()) for name in names.split()}
+    for name in CHANGES.keys() - NEED_CONTENTS.split():
+        expected[name] = expected[name] | {"importing"}
     found = {name: {each for each in STATES if not refusal(each, name)} for name in CHANGES}
     assert found == expected
 

@@ -16,6 +16,7 @@ from tests.sim.shares import add_user, new_share, served
 from tests.sim.snapshots import Contents
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
 from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.errors import BusyError, ConflictError
@@ -236,6 +237,21 @@ class Label(Operation):
     async def completed(self, job: Job | None) -> None:
         found = await self.cluster.ask(requests.ListVolumes(labels=("vm",)))
         assert [each.name for each in found.volumes] == [self.scenario.name]
+
+
+class Import(Operation):
+    """The manager's part of an import: the volume is marked, and cannot be copied meanwhile."""
+
+    async def start(self) -> None:
+        name, mark = self.scenario.name, (INCOMPLETE_IMPORT,)
+        await self.cluster.ask(requests.SetLabels(volume=name, add=mark, remove=()))
+        assert "import is incomplete" in (await self.cluster.volume(name)).message
+        with pytest.raises(ConflictError, match="was interrupted"):
+            await self.cluster.ask(requests.CloneVolume(volume=name, name="early"))
+        await self.cluster.ask(requests.SetLabels(volume=name, add=(), remove=mark))
+
+    async def completed(self, job: Job | None) -> None:
+        assert "import" not in (await self.cluster.volume(self.scenario.name)).message
 
 
 class Protect(Operation):
@@ -699,6 +715,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "larger-clone": LargerClone,
     "compact": Compact,
     "label": Label,
+    "import": Import,
     "protect": Protect,
     "backup": BackUp,
     "restore": Restore,

@@ -29,6 +29,7 @@ from vastskyd.model.api.requests import (
     SetSnapshotSchedule,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, Snapshot, SnapshotSchedule, StepKind
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import (
@@ -149,7 +150,8 @@ def roll_back_volume(context: PlanningContext, request: RollBackVolume) -> None:
     )
     pool = with_step(pool, StepKind.SNAPSHOT, snapshot.device)
     pool = msgspec.structs.replace(pool, device=pool.last, snapshots=(*pool.snapshots, before))
-    context.records.put(msgspec.structs.replace(volume, pool=pool))
+    labels = tuple(each for each in volume.labels if each != INCOMPLETE_IMPORT)
+    context.records.put(msgspec.structs.replace(volume, pool=pool, labels=labels))
     message = (
         f"volume {volume.name} is rolled back to snapshot {snapshot.name}; its previous contents"
         f" are in {volume.name}@{before.name}"

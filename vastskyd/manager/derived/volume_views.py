@@ -29,7 +29,7 @@ from vastskyd.model.api.views import (
     VolumeList,
     VolumeView,
 )
-from vastskyd.model.cluster.labels import check_labels
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT, check_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
     AttachmentState,
@@ -240,6 +240,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
     attachment = None if volume.restoring else volume.user_attachment()
     nowhere = attachment is None or attachment.state is AttachmentState.UNFENCED
     parity_legs = LAYOUTS[volume.layout].parity_legs
+    importing = "its import is incomplete" if INCOMPLETE_IMPORT in volume.labels else ""
     view = VolumeView(
         **values_of(volume, SHOWN),
         size_bytes=volume.usable_bytes,
@@ -248,7 +249,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         head="" if attachment is None else attachment.head,
         attachment=None if attachment is None else attachment.state,
         device="" if nowhere else volume_device(volume.name),
-        message="; ".join(filter(None, (why, change_note(context, volume)))),
+        message="; ".join(filter(None, (why, change_note(context, volume), importing))),
         segments=() if brief else _segment_views(context, volume.segments, statuses),
         sector_bytes=sector_bytes(context, volume),
         cache_note=cache_note(context, volume, statuses),

@@ -1,6 +1,6 @@
 """Lists the states that restrict the use of a volume, and refuses the requests they rule out."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import msgspec
@@ -10,7 +10,9 @@ from vastskyd.manager.features.objects import guards as stores
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api import requests as r
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.errors import BusyError, ConflictError, VastskyError
@@ -66,6 +68,20 @@ def _keeps_data(request: r.ChangeRequest) -> bool:
     return not isinstance(request, r.DeleteVolume | r.RollBackVolume)
 
 
+def _incomplete(_context: PlanningContext, volume: Volume) -> ConflictError | None:
+    message = f"the import into volume {volume.name} is running or was interrupted"
+    accept = f"`vastskyctl volume set {volume.name} --remove-label {INCOMPLETE_IMPORT}`"
+    hint = f"wait for it, run it again, or accept the incomplete data: {accept}"
+    return ConflictError(message, hint=hint) if INCOMPLETE_IMPORT in volume.labels else None
+
+
+def _ignores_contents(request: r.ChangeRequest) -> bool:
+    if isinstance(request, r.CloneVolume):
+        return bool(request.snapshot)
+    copying = (r.CreateBackup, r.CreateSnapshot, r.ReplaceVolume)
+    return not isinstance(request, (*copying, r.ServeMount, r.ServeVolume, r.ShareVolume))
+
+
 RESTRICTIONS: Final = (
     Restriction(_protected, _keeps_data, prevents_deletion=True),
     Restriction(backups.being_restored, _only(r.VerifyBackups)),
@@ -92,6 +108,7 @@ RESTRICTIONS: Final = (
         compaction.being_prepared, _only(r.DeleteVolume), busy_for=(r.AdoptStore, r.AttachVolume)
     ),
     Restriction(_deleted, _concerns_remaining_data),
+    Restriction(_incomplete, _ignores_contents),
 )  # fmt: skip
 """The first row that refuses a request determines the error."""
 
@@ -110,6 +127,12 @@ def _check_deletion(context: PlanningContext, volume: Volume) -> None:
             raise error
 
 
+def _notes(context: PlanningContext) -> Iterator[str]:
+    if ids := context.records.indexes.tagged.get(INCOMPLETE_IMPORT):
+        names = join_names(sorted(context.records.volumes[each].name for each in ids))
+        yield f"the import into {names} is running or was interrupted"
+
+
 RESTRICTED = Extension[PlanningContext](
-    check_request=_check_request, check_deletion=_check_deletion
+    check_request=_check_request, check_deletion=_check_deletion, notes=_notes
 )

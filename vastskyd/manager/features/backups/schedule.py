@@ -14,6 +14,7 @@ from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import claimants
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Operation
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import NodeId
@@ -50,6 +51,7 @@ def start_due_backups(context: PlanningContext) -> None:
         has_place = part_of(volume) or started[head] < (_PER_HEAD if head else _DETACHED_MAX)
         if (
             has_place
+            and INCOMPLETE_IMPORT not in volume.labels
             and claimants(context.records, volume.repository) == [volume]
             and not _awaits_index(context, volume, target)
             and _is_readable(context, volume, head)

@@ -8,6 +8,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import time_name
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.support import check_cluster
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, SnapshotSchedule
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
@@ -35,7 +36,7 @@ def is_snapshot_due(context: PlanningContext, volume: Volume) -> bool:
     schedule, attachment = volume.schedule, volume.user_attachment()
     if schedule is None or attachment is None or attachment.state is not AttachmentState.ATTACHED:
         return False
-    if volume.pool is not None and volume.pool.steps:
+    if (volume.pool is not None and volume.pool.steps) or INCOMPLETE_IMPORT in volume.labels:
         return False
     # Only the newest counts, so a step of the clock in either direction causes at most one more.
     automatic = [] if volume.pool is None else volume.pool.automatic()
