@@ -3,8 +3,10 @@ package PVE::Storage::Custom::VastskyPlugin;
 
 use v5.36;
 
+use Fcntl qw(O_EXCL O_RDONLY O_WRONLY SEEK_SET);
+use IO::Handle;
 use JSON qw(decode_json);
-use List::Util qw(min);
+use List::Util qw(max min);
 use PVE::Tools;
 
 use base qw(PVE::Storage::Plugin);
@@ -13,6 +15,9 @@ my $QUERY_S = 5; # pvestatd polls all storages in turn, every 10 s
 my $CHANGE_S = 50; # the storage lock expires after 60 s
 my $JOB_S = 600;
 my $DISK = qr/(vm|base)-([0-9]+)-[A-Za-z0-9._-]+/;
+my $INCOMPLETE = 'vastsky/incomplete-import'; # the label that `volume import` uses
+my $BLOCK_BYTES = 256 << 10;
+my $FIRST_BYTES = 1 << 20;
 
 push @PVE::Storage::Plugin::SHARED_STORAGE, 'vastsky';
 
@@ -158,15 +163,19 @@ sub volume_size_info ($class, $scfg, $storeid, $volname, @) {
     return wantarray ? ($size, 'raw', min($size, $view->{space_used_bytes}), undef) : $size;
 }
 
-sub alloc_image ($class, $storeid, $scfg, $vmid, $format, $name, $kib, @) {
-    die "unsupported format '$format': use raw\n" if $format ne 'raw';
-    die "invalid disk name '$name': use vm-$vmid-NAME\n" if $name && $name !~ /\Avm-$vmid-/;
+my sub allocate ($class, $storeid, $scfg, $vmid, $name, $kib, @options) {
     die "disk '$storeid:$name' exists already\n" if $name && view($storeid, $name);
     $name ||= $class->find_free_diskname($storeid, $scfg, $vmid);
-    my @options = (qw(--for-guest --shared --thin), settings($scfg, qw(copies class cache)));
+    push @options, qw(--for-guest --shared --thin), settings($scfg, qw(copies class cache));
     my @command = (qw(volume create), volume($storeid, $name), "${kib}K", "--label=proxmox=$storeid");
     create(sub { $class->free_image($storeid, $scfg, $name) }, $CHANGE_S, @command, @options);
     return $name;
+}
+
+sub alloc_image ($class, $storeid, $scfg, $vmid, $format, $name, $kib, @) {
+    die "unsupported format '$format': use raw\n" if $format ne 'raw';
+    die "invalid disk name '$name': use vm-$vmid-NAME\n" if $name && $name !~ /\Avm-$vmid-/;
+    return allocate($class, $storeid, $scfg, $vmid, $name, $kib);
 }
 
 sub free_image ($class, $storeid, $scfg, $volname, @) {
@@ -203,6 +212,9 @@ sub create_base ($class, $storeid, $scfg, $volname, @) {
 }
 
 sub activate_volume ($class, $storeid, $scfg, $volname, $snapshot = undef, @) {
+    my $view = eval { view($storeid, $volname) }; # an active disk is usable without the manager
+    die "the import of disk '$storeid:$volname' is incomplete: free it, and import it again\n"
+        if $view && grep { $_ eq $INCOMPLETE } $view->{labels}->@*;
     my $is_read_only = $snapshot || $volname =~ /\Abase-/;
     my $operation = $is_read_only ? 'share' : $ENV{PVE_MIGRATED_FROM} ? 'migrate' : 'claim';
     return attachment($operation, split /@/, volume($storeid, $volname, $snapshot));
@@ -251,6 +263,111 @@ sub volume_snapshot_rollback ($class, $scfg, $storeid, $volname, $snapshot, @) {
     for my $name (grep { /\Abefore-/ && !$existed{$_} } snapshots($new)) {
         ctl($CHANGE_S, qw(snapshot delete --yes), "$old->{name}\@$name");
     }
+    return;
+}
+
+my sub read_exactly ($fh, $length) {
+    my $data = '';
+    while (length $data < $length) {
+        my $count = sysread($fh, $data, $length - length $data, length $data);
+        next if !defined $count && $!{EINTR};
+        $count or die 'cannot read the disk: ' . (defined $count ? 'it is truncated' : $!) . "\n";
+    }
+    return $data;
+}
+
+my sub write_all ($fh, $data) {
+    while (length $data) {
+        my $count = syswrite($fh, $data) // ($!{EINTR} ? 0 : die "cannot write the disk: $!\n");
+        substr($data, 0, $count, '');
+    }
+}
+
+# Like `volume import`, this skips zeros, and writes the first MiB last.
+my sub receive ($fh, $path, $size) {
+    sysopen(my $disk, $path, O_WRONLY | O_EXCL) or die "cannot open $path: $!\n";
+    my sub put ($offset, $data) {
+        return if $data eq "\0" x length $data;
+        sysseek($disk, $offset, SEEK_SET) or die "cannot seek in $path: $!\n";
+        write_all($disk, $data);
+    }
+    my $first = read_exactly($fh, min($size, $FIRST_BYTES));
+    for (my $offset = $FIRST_BYTES; $offset < $size; $offset += $BLOCK_BYTES) {
+        put($offset, read_exactly($fh, min($BLOCK_BYTES, $size - $offset)));
+    }
+    $disk->sync or die "cannot write $path: $!\n";
+    put(0, $first);
+    $disk->sync && close $disk or die "cannot write $path: $!\n";
+}
+
+sub volume_import_formats ($class, $scfg, $storeid, $volname, $snapshot, $base, $with_snapshots, @) {
+    return $with_snapshots || defined $base ? () : 'raw+size';
+}
+
+sub volume_export_formats ($class, @arguments) { return $class->volume_import_formats(@arguments) }
+
+my sub check_format ($format, $base, $with_snapshots) {
+    die "only the format raw+size is supported, without snapshots or a base\n"
+        if $format ne 'raw+size' || defined $base || $with_snapshots;
+}
+
+sub volume_import (
+    $class, $scfg, $storeid, $fh, $volname, $format,
+    $snapshot = undef, $base = undef, $with_snapshots = 0, $may_rename = 0, @
+) {
+    check_format($format, $base, $with_snapshots);
+    my (undef, $name, $vmid) = $class->parse_volname($volname);
+    my ($size) = unpack('Q<', read_exactly($fh, 8)) =~ /([0-9]+)/;
+    $name = $class->cluster_lock_storage($storeid, $scfg->{shared}, undef, sub {
+        my $wanted = $may_rename && view($storeid, $name) ? undef : $name;
+        my $kib = max(64, ($size + 1023) >> 10);
+        return allocate($class, $storeid, $scfg, $vmid, $wanted, $kib, "--label=$INCOMPLETE");
+    });
+    my $volume = volume($storeid, $name);
+    return "$storeid:$name" if eval {
+        attachment('claim', $volume);
+        receive($fh, scalar $class->path($scfg, $name, $storeid), $size);
+        attachment('release', $volume);
+        ctl($CHANGE_S, qw(volume set), $volume, "--remove-label=$INCOMPLETE");
+    };
+    my $error = $@;
+    eval {
+        ctl($CHANGE_S, qw(volume set --no-protect), $volume) if view($storeid, $name)->{protected};
+        $class->free_image($storeid, $scfg, $name);
+        1;
+    } or warn $@;
+    die $error;
+}
+
+# The disk may be in use, so it is read from a temporary snapshot.
+sub volume_export (
+    $class, $scfg, $storeid, $fh, $volname, $format,
+    $given = undef, $base = undef, $with_snapshots = 0, @
+) {
+    check_format($format, $base, $with_snapshots);
+    my $snapshot = $given // sprintf('export-%08x', rand 2**32);
+    my ($device, $path) = map { scalar $class->path($scfg, $volname, $storeid, $_) } undef, $snapshot;
+    my @undo;
+    unshift @undo, sub { $class->deactivate_volume($storeid, $scfg, $volname) } unless -e $device;
+    unshift @undo, sub { $class->deactivate_volume($storeid, $scfg, $volname, $given) }
+        if defined $given && !-e $path;
+    my $is_done = eval {
+        unless (defined $given) {
+            $class->volume_snapshot($scfg, $storeid, $volname, $snapshot);
+            unshift @undo, sub { $class->volume_snapshot_delete($scfg, $storeid, $volname, $snapshot) };
+        }
+        $class->activate_volume($storeid, $scfg, $volname, $snapshot);
+        my $size = ctl($QUERY_S, qw(volume show), volume($storeid, $volname, $snapshot))->{size_bytes};
+        sysopen(my $disk, $path, O_RDONLY) or die "cannot open $path: $!\n";
+        write_all($fh, pack('Q<', $size));
+        for (my $left = $size; $left > 0; $left -= $BLOCK_BYTES) {
+            write_all($fh, read_exactly($disk, min($BLOCK_BYTES, $left)));
+        }
+        close $disk;
+    };
+    my $error = $@;
+    eval { $_->(); 1 } or warn $@ for @undo;
+    die $error unless $is_done;
     return;
 }
 

@@ -1,5 +1,6 @@
 # Calls the plugin as Proxmox VE does, in taint mode, with a fake base class. Run by test_proxmox.py.
 use v5.36;
+use File::Temp qw(tempdir);
 use IPC::Open3;
 use JSON::PP;
 use Symbol;
@@ -16,6 +17,8 @@ sub JSON::import { *{ qualify_to_ref('decode_json', scalar caller) } = \&decode_
 sub PVE::Storage::Plugin::find_free_diskname ($class, $storeid, $scfg, $vmid) {
     return "vm-$vmid-disk-" . $class->list_images($storeid, $scfg, $vmid)->@*;
 }
+
+sub PVE::Storage::Plugin::cluster_lock_storage ($class, $, $, $, $code) { return $code->() }
 
 sub PVE::Tools::run_command ($command, %options) {
     my @command = @$command;
@@ -112,6 +115,8 @@ if ($ARGV[1]) {
     my @volumes = decode_json(scalar qx(vastskyctl volume list --json))->{volumes}->@*;
     is_deeply [map { $_->{snapshots}->@* } @volumes], [], 'no snapshot keeps the template';
 
+    transfers();
+
     for my $state (0, 1) {
         ($affected, my $warnings) = ($state, '');
         local $SIG{__WARN__} = sub ($text) { $warnings .= $text };
@@ -120,3 +125,47 @@ if ($ARGV[1]) {
     }
 }
 done_testing;
+
+# One file stands for every device.
+sub transfers () {
+    my $directory = tempdir(DIR => '/tmp', CLEANUP => 1);
+    my sub file ($name, $content) {
+        open(my $fh, '+>', "$directory/$name") or die $!;
+        syswrite($fh, $content);
+        sysseek($fh, 0, 0);
+        return $fh;
+    }
+    my sub content ($name) { local (@ARGV, $/) = "$directory/$name"; return scalar <> }
+    my sub disks () { return [map { $_->{volid} } $plugin->list_images('s', $scfg, 200)->@*] }
+    no warnings qw(once redefine);
+    local *PVE::Storage::Custom::VastskyPlugin::path = sub (@) { "$directory/device" };
+    my ($name, $data) = ('vm-200-disk-0', 'a' x 512 . "\0" x ((3 << 20) - 512) . 'b' x 1024);
+    my $stream = pack('Q<', length $data) . $data;
+    my sub receive ($content, $may_rename = 0) {
+        file('device', '');
+        my @options = ('raw+size', undef, undef, 0, $may_rename);
+        return $plugin->volume_import($scfg, 's', file('in', $content), $name, @options);
+    }
+
+    is_deeply [$plugin->volume_export_formats($scfg, 's', $name, undef, undef, $_)], [('raw+size') x !$_]
+        for 0, 1;
+    ok !eval { receive(substr $stream, 0, -1) };
+    like $@, qr/truncated/;
+    unlike content('device'), qr/a/, 'the first MiB comes last';
+    is_deeply disks(), [], 'a failed import leaves no disk';
+    is receive($stream), "s:$name";
+    ok content('device') eq $data;
+    cmp_ok((stat "$directory/device")[12] * 512, '<', 2 << 20, 'zeros are skipped');
+    is_deeply [show($name)->@{qw(size_bytes labels head)}], [length $data, ['proxmox=s'], ''];
+    ok !eval { receive($stream) };
+    like $@, qr/exists already/;
+    is receive($stream, 1), 's:vm-200-disk-1';
+
+    $plugin->volume_export($scfg, 's', file('out', ''), $name, 'raw+size', undef, undef, 0);
+    ok content('out') eq $stream;
+    is_deeply show($name)->{snapshots}, [], 'the temporary snapshot is deleted';
+
+    qx(vastskyctl volume set s-vm-200-disk-1 --label vastsky/incomplete-import);
+    ok !eval { $plugin->activate_volume('s', $scfg, 'vm-200-disk-1') };
+    like $@, qr/incomplete/, 'no guest starts with what a killed import has left';
+}
