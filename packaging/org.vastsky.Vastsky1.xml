@@ -66,6 +66,15 @@
         <annotation name="org.gtk.GDBus.DocString" value="VolumeCounts: How many volumes there are.&#10;all (x): The number of matching volumes.&#10;unwell (x): The number of those volumes that are degraded or unusable.&#10;attached (x): The number that are attached to a head.&#10;detached (x): The number that are detached." />
       </arg>
     </method>
+    <method name="GetLoad">
+      <annotation name="org.gtk.GDBus.DocString" value="Measures the cluster's I/O load for one second." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="sort (s): Sort by this measure of load, highest first.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="answer" type="a{sv}" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="ClusterLoad: The current I/O load, highest first. What could not be measured is omitted.&#10;volumes (aa{sv}, Load): The attached volumes, at most 5,000. A shared volume includes all its users.&#10;disks (aa{sv}, Load): The enrolled disks, at most 5,000, including rebuilds, scrubs and zeroing.&#10;heads (aa{sv}, Load): The total of each node's volumes.&#10;storage (aa{sv}, Load): The total of each node's disks.&#10;unknown (as): A message for each node that has not measured its load.&#10;&#10;Load: The I/O of a volume, a disk or a node during one second.&#10;id (s): The id of the volume, disk or node.&#10;name (s): Its name; for a disk, its path.&#10;node (s): The node that has measured it.&#10;iops (x): The completed reads and writes per second.&#10;rate_bytes (t): The amount of data read and written per second.&#10;write_rate_bytes (t): The written part of rate_bytes.&#10;latency_s (d): The mean time that a request took; none if no request completed." />
+      </arg>
+    </method>
     <method name="ListJobs">
       <annotation name="org.gtk.GDBus.DocString" value="Returns a page of the jobs, running and finished, oldest first." />
       <arg name="options" type="a{sv}" direction="in">

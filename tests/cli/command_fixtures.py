@@ -11,7 +11,6 @@ import click
 from vastskyd.cli.main import main
 
 PROGRAM = "from vastskyd.cli.main import main; main(prog_name='vastskyctl')"
-WITHOUT_JSON = {("top",)}
 # Example values for placeholders that are not plain words, and for files that must exist.
 FILLED_IN = {"SIZE": "1G", "TIME": "1h", "/etc/vastsky/notify": "/bin/true"}
 TYPED_VALUES = {
@@ -99,6 +98,4 @@ def promised(command: click.Command) -> set[str]:
     return set(names)
 
 
-PRINTED = {
-    " ".join(path): promised(_command(path)) for path in _commands(main) if path not in WITHOUT_JSON
-}
+PRINTED = {" ".join(path): promised(_command(path)) for path in _commands(main)}

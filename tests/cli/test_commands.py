@@ -10,7 +10,7 @@ import sys
 import msgspec
 import pytest
 
-from tests.cli.command_fixtures import PROGRAM, WITHOUT_JSON, _command, _commands, as_program
+from tests.cli.command_fixtures import PROGRAM, _command, _commands, as_program
 from tests.cli.conftest import CHANGED, Run, runner
 from tests.dbus.fake_cluster import (
     DISKS,
@@ -684,7 +684,7 @@ def test_unencodable_characters_are_replaced() -> None:
 def test_help_has_an_example(path: tuple[str, ...]) -> None:
     output = runner().invoke(main, [*path, "--help"]).output
     assert f"vastskyctl {' '.join(path)}" in output.partition("Example")[2]
-    assert ("With --json" in output) == (path not in WITHOUT_JSON)
+    assert "With --json" in output
 
 
 def test_the_token_in_the_example_has_the_right_prefix() -> None:
@@ -720,7 +720,7 @@ def test_slow_modules_are_loaded_only_when_needed(
 
 # config show reads files, and job wait ends with the job.
 # `backup list` reads its targets, which is slow and may cost money.
-WITHOUT_WATCH = {("config", "show"), ("job", "wait"), ("backup", "list"), *WITHOUT_JSON}
+WITHOUT_WATCH = {("config", "show"), ("job", "wait"), ("backup", "list"), ("top",)}
 
 
 @pytest.mark.parametrize("path", sorted(set(_commands(main)) - WITHOUT_WATCH), ids=" ".join)

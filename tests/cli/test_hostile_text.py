@@ -9,7 +9,7 @@ from click.testing import Result
 from rich.console import Console
 
 from tests.cli.terminal_fixtures import Terminal
-from tests.dbus.fake_cluster import DISKS, EVENTS, GIB, STATUS, VOLUMES, FakeCluster, job
+from tests.dbus.fake_cluster import DISKS, EVENTS, GIB, LOAD, STATUS, VOLUMES, FakeCluster, job
 from vastskyd.cli.output.dashboard import Rates, Sample, page
 from vastskyd.cli.output.text import plain
 from vastskyd.model.cluster.jobs import JobState
@@ -82,6 +82,7 @@ def test_dashboard_is_sanitized() -> None:
                     volumes=(msgspec.structs.replace(VOLUMES[0], message=HOSTILE),),
                     jobs=(job(message=HOSTILE),),
                     events=(msgspec.structs.replace(EVENTS[0], message=HOSTILE),),
+                    load=LOAD,
                 ),
                 Rates(),
                 columns=300,

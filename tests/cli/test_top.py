@@ -16,10 +16,22 @@ from rich.console import Console
 
 from tests.cli.conftest import Run
 from tests.cli.terminal_fixtures import Terminal
-from tests.dbus.fake_cluster import DISKS, EVENTS, GIB, NODES, STATUS, VOLUMES, FakeCluster, job
+from tests.dbus.fake_cluster import (
+    DISKS,
+    EVENTS,
+    GIB,
+    LOAD,
+    NODES,
+    STATUS,
+    VOLUMES,
+    FakeCluster,
+    job,
+)
 from vastskyd.cli.output.dashboard import RATE_SAMPLES, Rates, Sample, page
+from vastskyd.model.api import requests
+from vastskyd.model.api.views import ClusterLoad
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.errors import UnreachableError
+from vastskyd.model.errors import InvalidError, UnreachableError
 from vastskyd.model.ids import DiskId, JobId, NodeId
 from vastskyd.model.record import Record
 
@@ -28,7 +40,7 @@ T = TypeVar("T", bound=Record)
 
 def sample(time_s: float = 0.0, *jobs: Job, **other: object) -> Sample:
     of = {"status": STATUS, "nodes": NODES, "disks": DISKS, "volumes": VOLUMES, "events": EVENTS}
-    return Sample(time_s=time_s, jobs=jobs, **(of | other))  # type: ignore[arg-type]
+    return Sample(time_s=time_s, jobs=jobs, **({**of, "load": LOAD} | other))  # type: ignore[arg-type]
 
 
 def copying(done_bytes: int, message: str = "") -> Job:
@@ -60,19 +72,19 @@ def test_screen_layout() -> None:
 demo  degraded  volumes 1/2 healthy  nodes 2/3  disks 2/2  3.0 GiB of 8.0 EiB free
   volume data has lost a leg on store2
 
-VOLUME  HEALTH    SIZE     RAW  LAYOUT  MAY FAIL  HEAD  STATE     MESSAGE
-empty   unknown   1.0 GiB       linear                  creating
-data    degraded  4.0 GiB       raid1             m1    attached  rebuilding
+VOLUME  HEALTH    SIZE     LAYOUT  MAY FAIL  HEAD  STATE     IOPS  BYTES/S    LATENCY  MESSAGE
+empty   unknown   1.0 GiB  linear                  creating
+data    degraded  4.0 GiB  raid1             m1    attached  1200  128.0 MiB  1.50 ms  rebuilding
 
 JOB           DONE                        LEFT   RATE         MESSAGE
 rebuild data  3 %   ╸┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄  8 min  204.7 MiB/s  segment 3: [red]x
 
-NODE    STATE              ROLES                 RACK
-store2  unreachable 5 min  storage
-m1      online             manager,storage,head  a
+NODE    STATE              IOPS  BYTES/S    LATENCY  DISK IOPS  DISK BYTES/S  DISK LATENCY
+store2  unreachable 5 min
+m1      online             1200  128.0 MiB  1.50 ms
 
-DISK         STATE   SIZE       USED                        MESSAGE
-m1:/dev/sdb  online  100.0 GiB  50 %  ━━━━━━━━━━┄┄┄┄┄┄┄┄┄┄
+DISK         STATE   SIZE       USED                        IOPS  BYTES/S  LATENCY  MESSAGE
+m1:/dev/sdb  online  100.0 GiB  50 %  ━━━━━━━━━━┄┄┄┄┄┄┄┄┄┄  0     0 B      -
 
 TIME                 SEVERITY  EVENT
 2023-11-14 22:13:25  warning   thing 5 happened
@@ -300,3 +312,43 @@ def test_top_needs_a_terminal(run: Run, cluster: FakeCluster) -> None:
     assert done.exit_code == 2
     assert "vastskyctl status --watch" in done.stderr
     assert not cluster.asked
+
+
+def test_the_busiest_volumes_follow_the_urgent_ones() -> None:
+    healths = {"calm": "redundant", "busy": "redundant", "lost": "unknown"}
+    volumes = tuple(
+        msgspec.structs.replace(VOLUMES[0], id=name, name=name, health=health, message="")
+        for name, health in healths.items()
+    )
+    loads = (
+        msgspec.structs.replace(LOAD.volumes[0], id=name, iops=iops)
+        for name, iops in (("busy", 9), ("calm", 0))
+    )
+    said = drawn(sample(volumes=volumes, load=ClusterLoad(volumes=tuple(loads))), columns=80)
+    rows = re.findall(r"^(calm|busy|lost) .* m1 +(?:attached +)?(\S+)", said, re.M)
+    assert rows == [("lost", "?"), ("busy", "9"), ("calm", "0")]
+
+
+def test_json_has_one_measurement(run: Run, cluster: FakeCluster) -> None:
+    printed = run("top", "--json", "--sort", "latency").stdout
+    assert msgspec.json.decode(printed, type=ClusterLoad) == LOAD
+    assert cluster.asked == [requests.ShowLoad(sort=requests.LoadOrder.LATENCY)]
+
+
+def test_the_volume_list_measures_only_on_request(run: Run, cluster: FakeCluster) -> None:
+    assert re.search(r"MAY FAIL +MESSAGE\n", run("volume", "list").stdout)
+    assert [type(each) for each in cluster.asked] == [requests.ListVolumes]
+    cluster.volumes = (
+        msgspec.structs.replace(VOLUMES[1], name="a", thin=True),
+        msgspec.structs.replace(VOLUMES[0], name="b", space_bytes=2 * GIB, space_used_bytes=GIB),
+    )
+    titles, first, second = run("volume", "list", "--sort", "iops").stdout.splitlines()
+    assert re.search(r"MAY FAIL +USED +LAST BACKUP +IOPS +BYTES/S +LATENCY +MESSAGE$", titles)
+    assert re.match(r"b .* 1\.0 GiB +- +1200 +128\.0 MiB +1\.50 ms +rebuilding$", first)
+    assert re.match(r"a .* \?( +-){5}$", second)
+
+
+def test_load_is_unknown_with_an_older_manager(run: Run, cluster: FakeCluster) -> None:
+    refusal = InvalidError("unknown request 'show_load'")
+    cluster.refuse = lambda each: refusal if isinstance(each, requests.ShowLoad) else None
+    assert re.search(r"^data .*( +\?){3} +rebuilding", run("volume", "list", "--load").stdout, re.M)

@@ -1,17 +1,24 @@
-"""Notifications, a share's usage, and a report from a host whose kernel and units hold secrets."""
+"""Notifications, a share's usage, the I/O load, and a report from a host that holds secrets."""
 
 import json
 
+import msgspec
 import pytest
 
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.shares import ADDRESS, PASSWORD
+from vastskyd.model.api import views
 from vastskyd.model.nt_hash import nt_hash
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
 HEAD, MOUNT = "head2", "/srv/vastsky/docs"
 PROGRAM = b'#!/bin/sh\necho own-credential; echo "$VASTSKY_KIND" >>/run/notified\n'
+IOPS, BLOCK_BYTES = 10, 65536
+FIO = (
+    "fio --name=load --filename=/dev/vastsky/loaded --direct=1 --rw=randwrite --time_based"
+    f" --runtime=300 --bs={BLOCK_BYTES} --rate_iops={IOPS}"
+)
 
 
 def test_notification_share_usage_and_report(cluster: Cluster) -> None:
@@ -55,3 +62,32 @@ def test_notification_share_usage_and_report(cluster: Cluster) -> None:
         assert secret.lower() not in text.lower()
     head.run("systemctl stop vastsky-notify && rm -r /etc/vastsky/notify /var/lib/vastsky-notify")
     cluster.ctl("share delete docs --yes", 240)
+
+
+def test_load_matches_that_of_fio(cluster: Cluster) -> None:
+    head = cluster[HEAD]
+    for name in ("calm", "loaded"):
+        cluster.ctl(f"volume create {name} 16M --attach {HEAD}", 240)
+    head.run(f"systemd-run --collect --unit=known-load {FIO}", 60)
+
+    def matches() -> bool:
+        load = msgspec.json.decode(cluster.ctl("top --json").stdout, type=views.ClusterLoad)
+        print(load)
+        if load.unknown or [each.name for each in load.volumes] != ["loaded", "calm"]:
+            return False
+        loaded, calm = load.volumes
+        return (
+            loaded.iops == pytest.approx(IOPS, abs=2)
+            and loaded.rate_bytes == pytest.approx(loaded.iops * BLOCK_BYTES, abs=BLOCK_BYTES)
+            and loaded.write_rate_bytes == loaded.rate_bytes
+            and 0 < (loaded.latency_s or 0) < 1
+            and (calm.iops, calm.latency_s) == (0, None)
+            and [(each.id, each.iops) for each in load.heads] == [(HEAD, loaded.iops)]
+            # Both copies are written, and md adds its bitmap.
+            and 1.5 < sum(each.write_rate_bytes for each in load.disks) / loaded.rate_bytes < 4
+        )
+
+    try:
+        eventually("the load is that of fio", matches, 60)
+    finally:
+        head.run("systemctl stop known-load", 60, check=False)

@@ -120,6 +120,7 @@ class ScriptedCluster:
             requests.LocateObject: lambda: fake_cluster.VERSIONS,
             requests.ListBackupTargets: lambda: views.BackupTargetList(targets=self.targets),
             ShowStatistics: self._next_sample,
+            requests.ShowLoad: lambda: fake_cluster.LOAD,
             requests.ListJobs: lambda: views.JobList(jobs=self.jobs),
             requests.ExplainPlacement: lambda: fake_cluster.PLACEMENT,
         }

@@ -48,6 +48,17 @@ STATISTICS = VolumeStatistics(
     head=NodeId("h1"), epoch=3, clock_s=100.0, reads=10, read_bytes=40960, read_s=0.02, writes=5,
     written_bytes=20480, write_s=0.05, in_flight=1,
 )  # fmt: skip
+_BUSY = views.Load(
+    id="v1", name="data", node=NodeId("m1"), iops=1200, rate_bytes=GIB // 8,
+    write_rate_bytes=GIB // 32, latency_s=0.0015,
+)  # fmt: skip
+LOAD = views.ClusterLoad(
+    volumes=(_BUSY,),
+    disks=(msgspec.structs.replace(_BUSY, id="d1", name="/dev/sdb", iops=0, rate_bytes=0,
+                                   write_rate_bytes=0, latency_s=None),),
+    heads=(msgspec.structs.replace(_BUSY, id="m1", name="m1"),),
+    unknown=("store2 runs an older vastskyd",),
+)  # fmt: skip
 SERVED = views.ServedAt(
     target="iqn.2026-01.org.vastsky:volume.v1", portals=("192.0.2.10:3260",), user="data",
     secret="5c1e7d09a4b3f286",
@@ -370,6 +381,7 @@ class FakeCluster:
                 all=2, unwell=1, attached=1, detached=1
             ),
             ShowStatistics: lambda: STATISTICS,
+            requests.ShowLoad: lambda: LOAD,
             requests.ListJobs: lambda: views.JobList(jobs=self.running),
             requests.ExplainPlacement: lambda: PLACEMENT,
             requests.PlanRebalance: lambda: views.RebalancePlan(

@@ -4,6 +4,7 @@ from vastskyd.model.api.methods import ADMIN_METHODS
 
 METHODS_BY_ANSWER = {
     "BackupTargetList": "list_backup_targets",
+    "ClusterLoad": "show_load",
     "ClusterStatus": "show_status",
     "DiskList": "list_disks",
     "Done": """

@@ -3,7 +3,6 @@
 import argparse
 import asyncio
 import contextlib
-import random
 import signal
 import sys
 import tempfile
@@ -15,15 +14,13 @@ from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB
-from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.live import hardware
 from vastskyd.simulator.live.cluster import LiveCluster
 from vastskyd.simulator.live.host import SimulatedHost
 
 PORT = 9099
 HELP = f"{hardware.usage(prefix='')}\n  quit            exit (or press Ctrl-D)"
-LOAD_INTERVAL_S = 0.5
-LOAD_TIMEOUT_S = 30.0
+LOAD_S = 86_400.0
 ALIASES = {"cut": "poweroff", "on": "poweron", "new": "add"}
 
 
@@ -32,20 +29,6 @@ async def create_examples(cluster: LiveCluster) -> None:
         await cluster.run_job(requests.CreateVolume(name=name, size_bytes=size, copies=copies))
     for name, head in (("data", "host1"), ("web", "host3")):
         await cluster.run_job(requests.AttachVolume(volume=name, head=NodeId(head)))
-
-
-async def generate_load(cluster: LiveCluster, volume: str = "data") -> None:
-    """Reads and writes the volume wherever it is attached, so that its graphs show something."""
-    while True:
-        await asyncio.sleep(LOAD_INTERVAL_S)
-        for host in cluster.world.hosts.values():
-            if not host.has_volume(volume):
-                continue
-            reads = [host.read(volume, grain) for grain in range(random.randint(3, 9))]
-            writes = [host.write(volume, grain, 1) for grain in range(random.randint(1, 3))]
-            # A fault that the user injects may fail or block the requests.
-            with contextlib.suppress(IoError, PowerLostError, VastskyError, TimeoutError):
-                await asyncio.wait_for(asyncio.gather(*reads, *writes), LOAD_TIMEOUT_S)
 
 
 def read_commands(host: SimulatedHost) -> None:
@@ -87,7 +70,8 @@ def main() -> None:
         print("Anyone who can reach this local port gets a session as your user.", flush=True)
         if not options.alone:
             host.do(create_examples)
-            _load = host.do(lambda cluster: asyncio.ensure_future(generate_load(cluster)))
+            load = partial(hardware.generate_load, volume="data", for_s=LOAD_S)
+            _load = host.do(lambda cluster: asyncio.ensure_future(load(cluster)))
         read_commands(host)
 
 

@@ -122,7 +122,7 @@ def main(no_ask_password: bool) -> None:
     """Manage a Vastsky cluster from any of its nodes.
 
     vastskyctl talks to the vastskyd on this host, and waits for each change to complete. Every
-    command accepts --help, and all except top accept --json.
+    command accepts --help and --json.
 
     \b
     Getting started:

@@ -53,6 +53,7 @@ MANAGER = Interface(
             "Returns the numbers of all, unhealthy, attached and detached volumes.",
             raises=(NotFoundError,),
         ),
+        Method("GetLoad", requests.ShowLoad, "Measures the cluster's I/O load for one second."),
         Method(
             "ListJobs", requests.ListJobs,
             "Returns a page of the jobs, running and finished, oldest first.",

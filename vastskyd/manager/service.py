@@ -45,7 +45,7 @@ from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.manager.state.space.free_spaces import FreeSpaces
 from vastskyd.manager.state.work_history import WorkHistory
-from vastskyd.manager.statistics import show_statistics
+from vastskyd.manager.statistics import Statistics
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.statistics import ShowStatistics
@@ -108,6 +108,7 @@ class Manager:
         self._node = node
         self._store = RecordStore(store, clock)
         self._peers = peers
+        self._statistics = Statistics(peers)
         self._clock = clock
         self._policy = policy
         self._issuer = issuer
@@ -537,8 +538,8 @@ class Manager:
                 return await self._watch_job(request)
             case requests.ShowRevision():
                 return await self._watch_revision(request)
-            case ShowStatistics():
-                return await show_statistics(self._state, self._peers, request)
+            case ShowStatistics() | requests.ShowLoad():
+                return await self._statistics.show(self._state, request)
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")
 
     async def _execute_change(self, request: requests.ChangeRequest, deadline_s: float) -> Record:
@@ -591,8 +592,7 @@ class Manager:
 
     async def _next_pass(self, deadline_s: float) -> bool:
         """Waits for the end of a pass. Returns False after the deadline."""
-        left_s = deadline_s - self._clock.monotonic_s()
-        if left_s <= 0:
+        if (left_s := deadline_s - self._clock.monotonic_s()) <= 0:
             return False
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(left_s), self._pass_done:

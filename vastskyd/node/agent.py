@@ -9,7 +9,6 @@ import msgspec
 
 from vastskyd import __version__
 from vastskyd.head.gateways import query_gateway
-from vastskyd.head.statistics import read_statistics
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import NodeId
@@ -28,6 +27,7 @@ from vastskyd.model.state.desired_state import (
 from vastskyd.model.state.reported_state import NodeReportedState
 from vastskyd.node.local_view import local_disks, local_volumes
 from vastskyd.node.managers import Managers
+from vastskyd.node.statistics import measure_load, read_statistics
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.service import Service
@@ -147,6 +147,7 @@ class NodeAgent:
         self._report_due.set()
 
     async def route(self, peer: NodeId, request: Record) -> Record:
+        head = HeadDesiredState() if self._desired is None else self._desired.head
         match request:
             case peer_requests.ApplyDesiredState() if peer in self._managers.hosts:
                 self._managers.follow(peer, request.desired.revision)
@@ -157,12 +158,13 @@ class NodeAgent:
             case peer_requests.Introduce() if peer in self._managers.hosts:
                 return await self._introduce()
             case peer_requests.ReadStatistics(volume=volume) if peer in self._managers.hosts:
-                head = HeadDesiredState() if self._desired is None else self._desired.head
                 return await read_statistics(self._node, head, volume, self._kernel, self._clock)
+            case peer_requests.MeasureLoad() if peer in self._managers.hosts:
+                disks = self._reported["storage"][0].disks if "storage" in self._reported else ()
+                return await measure_load(self._node, head, disks, self._kernel, self._clock)
             case peer_requests.ReadGateway() | peer_requests.FindVersions() if (
                 peer in self._managers.hosts
             ):
-                head = HeadDesiredState() if self._desired is None else self._desired.head
                 return await query_gateway(head, request, self._kernel.volume_target, self._clock)
             case peer_requests.Probe() if peer in self._managers.hosts:
                 reached = await self._peers.probe(request.node, request.addresses, request.port)

@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING
 import click
 
 from vastskyd.cli.connect import connect
-from vastskyd.cli.output.text import has_screen
+from vastskyd.cli.options import choice, json_option, option
+from vastskyd.cli.output.load import ask_load
+from vastskyd.cli.output.text import has_screen, print_json
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.times import format_duration
@@ -15,36 +17,44 @@ if TYPE_CHECKING:
     from vastskyd.cli.client import Client
     from vastskyd.cli.output.dashboard import Sample
 
-INTERVAL_S = 2.0
+PAUSE_S = 1.0  # measuring the load takes another second
 EVENTS = 50  # more than a screen shows
 
 
 @click.command()
-def top() -> None:
-    """Show a live overview of volumes, jobs, nodes, disks and events.
+@option("--sort", field=requests.ShowLoad.sort, type=choice(requests.LoadOrder), default="iops")
+@json_option
+def top(sort: str, as_json: bool) -> None:
+    """Show a live overview of volumes, jobs, nodes, disks and events, with their I/O load.
 
     The screen is refreshed every two seconds until Ctrl-C. Each table lists the rows that need
-    attention first; on a small screen, the other rows are hidden. In scripts, use
-    `vastskyctl status --watch --json` and the list commands.
+    attention first, and then the busiest; on a small screen, the other rows are hidden. A node
+    shows the load of its volumes and of its disks. `?` is a load that could not be measured.
+    --json prints one measurement of the load, and needs no terminal.
 
     \b
     Example:
-      vastskyctl top
+      vastskyctl top --sort latency
+
+    With --json: ClusterLoad.
     """
-    if not has_screen():
+    if not (as_json or has_screen()):
         raise click.UsageError("top needs a terminal; without one use `vastskyctl status --watch`")
     with connect() as client:
-        _run(client)
+        if as_json:
+            print_json(ask_load(client, sort))
+        else:
+            _run(client, sort)
 
 
-def _run(client: "Client") -> None:
+def _run(client: "Client", sort: str) -> None:
     from rich.console import Console  # noqa: PLC0415 - rich is slow to load
     from rich.live import Live  # noqa: PLC0415
 
     from vastskyd.cli.output.dashboard import Rates, page  # noqa: PLC0415
 
     rates = Rates()
-    newest = _ask(client)
+    newest = _ask(client, sort)
     console = Console()
     with Live(console=console, screen=True, auto_refresh=False) as live:
         note = ""
@@ -52,18 +62,19 @@ def _run(client: "Client") -> None:
             rates.add(newest)
             drawn = page(newest, rates, columns=console.width, height=console.height, note=note)
             live.update(drawn, refresh=True)
-            time.sleep(INTERVAL_S)
+            time.sleep(PAUSE_S)
             try:
-                newest, note = _ask(client), ""
+                newest, note = _ask(client, sort), ""
             except UnreachableError as error:
                 age = format_duration(time.monotonic() - newest.time_s)
                 note = f"{error.message}; last updated {age} ago"
 
 
-def _ask(client: "Client") -> "Sample":
+def _ask(client: "Client", sort: str) -> "Sample":
     from vastskyd.cli.output.dashboard import Sample  # noqa: PLC0415
 
     return Sample(
+        load=ask_load(client, sort),
         time_s=time.monotonic(),
         status=client.ask(requests.ShowStatus(), views.ClusterStatus),
         nodes=client.ask(requests.ListNodes(), views.NodeList).nodes,

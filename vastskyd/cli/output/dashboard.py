@@ -13,6 +13,7 @@ import msgspec
 from rich.console import Group
 from rich.text import Text
 
+from vastskyd.cli.output.load import Loads, load_columns
 from vastskyd.cli.output.node import node_state
 from vastskyd.cli.output.table import Column, Row, lay_out
 from vastskyd.cli.output.text import cell, format_share, format_time, paint
@@ -40,6 +41,7 @@ class Sample(msgspec.Struct, frozen=True):
     volumes: tuple[views.VolumeView, ...]
     jobs: tuple[Job, ...]
     events: tuple[Event, ...]
+    load: views.ClusterLoad
 
 
 class Rates:
@@ -91,10 +93,10 @@ def page(sample: Sample, rates: Rates, *, columns: int, height: int, note: str =
     """Returns at most `height` lines of at most `columns` characters. `height` is at least 4."""
     header = _header(sample.status, note, columns, most=max(1, height // 4))
     sections = (
-        _volumes(sample.volumes),
+        _volumes(sample.volumes, Loads(sample.load.volumes)),
         _jobs(sample.jobs, rates),
-        _nodes(sample.nodes),
-        _disks(sample.disks),
+        _nodes(sample.nodes, Loads(sample.load.heads), Loads(sample.load.storage)),
+        _disks(sample.disks, Loads(sample.load.disks)),
         _events(sample.events, columns),
     )
     lines = _fill([each for each in sections if each.rows], columns, height - len(header))
@@ -174,23 +176,22 @@ def _rank(word: str, urgent: Sequence[str], normal: str) -> int:
 _HEALTHS = ("unavailable", "stalled", "unknown", "degraded", "rebuilding")
 
 
-def _volumes(volumes: Iterable[views.VolumeView]) -> Section:
-    ordered = sorted(
-        volumes, key=lambda v: (_rank(v.health, _HEALTHS, "redundant"), not v.message, v.name)
-    )
+def _volumes(volumes: Iterable[views.VolumeView], loads: Loads) -> Section:
+    ordered = loads.sort(volumes)
+    ordered.sort(key=lambda v: (_rank(v.health, _HEALTHS, "redundant"), not v.message))
     rows = tuple(
         (
             _text(volume.name), health(volume), format_size(volume.size_bytes),
             raw_cell(volume), layout_cell(volume), may_fail_cell(volume),
             _text(volume.head), paint(str(volume.attachment or volume.state)),
-            _text(volume.message),
+            *loads.cells(volume.id, in_use=volume.head), _text(volume.message),
         )
         for volume in ordered
     )  # fmt: skip
     columns = (
         Column("VOLUME"), Column("HEALTH"), Column("SIZE", spare=3), Column("RAW", spare=6),
         Column("LAYOUT", spare=5), Column("MAY FAIL", spare=4), Column("HEAD", spare=1),
-        Column("STATE", spare=2), Column("MESSAGE", least=40),
+        Column("STATE", spare=2), *load_columns(spare=1), Column("MESSAGE", least=40),
     )  # fmt: skip
     unhealthy = sum(volume.health != "redundant" for volume in ordered)
     return Section(columns, rows, unhealthy, "unhealthy")
@@ -232,35 +233,40 @@ def _time_left_and_rate(job: Job, rate: float | None) -> tuple[str, str]:
     return left, f"{format_size(int(rate))}/s"
 
 
-def _nodes(nodes: Iterable[views.NodeView]) -> Section:
-    ordered = sorted(nodes, key=lambda node: (node.state == "online", node.id))
+def _nodes(nodes: Iterable[views.NodeView], heads: Loads, storage: Loads) -> Section:
+    ordered = sorted(heads.sort(storage.sort(nodes)), key=lambda node: node.state == "online")
     rows = tuple(
-        (_text(node.id), node_state(node), ",".join(node.roles), _text(node.rack))
+        (
+            _text(node.id), node_state(node), ",".join(node.roles), _text(node.rack),
+            *heads.cells(node.id, in_use=node.attached), *storage.cells(node.id, in_use=node.disks),
+        )
         for node in ordered
-    )
-    columns = (Column("NODE"), Column("STATE"), Column("ROLES", spare=1), Column("RACK", spare=2))
+    )  # fmt: skip
+    columns = (
+        Column("NODE"), Column("STATE"), Column("ROLES", spare=2), Column("RACK", spare=3),
+        *load_columns(spare=1), *load_columns("DISK ", spare=1),
+    )  # fmt: skip
     return Section(columns, rows, sum(node.state != "online" for node in ordered), "not online")
 
 
 _DISK_STATES = ("failed", "missing", "failing", "unreachable")
 
 
-def _disks(disks: Iterable[views.DiskView]) -> Section:
-    ordered = sorted(
-        (disk for disk in disks if disk.id),
-        key=lambda d: (_rank(d.state, _DISK_STATES, "online"), not d.message, d.node, d.path),
-    )
+def _disks(disks: Iterable[views.DiskView], loads: Loads) -> Section:
+    ordered = loads.sort(disk for disk in disks if disk.id)
+    ordered.sort(key=lambda d: (_rank(d.state, _DISK_STATES, "online"), not d.message))
     rows = tuple(
         (
             _text(f"{disk.node}:{disk.path}"), paint(disk.state), format_size(disk.size_bytes),
             format_share(disk.size_bytes - disk.free_bytes, disk.size_bytes),
-            _bar(disk.size_bytes - disk.free_bytes, disk.size_bytes), _text(disk.message),
+            _bar(disk.size_bytes - disk.free_bytes, disk.size_bytes), *loads.cells(disk.id),
+            _text(disk.message),
         )
         for disk in ordered
     )  # fmt: skip
     columns = (
-        Column("DISK"), Column("STATE"), Column("SIZE", spare=2), Column("USED", spare=1),
-        Column("", spare=3), Column("MESSAGE", least=32),
+        Column("DISK"), Column("STATE"), Column("SIZE", spare=3), Column("USED", spare=2),
+        Column("", spare=4), *load_columns(spare=1), Column("MESSAGE", least=32),
     )  # fmt: skip
     return Section(columns, rows, sum(disk.state != "online" for disk in ordered), "not online")
 

@@ -8,6 +8,7 @@ import msgspec
 from vastskyd.model.api.methods import ADMIN_METHODS, ADMIN_REQUESTS, Methods
 from vastskyd.model.api.requests import Done, UserRequest
 from vastskyd.model.api.statistics import VolumeStatistics
+from vastskyd.model.api.views import ClusterLoad
 from vastskyd.model.cluster.backups import Work
 from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion
 from vastskyd.model.cluster.records import Role
@@ -117,6 +118,10 @@ class ReadStatistics(Record):
     """Manager to head. Answer: VolumeStatistics. ConflictError: the volume has no device there."""
 
     volume: VolumeId
+
+
+class MeasureLoad(Record):
+    """Manager to node. Answer, after one second: the node's part of ClusterLoad."""
 
 
 class ReadBackups(Record):
@@ -266,6 +271,7 @@ _NODE_METHODS: Methods = {
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),
     "read_statistics": (ReadStatistics, VolumeStatistics),
+    "measure_load": (MeasureLoad, ClusterLoad),
     "read_backups": (ReadBackups, RunStatus),
     "read_gateway": (ReadGateway, GatewayCounters),
     "find_versions": (FindVersions, FoundVersions),

@@ -119,11 +119,13 @@ def pieces(offset_bytes: int, length_bytes: int) -> Iterator[tuple[int, int, int
 
 @dataclass
 class IoTotals:
-    """Counts the requests of programs to a device, as the kernel's `stat` file does."""
+    """Counts the requests to a device, as the kernel's `stat` file does."""
 
     reads: int = 0
+    read_bytes: int = 0
     read_s: float = 0.0
     writes: int = 0
+    written_bytes: int = 0
     write_s: float = 0.0
     in_flight: int = 0
     busy_s: float = 0.0
@@ -138,12 +140,17 @@ class IoTotals:
         self.in_flight -= 1
         if not self.in_flight:
             self.busy_s += now_s - self.busy_since_s
+        self.count(op, now_s - began_s)
+
+    def count(self, op: Op, took_s: float) -> None:
         if op is Op.READ:
             self.reads += 1
-            self.read_s += now_s - began_s
+            self.read_bytes += GRAIN_BYTES
+            self.read_s += took_s
         elif op is Op.WRITE:
             self.writes += 1
-            self.write_s += now_s - began_s
+            self.written_bytes += GRAIN_BYTES
+            self.write_s += took_s
 
 
 class Block:

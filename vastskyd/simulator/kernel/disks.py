@@ -37,6 +37,7 @@ SLOT_WRITE_S = 0.004
 FAST_ZERO_BYTES_S = 1000.0 * GRAIN_BYTES
 WIPE_GRAINS_AT_ONCE = 64
 _LARGE_WIPE_STEPS = 4
+_COUNTED_ACCESS_S = 0.0001  # for the I/O counters of a disk whose accesses take no time
 _BLANK_SLOT = bytes(SLOT_BYTES)
 
 
@@ -227,6 +228,7 @@ class DiskBlock(Block):
     def _access(self, bio: Bio) -> object:
         if self.pulled:
             raise IoError(f"{self.name}: the disk was pulled")
+        self.io.count(bio.op, self.media.slow_s or _COUNTED_ACCESS_S)
         return self.media.access(bio)
 
     @asynccontextmanager

@@ -184,8 +184,6 @@ class FakeHost:
         kernel = self.kernel
         block.open(label)
         task = kernel.spawn(block.submit(bio))
-        block.io.begin(began_s := kernel.loop.time())
-        task.add_done_callback(lambda _: block.io.end(bio.op, began_s, kernel.loop.time()))
         # If the caller is cancelled, the I/O continues in the kernel and holds the device open. No
         # change is signalled: the kernel has no event for a program's open and close.
         task.add_done_callback(lambda _: block.users.remove(label))

@@ -1,5 +1,7 @@
-"""The commands of `sim`, which power simulated hosts off and on and change their disks."""
+"""The commands of `sim`, which power hosts off and on, change their disks and cause I/O."""
 
+import asyncio
+import random
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
@@ -9,6 +11,8 @@ from vastskyd.simulator.kernel.host import FakeHost
 from vastskyd.simulator.live.cluster import LiveCluster
 
 MAX_DISKS_PER_HOST = 8
+_LOAD_S = 300
+_BURST_S = 0.25
 
 
 def power_off(cluster: LiveCluster, name: str) -> str:
@@ -63,6 +67,22 @@ def add_disk(cluster: LiveCluster, name: str, found: str = "") -> str:
     return f"added disk {serial}; to use it: vastskyctl disk enrol {name}:/dev/disk/by-id/{serial}"
 
 
+def start_load(cluster: LiveCluster, volume: str) -> str:
+    if not any(host.has_volume(volume) for host in cluster.world.hosts.values()):
+        raise NotFoundError(f"no volume {volume!r} is attached", hint="attach it first")
+    cluster.world.spawn(generate_load(cluster, volume, _LOAD_S))
+    return f"reading and writing {volume} for {_LOAD_S} s; see `vastskyctl top`"
+
+
+async def generate_load(cluster: LiveCluster, volume: str, for_s: float) -> None:
+    """Reads and writes the volume wherever it is attached. Faults may fail or block requests."""
+    for _ in range(int(for_s / _BURST_S)):
+        await asyncio.sleep(_BURST_S)
+        for host in [each for each in cluster.world.hosts.values() if each.has_volume(volume)]:
+            reads = [host.read(volume, 0) for _ in range(random.randint(2, 6))]
+            await asyncio.gather(*reads, host.write(volume, 0, 1), return_exceptions=True)
+
+
 def list_hardware(cluster: LiveCluster) -> str:
     lines = ["HOST   POWER  DISKS"]
     for name, host in cluster.world.hosts.items():
@@ -91,6 +111,7 @@ COMMANDS = {
     "plug": Command(plug_disk, ("DISK",), "plug a disk back in"),
     "fail": Command(fail_disk, ("DISK",), "make a disk report a SMART failure"),
     "add": Command(add_disk, ("HOST",), "add an empty disk to a host"),
+    "load": Command(start_load, ("VOLUME",), "read and write a volume for five minutes"),
 }
 
 

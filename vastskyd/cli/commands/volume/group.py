@@ -37,8 +37,9 @@ from vastskyd.cli.options import (
     size_bytes,
     yes_option,
 )
+from vastskyd.cli.output.load import Loads, ask_load, load_columns
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import paint, print_json, require_terminal
+from vastskyd.cli.output.text import format_time, has_screen, paint, print_json, require_terminal
 from vastskyd.cli.output.volume import (
     copies_cell,
     health,
@@ -65,8 +66,9 @@ size_argument = click.argument("size", nargs=-1, required=True, metavar="SIZE", 
 _COLUMNS = (
     Column("VOLUME"), Column("SIZE", spare=3), Column("COPIES", spare=4), Column("LAYOUT", spare=5),
     Column("HEALTH"), Column("HEAD", spare=1), Column("STATE", spare=2), Column("RAW", spare=7),
-    Column("MAY FAIL", spare=6), Column("MESSAGE", least=24),
+    Column("MAY FAIL", spare=6),
 )  # fmt: skip
+_USAGE_COLUMNS = (Column("USED", spare=4), Column("LAST BACKUP", spare=5))
 
 
 @group
@@ -111,55 +113,60 @@ volume.commands = LazyCommands(
 @option("--attached", field=requests.ListVolumes.attached, is_flag=True)
 @option("--detached", field=requests.ListVolumes.detached, is_flag=True)
 @option("--label", "labels", field=requests.ListVolumes.labels, multiple=True, metavar="LABEL")
+@option("--load", is_flag=True, help="Also measure IOPS, throughput and latency, for one second.")
+@option("--sort", field=requests.ShowLoad.sort, type=choice(requests.LoadOrder))
 @watch_options
-def list_(
-    match: str,
-    head: str,
-    unwell: bool,
-    attached: bool,
-    detached: bool,
-    labels: tuple[str, ...],
-    watch: bool,
-    as_json: bool,
-) -> None:
+def list_(load: bool, sort: str | None, watch: bool, as_json: bool, **filters: Any) -> None:
     """List volumes.
 
     \b
     Examples:
       vastskyctl volume list
       vastskyctl volume list --unhealthy --match web
-      vastskyctl volume list --label owner=web
+      vastskyctl volume list --label owner=web --sort iops
 
-    With --json: VolumeList.
+    With --json: VolumeList; VolumesWithLoad with --load or --sort.
     \f
     The health `redundant` means that all legs are in sync. `single-copy` is a healthy volume with
     one copy, which is lost if its disk fails.
 
     A layout with parity is shown with its data and parity legs, as in `raid5(3+1)`. RAW is the
     space on the disks. MAY FAIL is how many more storage hosts may fail without loss of data.
+    USED and LAST BACKUP appear on a terminal, or with the load. A volume that is not thin uses its
+    whole size. `?` means unknown.
     """
-    request = requests.ListVolumes(
-        match=match, head=head, unwell=unwell, attached=attached, detached=detached, labels=labels
-    )
+
+    def ask() -> views.VolumeList:
+        found = client.ask(requests.ListVolumes(**filters), views.VolumeList)
+        if not (load or sort):
+            return found
+        measured = ask_load(client, sort or "iops")
+        volumes = tuple(Loads(measured.volumes).sort(found.volumes)) if sort else found.volumes
+        return views.VolumesWithLoad(volumes=volumes, load=measured)
+
     with connect() as client:
-        print_answer(
-            lambda: client.ask(request, views.VolumeList), _show_list,
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+        print_answer(ask, _show_list, as_json=as_json, watch=watch)
 
 
 def _show_list(found: views.VolumeList) -> None:
-    print_table(_COLUMNS, [_row(each) for each in found.volumes])
+    """Scripts count columns, so a pipe gets further ones only with the load."""
+    loads = Loads(found.load.volumes) if isinstance(found, views.VolumesWithLoad) else None
+    more = (*_USAGE_COLUMNS, *load_columns()) if loads else _USAGE_COLUMNS * has_screen()
+    rows = [_row(each, loads, len(more)) for each in found.volumes]
+    print_table((*_COLUMNS, *more, Column("MESSAGE", least=24)), rows)
 
 
-def _row(view: views.VolumeView) -> tuple[str, ...]:
+def _row(view: views.VolumeView, loads: Loads | None, further: int) -> tuple[str, ...]:
     size = format_size(view.size_bytes)
     state = (
         "standby" if view.origin and view.origin.backup else paint(view.attachment or view.state)
     )
+    used = format_size(view.space_used_bytes) if view.space_bytes else "?" if view.thin else size
+    backup = format_time(max((each.last_success_s for each in view.backups), default=0))
+    more = (used, backup, *(loads.cells(view.id, in_use=view.head) if loads else ()))
     return (
         view.name, size, copies_cell(view), layout_cell(view), health(view), view.head, state,
-        raw_cell(view), may_fail_cell(view), view.message,
+        raw_cell(view), may_fail_cell(view), *more[:further], view.message,
     )  # fmt: skip
 
 

@@ -82,6 +82,21 @@ class ListVolumes(Paged):
     """List only volumes that have a snapshot with this name, other than a scheduled one."""
 
 
+class LoadOrder(StrEnum):
+    IOPS = "iops"
+    THROUGHPUT = "throughput"
+    LATENCY = "latency"
+
+
+class ShowLoad(UserRequest):
+    """Measures the load of all volumes, disks and nodes."""
+
+    ANSWER = views.ClusterLoad
+
+    sort: LoadOrder = LoadOrder.IOPS
+    """Sort by this measure of load, highest first."""
+
+
 class CountVolumes(UserRequest):
     """Counts volumes by state."""
 

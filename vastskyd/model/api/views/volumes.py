@@ -1,4 +1,4 @@
-"""Defines the views of volumes and snapshots."""
+"""Defines the views of volumes, snapshots and the I/O load."""
 
 from collections.abc import Mapping
 from typing import ClassVar
@@ -383,3 +383,44 @@ class VolumeCounts(Record):
     """The number that are attached to a head."""
     detached: int
     """The number that are detached."""
+
+
+class Load(Record):
+    """The I/O of a volume, a disk or a node during one second."""
+
+    id: str
+    """The id of the volume, disk or node."""
+    name: str
+    """Its name; for a disk, its path."""
+    node: NodeId
+    """The node that has measured it."""
+    iops: int
+    """The completed reads and writes per second."""
+    rate_bytes: int
+    """The amount of data read and written per second."""
+    write_rate_bytes: int
+    """The written part of `rate_bytes`."""
+    latency_s: Duration | None
+    """The mean time that a request took; none if no request completed."""
+
+
+class ClusterLoad(Record):
+    """The current I/O load, highest first. What could not be measured is omitted."""
+
+    volumes: tuple[Load, ...] = ()
+    """The attached volumes, at most 5,000. A shared volume includes all its users."""
+    disks: tuple[Load, ...] = ()
+    """The enrolled disks, at most 5,000, including rebuilds, scrubs and zeroing."""
+    heads: tuple[Load, ...] = ()
+    """The total of each node's volumes."""
+    storage: tuple[Load, ...] = ()
+    """The total of each node's disks."""
+    unknown: tuple[str, ...] = ()
+    """A message for each node that has not measured its load."""
+
+
+class VolumesWithLoad(VolumeList, kw_only=True):
+    """A list of volumes, and the cluster's load."""
+
+    load: ClusterLoad
+    """The load, also of volumes that are not listed."""

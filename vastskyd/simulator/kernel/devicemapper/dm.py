@@ -101,7 +101,6 @@ class DmBlock(Block):
         self.uuid = uuid
         self.is_ours = uuid.startswith(UUID_PREFIX)
         self.table: Table = ErrorTable()
-        self.written_bytes = 0
         # For each program with a write in flight, the event that kills it.
         self.programs: dict[str, Callable[[], object]] = {}
         self._table_changed = Signal()
@@ -212,10 +211,11 @@ class DmBlock(Block):
         self.kernel.notify()
 
     async def submit(self, bio: Bio) -> object:
-        answer = await self._submit(bio)
-        if bio.op is Op.WRITE:
-            self.written_bytes += GRAIN_BYTES
-        return answer
+        self.io.begin(began_s := self.kernel.loop.time())
+        try:
+            return await self._submit(bio)
+        finally:
+            self.io.end(bio.op, began_s, self.kernel.loop.time())
 
     async def _submit(self, bio: Bio) -> object:
         if not 0 <= bio.grain * GRAIN_BYTES < self.size_bytes:
@@ -563,7 +563,7 @@ class FakeDm:
             block = self._kernel.find(device)
             if not isinstance(block, DmBlock):
                 raise DeviceError(f"{device} is not device-mapper's")
-            return block.written_bytes
+            return block.io.written_bytes
 
     async def remove(self, name: str) -> None:
         async with self._door.step("dm.remove"):
