@@ -46,6 +46,12 @@ def test_check_exits_like_a_monitoring_plugin(run: Run, problems: Callable[..., 
     assert run("status").exit_code == 0
 
 
+@pytest.mark.parametrize("more", ["--bogus", "--local", "--watch", "word"])
+def test_usage_error_of_a_check_is_unknown(more: str) -> None:
+    assert runner().invoke(main, ["status", "--check", more]).exit_code == 3
+    assert runner().invoke(main, ["status", more, "--bogus"]).exit_code == 2
+
+
 def test_check_is_critical_without_vastskyd(bus_address: str) -> None:
     done = runner().invoke(main, ["status", "--check"])
     assert done.exit_code == 2

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -176,3 +177,10 @@ async def test_unreadable_volume_is_not_formatted(tmp_path: Path) -> None:
 def test_man_page_lists_the_parameters() -> None:
     page = (Path(__file__).parents[2] / "docs/man/vastsky-csi.8.md").read_text()
     assert all(f"**{name}**" in page for name in (*arguments.OPTIONS, *arguments.LIMITS))
+
+
+def test_missing_dependency_names_the_extra() -> None:
+    program = "import sys; sys.modules['google'] = None; import vastskyd.drivers.csi.__main__"
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
+    assert (done.returncode, b"Traceback" in done.stderr) == (1, False)
+    assert b"pip install 'vastskyd[csi]'" in done.stderr

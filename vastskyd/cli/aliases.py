@@ -87,6 +87,7 @@ class Group(click.Group):
         if not (ctx.resilient_parsing or args[0].startswith("-") or self.get_command(ctx, args[0])):
             ctx.fail(f"unknown command {args[0]!r}{self._suggestion(ctx, args[0])}")
         _, command, rest = super().resolve_command(ctx, args)
+        ctx.meta["words"] = [each.partition("=")[0] for each in rest]  # see options.Option
         return command.name if command else None, command, rest
 
     def _expand(self, args: list[str]) -> list[str]:

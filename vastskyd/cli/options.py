@@ -1,5 +1,6 @@
 """Defines the option class, and the options and argument types that commands share."""
 
+import re
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
@@ -68,7 +69,21 @@ class Option(click.Option):
             value = [part.strip() for each in value for part in each.split(",")]
         if self.metavar in ("CLASS", "STATE") and isinstance(value, str):
             value = value.lower()
+        if not ctx.resilient_parsing and (doubt := self._doubt(ctx, value)):
+            say(f"warning: {self.opts[0]} {doubt}", err=True)
         return super().type_cast_value(ctx, value)
+
+    def _doubt(self, ctx: click.Context, value: Any) -> str:
+        """Describes a value whose released meaning is probably not the intended one."""
+        count = sum(word in self.opts for word in ctx.meta.get("words", ()))
+        if count > 1 and not (self.multiple or self.is_flag):
+            return f"is given {count} times, and only the last value counts"
+        if self.metavar == "LABEL" and isinstance(value, list) and "," in "".join(value):
+            return "takes one label, whose value includes the comma: repeat the option for several"
+        is_bare = self.metavar == "TIME" and re.fullmatch(r"[1-9]\d?", str(value))
+        if is_bare and "--timeout" not in self.opts:
+            return f"{value} means {value} seconds: add a unit, as in {value}m or {value}h"
+        return ""
 
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
         record = super().get_help_record(ctx)

@@ -55,7 +55,9 @@ def parse_duration_s(text: str) -> float:
     """
     spans = re.sub(r"^[\d.]+$", r"\g<0>s", _PERIODS.get(text.strip().lower(), text.strip()))
     if not (spans.isascii() and re.fullmatch(f"(?:{_SPAN})+", spans)):
-        raise InvalidError(f"{_quoted(text)!r} is not a duration", hint="write 30m, 1h or 2d")
+        is_long = re.search(r"(?i)month|year|annual|\d\s*(y|mo)", text[:_QUOTED_MAX])
+        hint = "write 30d for a month, or 365d for a year" if is_long else "write 30m, 1h or 2d"
+        raise InvalidError(f"{_quoted(text)!r} is not a duration", hint=hint)
     duration_s = sum(float(n) * _SECONDS[unit[0].lower()] for n, unit in re.findall(_SPAN, spans))
     if math.isinf(duration_s):
         raise InvalidError(f"{_quoted(text)} is too long", hint="write 30m, 1h or 2d")

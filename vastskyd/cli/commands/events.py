@@ -29,7 +29,13 @@ _TIME_WIDTH = len("2026-01-31 23:59:59")  # fixed, because later lines are not k
 def _since_s(ctx: click.Context, param: click.Parameter, value: str | None) -> float:
     with suppress(ValueError, OverflowError):
         return 0.0 if value is None else datetime.fromisoformat(value).timestamp()
-    return time.time() - duration_s(ctx, param, str(value).removesuffix(" ago"))
+    if (days := {"today": 0, "yesterday": 1}.get(str(value).lower())) is not None:
+        return datetime.fromordinal(datetime.now().toordinal() - days).timestamp()
+    try:
+        return time.time() - duration_s(ctx, param, str(value).removesuffix(" ago"))
+    except click.BadParameter as error:
+        error.message += "; or today, yesterday or `2026-12-24 18:00`"
+        raise
 
 
 @click.command()

@@ -25,7 +25,21 @@ _COLUMNS = (
 )  # fmt: skip
 
 
-@click.command()
+class _Plugin(click.Command):
+    """With --check, a usage error is UNKNOWN: a monitoring system shows status 2 as CRITICAL."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        is_check = "--check" in args
+        try:
+            if is_check and {"--watch", "--local"} & {*args} and not ctx.resilient_parsing:
+                ctx.fail("--check cannot be combined with --watch or --local")
+            return super().parse_args(ctx, args)
+        except click.UsageError as error:
+            error.exit_code = _CHECK_STATES.index("UNKNOWN") if is_check else error.exit_code
+            raise
+
+
+@click.command(cls=_Plugin)
 @option("--local", is_flag=True, help="Show this host's state without contacting the manager.")
 @option("--check", is_flag=True, help="Exit like a monitoring plugin: 0 OK, 1 warning, 2 critical"
         " or unreachable, 3 unknown.")  # fmt: skip
@@ -42,8 +56,6 @@ def status(watch: bool, local: bool, check: bool, as_json: bool) -> None:
 
     With --json: ClusterStatus; LocalView with --local.
     """
-    if check and (watch or local):
-        raise click.UsageError("--check cannot be combined with --watch or --local")
     if check:
         click.get_current_context().exit(_check(as_json))
     with connect() as client:

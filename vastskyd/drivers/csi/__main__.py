@@ -10,13 +10,18 @@ from pathlib import Path
 import click
 
 from vastskyd import __version__
-from vastskyd.drivers.csi.controller import Controller
-from vastskyd.drivers.csi.devices import Devices
-from vastskyd.drivers.csi.node import Node
-from vastskyd.drivers.csi.service import Service, log
 from vastskyd.drivers.local_host import ThreadedHost
 from vastskyd.model.errors import VastskyError
 from vastskyd.node.systemd import notify
+
+try:
+    from vastskyd.drivers.csi.controller import Controller
+    from vastskyd.drivers.csi.devices import Devices
+    from vastskyd.drivers.csi.node import Node
+    from vastskyd.drivers.csi.service import Service, log
+except ModuleNotFoundError as missing:
+    _HINT = "Install the package vastsky-csi, or run: pip install 'vastskyd[csi]'"
+    raise SystemExit(f"Error: missing Python package: {missing.name}\n{_HINT}") from None
 
 SOCKET = "/run/vastsky-csi/csi.sock"
 _RETRY_S = 2.0

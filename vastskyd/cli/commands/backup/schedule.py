@@ -1,6 +1,7 @@
 """Defines `vastskyctl backup schedule`."""
 
 import os
+import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -42,13 +43,22 @@ def keep_options(command: F) -> F:
     return command
 
 
+def _time_of_day(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
+    """Click callback that converts "Sun 2pm" to "Sun 14:00"."""
+    match = re.fullmatch(r"(?i)(.* )?(0?[1-9]|1[0-2])(:\d\d)? ?([ap])\.?m\.?", value or "")
+    if match is None:
+        return value
+    hour = int(match[2]) % 12 + 12 * (match[4] in "pP")
+    return f"{match[1] or ''}{hour:02}{match[3] or ':00'}"
+
+
 @click.command()
 @volumes_argument(required=False)
 @label_option
 @to_option
 @option("--every", "every_s", metavar="TIME", callback=optional_duration_s,
         help="The interval between backups, such as 6h or 1d; at least 5m.")  # fmt: skip
-@option("--at", field=requests.SetBackupSchedule.at, metavar="'[DAY] HH:MM'")
+@option("--at", field=requests.SetBackupSchedule.at, metavar="'[DAY] HH:MM'", callback=_time_of_day)
 @option("--time-zone", metavar="ZONE", help="The time zone of --at, such as Europe/Berlin.",
         default_text="this host's")  # fmt: skip
 @keep_options

@@ -11,6 +11,7 @@ from vastskyd.cli.output.text import say
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.serving import mount_point
+from vastskyd.model.units import MIB, SECTOR_BYTES
 
 
 def _size(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) -> tuple[bool, int]:
@@ -18,7 +19,10 @@ def _size(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) ->
     text = " ".join(value).strip()
     added = text.startswith("+")
     size = text.removeprefix("+").strip()
-    return added, size_bytes(ctx, param, (size,)) if value else 0
+    found = size_bytes(ctx, param, (size,)) if value else 0
+    if added and size[-1:].isdigit() and found < MIB and found % SECTOR_BYTES:
+        raise click.BadParameter(f"{text} means bytes: add a unit, as in +{size}G", ctx, param)
+    return added, found
 
 
 @click.command()

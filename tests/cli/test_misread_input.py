@@ -1,0 +1,55 @@
+"""Input that a person may mean differently is accepted, refused with an example, or warned of."""
+
+import pytest
+
+from tests.cli.conftest import Run
+from tests.dbus.fake_cluster import FakeCluster
+from vastskyd.model.api import requests
+
+
+@pytest.mark.parametrize(
+    ("command", "warning"),
+    [
+        ("volume set data --label env=prod,tier=db", "--label takes one label"),
+        ("volume list --label env=prod,tier=db", "--label takes one label"),
+        ("volume set data --label env=prod --label tier=db", ""),
+        ("volume list --head h1 --head=h2", "--head is given 2 times"),
+        ("node maintain store1 --duration 2", "--duration 2 means 2 seconds"),
+        ("node maintain store1 --duration 7200", ""),
+        ("events --since Yesterday", ""),
+        ("volume grow data +4096", ""),
+    ],
+)
+def test_released_meaning_is_kept_with_a_warning(run: Run, command: str, warning: str) -> None:
+    done = run(*command.split())
+    assert done.exit_code == 0, done.output
+    assert done.stderr.count("warning") == bool(warning)
+    assert warning in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("command", "example"),
+    [
+        ("volume grow data +10", "as in +10G"),
+        ("volume grow data +1.5", "as in +1.5G"),
+        ("volume set data --snapshot-every monthly", "30d for a month"),
+        ("backup schedule data --every 1y", "365d for a year"),
+        ("events --since monday", "or today, yesterday"),
+    ],
+)
+def test_refusal_has_a_fitting_example(
+    run: Run, cluster: FakeCluster, command: str, example: str
+) -> None:
+    done = run(*command.split())
+    assert (done.exit_code, example in " ".join(done.stderr.split())) == (2, True), done.output
+    assert not cluster.wanted
+
+
+@pytest.mark.parametrize(
+    ("typed", "sent"),
+    [("2pm", "14:00"), ("12 AM", "00:00"), ("Sun 12:30 p.m.", "Sun 12:30"), ("13pm", "13pm")],
+)
+def test_twelve_hour_clock(run: Run, cluster: FakeCluster, typed: str, sent: str) -> None:
+    run("backup", "schedule", "data", "--every", "7d", "--at", typed, "--time-zone", "UTC")
+    wanted = [each for each in cluster.wanted if isinstance(each, requests.SetBackupSchedule)]
+    assert {each.at for each in wanted} == {sent}
