@@ -34,8 +34,7 @@ def _since_s(ctx: click.Context, param: click.Parameter, value: str | None) -> f
     try:
         return time.time() - duration_s(ctx, param, str(value).removesuffix(" ago"))
     except click.BadParameter as error:
-        error.message += "; or today, yesterday or `2026-12-24 18:00`"
-        raise
+        raise click.BadParameter(f"{error.message}; or today, yesterday or a date") from None
 
 
 @click.command()

@@ -29,13 +29,15 @@ class _Plugin(click.Command):
     """With --check, a usage error is UNKNOWN: a monitoring system shows status 2 as CRITICAL."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        is_check = "--check" in args
+        is_check, as_json = "--check" in args, "--json" in args
         try:
             if is_check and {"--watch", "--local"} & {*args} and not ctx.resilient_parsing:
                 ctx.fail("--check cannot be combined with --watch or --local")
             return super().parse_args(ctx, args)
         except click.UsageError as error:
-            error.exit_code = _CHECK_STATES.index("UNKNOWN") if is_check else error.exit_code
+            if is_check:
+                say(f"VASTSKY UNKNOWN: {cell(error.format_message())}", err=as_json)
+                ctx.exit(_CHECK_STATES.index("UNKNOWN"))
             raise
 
 
