@@ -1,4 +1,4 @@
-// Dialogs that create or join a cluster, and choose its managers.
+// Dialogs that create, join or stop a cluster, and choose its managers.
 
 import * as api from "./api.js";
 import { ROOT, call } from "./dbus.js";
@@ -69,6 +69,21 @@ export function join() {
             notifySuccess(format(_("Joined cluster $0"), joined.cluster_name));
             refresh();
         },
+    });
+}
+
+export function stop() {
+    openDialog({
+        title: _("Stop the cluster"),
+        button: _("Stop"),
+        dangerous: true,
+        intro: () => [
+            h("p", null, _("All volumes and services go offline. Stop the programs that use them first, and wait for the job to finish before you shut the hosts down.")),
+            h("p", null, _("The cluster starts when all hosts have rebooted, or when you end the maintenance of one.")),
+        ],
+        request: () => ({ object: ROOT, member: "StopCluster" }),
+        command: () => ["cluster", "stop"],
+        success: () => _("The hosts can be shut down"),
     });
 }
 

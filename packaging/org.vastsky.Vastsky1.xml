@@ -615,6 +615,15 @@
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
       </arg>
     </method>
+    <method name="StopCluster">
+      <annotation name="org.gtk.GDBus.DocString" value="Takes all volumes offline for a shutdown. Errors: Conflict. polkit: org.vastsky.vastsky1.manage-nodes." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
     <method name="RenewCa">
       <annotation name="org.gtk.GDBus.DocString" value="Replaces the cluster's CA and its key. Existing join tokens become invalid. Errors: Busy. polkit: org.vastsky.vastsky1.manage-cluster." />
       <arg name="options" type="a{sv}" direction="in">
@@ -726,6 +735,15 @@
       <annotation name="org.gtk.GDBus.DocString" value="Puts the node into maintenance: its volumes move to standby heads, and its legs are not rebuilt elsewhere. The job completes when it is safe to shut the node down. Refused if it holds the only copy of a volume, unless force is set. Errors: Conflict, NotFound. polkit: org.vastsky.vastsky1.manage-nodes." />
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="for_s (d): The length of the maintenance window, at most 30 days. In seconds.&#10;empty (b): Move all of the node's data to other nodes first.&#10;force (b): Proceed even if the managers lose their majority, or the node holds the only copy of a volume. That volume is unavailable while the node is offline.&#10;until_back (b): End the maintenance when the node has gone offline and reconnected.&#10;shutting_down (b): Set by the node itself to announce that it is shutting down.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
+    <method name="Replace">
+      <annotation name="org.gtk.GDBus.DocString" value="Moves everything off the node, and removes it. Errors: Busy, Conflict, NotFound. polkit: org.vastsky.vastsky1.manage-nodes." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="successor (s): The node that takes them over where it can. By default, the cluster chooses.&#10;dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="job" type="o" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />

@@ -123,6 +123,19 @@ def test_wrong_password(volume, good):
     volume.check(good)
 
 
+@pytest.mark.long
+def test_password_is_changed_as_the_guide_says(volume, good):
+    new = volume.directory / "password"
+    new.write_text("another password")
+    for folder in volume.folder.iterdir():
+        restic(folder, "key", "passwd", "--new-password-file", new)
+    with pytest.raises(DeniedError, match="rejected the password"):
+        volume.target.initialize()
+    volume.use(replace(volume.access, password="another password"))
+    volume.target.initialize()
+    volume.check(good, volume.back_up())
+
+
 def test_unmounted_folder_stays_empty(volume, good):
     volume.folder.rename(volume.directory / "elsewhere")
     volume.folder.mkdir()

@@ -273,8 +273,6 @@ def test_status_includes_deleted_volumes(run: Run, cluster: FakeCluster) -> None
 def test_commands_name_their_effect_on_backups(run: Run, cluster: FakeCluster) -> None:
     cluster.volumes = (replace(VOLUMES[0], backups=(NIGHTLY,)),)
     assert "backup schedule data --off" in run("volume", "rename", "v1", "data").stderr
-    cluster.targets = (replace(NAS, head=""),)
-    assert "mount its folder" in run("node", "remove", "store2").stderr
 
 
 def test_completion(cluster: FakeCluster) -> None:

@@ -235,6 +235,8 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.EnrolDisk: JobKind.ENROL,
     requests.RetireDisk: JobKind.RETIRE,
     requests.MaintainNode: JobKind.MAINTAIN,
+    requests.ReplaceNode: JobKind.MAINTAIN,
+    requests.StopCluster: JobKind.MAINTAIN,
     requests.SetNode: JobKind.NODE,
     requests.Rebalance: JobKind.REBALANCE,
     requests.SetVolumeClass: JobKind.RELOCATE,

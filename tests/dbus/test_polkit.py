@@ -125,6 +125,8 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (NODE, "Remove", "a{sv}", [{}], "manage-nodes", STORE),
     (NODE, "Fail", "a{sv}", [{}], "manage-nodes", STORE),
     (NODE, "Maintain", "a{sv}", [{}], "manage-nodes", STORE),
+    (NODE, "Replace", "a{sv}", [{}], "manage-nodes", STORE),
+    (ROOT, "StopCluster", "a{sv}", [{}], "manage-nodes", {}),
     (NODE, "Configure", "a{sv}", [{}], "manage-nodes", STORE),
     (NODE, "Resume", "a{sv}", [{}], "manage-nodes", STORE),
     (VOLUME, "Attach", "sa{sv}", ["m1", {}], "attach-volume", DATA),

@@ -93,6 +93,7 @@ NEED_CONTENTS = """
 WITHOUT_VOLUMES = """
     add_backup_target add_store_key add_store_set cancel_job create_share create_store create_token
     create_volume delete_backup delete_store enrol_disk fail_disk fail_node maintain_node rebalance
+    replace_node stop_cluster
     remove_backup_target remove_node remove_store_key remove_store_set renew_ca restore_backup
     resume_node retire_disk set_cluster_cache set_cluster_copies set_cluster_transport
     set_copies_apart set_disk_class set_key set_managers set_node set_storage_trust set_store

@@ -28,7 +28,7 @@ METHODS_BY_ANSWER = {
         remove_share_user remove_store_key remove_store_set restore_backup retire_disk scrub_volume
         set_copies set_layout set_managers set_share set_share_password set_store set_store_spread
         set_node set_store_weight set_volume_class share_volume verify_backups
-        promote_volume set_volume update_standby
+        promote_volume replace_node set_volume stop_cluster update_standby
     """,
     "NodeList": "list_nodes",
     "ObjectVersionList": "locate_object",

@@ -360,10 +360,7 @@ MUTANTS = (
         "failover-to-a-head-that-is-away",
         "a volume fails over to an unreachable standby head",
         _MOVING,
-        (
-            "head != current and status.online and",
-            "head != current and",
-        ),
+        ("node.maintenance is None and status.online", "node.maintenance is None"),
         f"{_MOVES}::test_failover_chooses_an_online_head",
     ),
 )

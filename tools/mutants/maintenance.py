@@ -7,6 +7,8 @@ _COMMAND = "vastskyd/manager/commands/maintenance.py"
 _REDUNDANCY = "vastskyd/manager/rules/legs/redundancy.py"
 _MOVING = "vastskyd/manager/rules/attachment/attach.py"
 _TESTS = "tests/sim/test_maintenance.py"
+_STOP = "tests/sim/test_cluster_stop.py"
+_REPLACEMENT = "tests/sim/test_host_replacement.py"
 _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_written_to"
 
 MUTANTS = (
@@ -71,5 +73,33 @@ MUTANTS = (
         "vastskyd/peers/hello.py",
         ("await check(peer)", "pass"),
         "tests/peers/test_hub.py::test_a_second_machine_does_not_displace_a_working_session[another]",
+    ),
+    mutant(
+        "stopped-volumes-are-attached",
+        "volumes run while the hosts of a stopped cluster go down and come up",
+        "vastskyd/manager/rules/attachment/states.py",
+        ("if stopped_nodes(context):", "if False:"),
+        f"{_STOP}::test_volume_in_use_fails_the_stop_until_it_is_closed",
+    ),
+    mutant(
+        "cluster-starts-with-its-first-host",
+        "volumes start without the legs of the hosts that boot later",
+        "vastskyd/manager/rules/hosts/maintenance.py",
+        ("if all(_has_rebooted(", "if any(_has_rebooted("),
+        f"{_STOP}::test_hosts_start_in_any_order_without_a_resync[1-123-123]",
+    ),
+    mutant(
+        "replaced-host-loses-a-volume-in-use",
+        "a restart of vastskyd on a host that is being replaced kills its programs",
+        _MOVING,
+        ("old and (old.lost or context.node_status[old.id].online)", "old"),
+        f"{_REPLACEMENT}::test_short_outage_does_not_take_a_volume_from_its_programs",
+    ),
+    mutant(
+        "only-manager-leaves-an-offline-host",
+        "a host that was offline knows none of the managers",
+        "vastskyd/manager/commands/replacement.py",
+        ("if all(context.node_status[each].online", "if any(context.node_status[each].online"),
+        f"{_REPLACEMENT}::test_only_manager_stays_until_all_hosts_know_its_successor",
     ),
 )

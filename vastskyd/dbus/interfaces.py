@@ -166,6 +166,10 @@ MANAGER = Interface(
             raises=(ConflictError, NotFoundError),
         ),
         Method(
+            "StopCluster", requests.StopCluster, "Takes all volumes offline for a shutdown.",
+            Action.MANAGE_NODES, raises=(ConflictError,),
+        ),
+        Method(
             "RenewCa", requests.RenewCa,
             "Replaces the cluster's CA and its key. Existing join tokens become invalid.",
             Action.MANAGE_CLUSTER,
@@ -245,6 +249,10 @@ NODE = Interface(
             " Refused if it holds the only copy of a volume, unless force is set.",
             Action.MANAGE_NODES, target=("node",),
             raises=(ConflictError, NotFoundError),
+        ),
+        Method(
+            "Replace", requests.ReplaceNode, "Moves everything off the node, and removes it.",
+            Action.MANAGE_NODES, target=("node",), raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "Configure", requests.SetNode, "Changes the node's rack or roles.",

@@ -6,6 +6,7 @@ from typing import Final
 from vastskyd.manager.commands import jobs
 from vastskyd.manager.commands.managers import cancel_change
 from vastskyd.manager.commands.nodes import follow_node, node_progress
+from vastskyd.manager.commands.replacement import follow_replacement
 from vastskyd.manager.derived import job_progress as progress
 from vastskyd.manager.derived.job_progress import of_volume
 from vastskyd.manager.rules.attachment.states import refuse_detach
@@ -15,6 +16,7 @@ from vastskyd.manager.rules.hosts.disk_retirement import (
     retirement_obstacle,
     retirement_progress,
 )
+from vastskyd.manager.rules.hosts.maintenance import maintenance_progress
 from vastskyd.manager.rules.hosts.managers import change_progress
 from vastskyd.manager.rules.legs.balance import cancel_moves
 from vastskyd.manager.rules.pools.growth import follow_growth
@@ -48,7 +50,8 @@ JOB_TYPES: Final[Mapping[JobKind, JobType[PlanningContext]]] = {
     JobKind.CLONE: JobType(of_volume(progress.copy_progress)),
     JobKind.NODE: JobType(node_progress, follow=follow_node),
     JobKind.MAINTAIN: JobType(
-        progress.maintain_progress, jobs.cancel_maintenance, obstacle=progress.maintenance_obstacle
+        maintenance_progress, jobs.cancel_maintenance, follow_replacement,
+        obstacle=progress.maintenance_obstacle,
     ),
     JobKind.MANAGE: JobType(lambda context, _: (0, change_progress(context)), cancel_change),
-}
+}  # fmt: skip

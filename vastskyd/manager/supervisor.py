@@ -343,6 +343,8 @@ class ManagerSupervisor:
         return joined
 
     async def route(self, peer: NodeId, request: Record) -> Record:
+        if isinstance(request, requests.ShowJob):  # a host may wait for the job that removes it
+            return await self._current.execute(request)
         is_privileged = needs_trust(peer, request)
         if not (is_privileged or isinstance(request, _RECOVERY)):
             return await self._current.route(peer, request)

@@ -1,7 +1,6 @@
 """Defines the commands of `vastskyctl node`."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import click
@@ -23,17 +22,12 @@ from vastskyd.cli.options import (
 from vastskyd.cli.output.disk import short_name
 from vastskyd.cli.output.node import node_state
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import (
-    paint,
-    print_properties,
-    say,
-)
+from vastskyd.cli.output.text import paint, print_properties, say
 from vastskyd.cli.output.volume import health
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.backups import lost_head_note
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.errors import ConflictError, VastskyError
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -184,13 +178,28 @@ def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
     changes = options.apply_each({name: requests.RemoveNode(node=NodeId(name)) for name in names})
     with connect() as client:
         change_each(client, changes, "remove", "removed", as_json=as_json)
-        if not (options.dry_run or as_json):
-            with suppress(VastskyError):  # this host may be one of them
-                for each in client.ask(
-                    requests.ListBackupTargets(), views.BackupTargetList
-                ).targets:
-                    if each.url.startswith("/") and not each.head:
-                        say(lost_head_note(each.name, each.url), err=True)
+
+
+@node.command()
+@click.argument("name", metavar="NODE", callback=not_empty, shell_complete=node_names)
+@option("--with", "successor", field=requests.ReplaceNode.successor, metavar="NODE",
+        callback=not_empty, shell_complete=node_names)  # fmt: skip
+@job_options
+def replace(name: str, successor: str | None, options: RequestOptions, **output: bool) -> None:
+    """Move everything off a node, and remove it.
+
+    Its legs, services, idle attachments, standby entries and manager role go to other nodes, and
+    its disks are wiped. The node may be dead. What cannot move is named; repeat the command then.
+
+    \b
+    Example:
+      vastskyctl node replace store3 --with store4
+
+    With --json: Job.
+    """
+    request = requests.ReplaceNode(node=NodeId(name), successor=successor or "")
+    with connect() as client:
+        start_job(client, options.apply(request), **output)
 
 
 @node.command()

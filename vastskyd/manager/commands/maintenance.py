@@ -4,12 +4,12 @@ import msgspec
 
 from vastskyd.manager.rules.hosts.maintenance import bytes_on, end_maintenance
 from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
-from vastskyd.manager.state.absences import is_released
+from vastskyd.manager.state.absences import is_released, stopped_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster
-from vastskyd.model.api.requests import MaintainNode, ResumeNode
+from vastskyd.model.api.requests import MaintainNode, ResumeNode, StopCluster
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
+from vastskyd.model.cluster.maintenance import DEPARTURE_S, NEVER_S, Maintenance
 from vastskyd.model.cluster.records import Node, Severity
 from vastskyd.model.errors import CancelledError, ConflictError, InvalidError
 from vastskyd.model.state.capabilities import Capability
@@ -27,6 +27,8 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
             f"maintenance cannot last {request.for_s:g} s",
             hint=f"at most {format_duration(MAINTENANCE_MAX_S)}, which you can extend later",
         )
+    if not request.shutting_down:
+        check_not_held(node)
     if request.empty and only_copies(context, node):
         check_cluster(context, Capability.LAYOUT_CHANGES, "moving a single copy")
     if not (request.empty or request.force or request.shutting_down):
@@ -79,14 +81,45 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
     context.event(Severity.INFO, "maintenance", node.id, message)
 
 
+def stop_cluster(context: PlanningContext, _request: StopCluster) -> Job:
+    """Stops all hosts that are not dead. The job belongs to the maintenance of the leader."""
+    for node in [each for each in context.records.nodes.values() if not context.is_dead(each.id)]:
+        boot_id = report.boot_id if (report := context.node_status[node.id].report) else ""
+        plan = Maintenance(until_s=NEVER_S, forced=True, stopped=True, boot_id=boot_id)
+        hold_node(context, node, plan)
+    cluster = context.records.the_cluster()
+    return context.ensure_job(JobKind.MAINTAIN, cluster.manager, cluster.name)
+
+
+def hold_node(context: PlanningContext, node: Node, plan: Maintenance) -> None:
+    """Starts or repeats the maintenance of a stop or a replacement, which cancels any other."""
+    check_cluster(context, Capability.HOST_PROCEDURES)
+    old = node.maintenance
+    if old is None or (old.stopped, old.replacing) != (plan.stopped, plan.replacing):
+        _resume(context, node)
+        what = "is stopped with the cluster" if plan.stopped else "is being replaced"
+        context.event(Severity.INFO, "maintenance", node.id, f"node {node.id} {what}")
+    context.records.put(msgspec.structs.replace(node, maintenance=plan))
+
+
+def check_not_held(node: Node, *, may_be_replaced: bool = False) -> None:
+    if (plan := node.maintenance) and (plan.stopped or (plan.replacing and not may_be_replaced)):
+        what = "the cluster is stopped" if plan.stopped else f"{node.id} is being replaced"
+        raise ConflictError(what, hint=f"to end that: `vastskyctl node resume {node.id}`")
+
+
 def resume_node(context: PlanningContext, request: ResumeNode) -> None:
-    """Ends the node's maintenance, if any. A node that is still offline gets the usual rebuild
-    delay to return."""
-    node = context.records.node(request.node)
+    """Ends the node's maintenance, if any, and starts a stopped cluster. A node that is still
+    offline gets the usual rebuild delay to return."""
+    named, stopped = context.records.node(request.node), stopped_nodes(context)
+    for node in stopped if named in stopped else [named]:
+        _resume(context, node)
+
+
+def _resume(context: PlanningContext, node: Node) -> None:
     if node.maintenance is None:
         return
-    for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
-        context.fail_job(job, CancelledError("the node was resumed"))
+    context.fail_jobs(node.id, CancelledError("the node was resumed"), JobKind.MAINTAIN)
     if context.node_status[node.id].online:
         end_maintenance(context, node, "it was resumed")
     elif not node.maintenance.until_back:

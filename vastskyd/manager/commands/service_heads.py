@@ -9,6 +9,7 @@ import ipaddress
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.settings import standby_heads
 from vastskyd.manager.commands.volumes import check_attachable
+from vastskyd.manager.rules.attachment.attach import can_take_over
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.records import Node, Role, Volume
 from vastskyd.model.errors import ConflictError, InvalidError
@@ -60,7 +61,7 @@ def _ranked(context: PlanningContext, volume: Volume) -> list[Node]:
     return sorted(
         (node for node in context.records.nodes.values() if Role.HEAD in node.roles),
         key=lambda node: (
-            not _is_ready(context, node, volume),
+            not can_take_over(context, volume, node.id),
             not context.node_status[node.id].online,
             node.id not in volume.standby,
             not _is_in_network(context, node, volume),
@@ -76,7 +77,7 @@ def _best(
     """Returns the best head, if possible one that the user did not name as a standby."""
     if not ranked:
         raise ConflictError("no node has the head role", hint=HEAD_ROLE_HINT)
-    ready = (node for node in ranked if _is_ready(context, node, volume))
+    ready = (node for node in ranked if can_take_over(context, volume, node.id))
     return next((node for node in ready if node.id not in standby), ranked[0])
 
 
@@ -93,11 +94,6 @@ def _spare(
         and (_is_in_network(context, node, volume) or not _is_in_network(context, head, volume))
     )
     return tuple(suitable)[:_CHOSEN_STANDBYS]
-
-
-def _is_ready(context: PlanningContext, node: Node, volume: Volume) -> bool:
-    status = context.node_status[node.id]
-    return status.online and node.maintenance is None and status.can_serve(volume)
 
 
 def _is_in_network(context: PlanningContext, node: Node, volume: Volume) -> bool:

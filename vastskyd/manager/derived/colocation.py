@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from enum import StrEnum
 
-from vastskyd.manager.rules.legs.migration import place_farther_apart, shares_hardware
+from vastskyd.manager.rules.legs.migration import listed, place_farther_apart, shares_hardware
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import is_attached
 from vastskyd.manager.state.space.leg_placement import host_shortage
@@ -59,7 +59,7 @@ def _shared_hosts(
     spaces = context.free_spaces()
     outlooks = [(volume, _outlook(context, volume, spaces)) for volume in together]
     return [
-        f"the legs of {_names(volumes)} share hosts{outlook}"
+        f"the legs of {listed(volumes)} share hosts{outlook}"
         for outlook in dict.fromkeys((*Outlook, *(its for _, its in outlooks)))
         if (volumes := [volume for volume, its in outlooks if its == outlook])
     ]
@@ -91,8 +91,4 @@ def _shared_drives(context: PlanningContext, copied: list[Volume]) -> list[str]:
     sharing = [volume for volume in copied if _overlaps(context, volume)[1]]
     if not sharing:
         return []
-    return [f"legs of {_names(sharing)} are in files on one drive: they are lost with it"]
-
-
-def _names(volumes: list[Volume]) -> str:
-    return ", ".join(sorted({volume.name for volume in volumes}))
+    return [f"legs of {listed(sharing)} are in files on one drive: they are lost with it"]

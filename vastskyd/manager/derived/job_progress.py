@@ -12,12 +12,11 @@ import msgspec
 from vastskyd.manager.derived.uses import shared_job_progress
 from vastskyd.manager.rules.attachment.attach import is_interrupted
 from vastskyd.manager.rules.attachment.states import awaited_source, fenced_legs
-from vastskyd.manager.rules.hosts.maintenance import maintenance_progress
 from vastskyd.manager.rules.hosts.switch_off import legs_of, obstacles
 from vastskyd.manager.rules.legs.balance import moves_of
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.legs.scrub import scrub_progress
-from vastskyd.manager.state.absences import waiting_for_disks, waiting_for_nodes
+from vastskyd.manager.state.absences import stopped_nodes, waiting_for_disks, waiting_for_nodes
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import Progress
@@ -30,7 +29,7 @@ from vastskyd.model.cluster.disks import Extent, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.pools import snapshot_obstacle
 from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
-from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 from vastskyd.model.record import Record
 from vastskyd.model.state.quorum import recovery_set
 from vastskyd.model.state.reported_state import ExtentCondition, LegCondition
@@ -179,6 +178,8 @@ def head_obstacle(context: PlanningContext, volume: Volume) -> str:
         return unreachable
     detail = f": {status.message}" if status is not None and status.message else ""
     match attachment.state:
+        case AttachmentState.FENCING if stopped_nodes(context):
+            return "the cluster is stopped: its hosts are in maintenance until all have rebooted"
         case AttachmentState.FENCING:
             return _fencing(context, volume, attachment.epoch)
         case AttachmentState.DETACHING | AttachmentState.UNFENCED:
@@ -348,11 +349,6 @@ def enrol_progress(context: PlanningContext, job: Job) -> Progress:
         return 0, ""
     writing = f"waiting for {disk.node} to check the disk and write its metadata"
     return 0, waiting_for_nodes(context, [disk.node]) or writing
-
-
-def maintain_progress(context: PlanningContext, job: Job) -> Progress:
-    done_bytes, message = maintenance_progress(context, job)
-    return done_bytes, waiting_for_nodes(context, [NodeId(job.subject)]) or message
 
 
 def maintenance_obstacle(context: PlanningContext, job: Job) -> str:

@@ -1,11 +1,11 @@
 """Writes notes for `status` while hosts run different releases of vastskyd."""
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.ids import NodeId
 
 # Release 0.2.0 does not report its version.
 _UNREPORTED = "0.2.0"
-_NODES_NAMED_MAX = 5
 
 
 def version_of(context: PlanningContext, node: NodeId) -> str:
@@ -22,13 +22,5 @@ def version_notes(context: PlanningContext) -> tuple[str, ...]:
             by_version.setdefault(version, []).append(node)
     if len(by_version) < 2:
         return ()
-    releases = "; ".join(
-        f"{version} on {_names(by_version[version])}" for version in sorted(by_version)
-    )
+    releases = "; ".join(f"{v} on {list_names(ids, 5)}" for v, ids in sorted(by_version.items()))
     return (f"an upgrade of vastskyd is not finished: {releases}",)
-
-
-def _names(nodes: list[NodeId]) -> str:
-    named = ", ".join(nodes[:_NODES_NAMED_MAX])
-    more = len(nodes) - _NODES_NAMED_MAX
-    return f"{named} and {more} more" if more > 0 else named

@@ -63,6 +63,11 @@ def is_released(context: PlanningContext, node: Node) -> bool:
     return node.maintenance.released or not waits or not context.node_status[node.id].online
 
 
+def stopped_nodes(context: PlanningContext) -> list[Node]:
+    """Returns the nodes that have stopped with the cluster; none while it runs."""
+    return [n for n in context.records.nodes.values() if n.maintenance and n.maintenance.stopped]
+
+
 def describe_absences(context: PlanningContext, nodes: list[NodeId]) -> str:
     """Returns a clause such as "s1 is in maintenance and s2 is unreachable"."""
     planned = _in_maintenance(context, nodes)

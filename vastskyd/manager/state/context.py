@@ -240,6 +240,11 @@ class PlanningContext(msgspec.Struct, frozen=True):
             self.records.delete(old)
         return job
 
+    def ensure_job(self, kind: JobKind, subject: str, about: str, total_bytes: int = 0) -> Job:
+        """Returns the subject's running job of this kind, which is started if there is none."""
+        jobs = self.running_jobs(kind, subject=subject)
+        return jobs[0] if jobs else self.start_job(kind, subject, about, total_bytes)
+
     def end_job(self, job: Job, message: str) -> None:
         """Marks the job as done."""
         self.records.put(
@@ -264,6 +269,10 @@ class PlanningContext(msgspec.Struct, frozen=True):
                 hint=error.hint[:TEXT_LENGTH_MAX],
             )
         )
+
+    def fail_jobs(self, subject: str, error: VastskyError, *kinds: JobKind) -> None:
+        for job in self.running_jobs(*kinds, subject=subject):
+            self.fail_job(job, error)
 
     def instant_job(self, kind: JobKind, subject: str, about: str, message: str) -> Job:
         """Records a job that is done already, for a request that leaves nothing to wait for."""

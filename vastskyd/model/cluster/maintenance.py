@@ -3,11 +3,12 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
-from vastskyd.model.ids import VolumeId
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 
 SHUTDOWN_S = 1800.0  # a server with a lot of memory takes minutes to reboot
 DEPARTURE_S = 30.0  # longer than vastskyd may take to stop
+NEVER_S = 1e10  # in the year 2286
 
 
 class Maintenance(SparseRecord):
@@ -18,7 +19,7 @@ class Maintenance(SparseRecord):
         "shutting_down": 2,
         "life": 2,
         "began_offline": 3,
-        "departs_until_s": 4,
+        **dict.fromkeys(("departs_until_s", "stopped", "replacing", "successor", "manager"), 4),
     }
 
     until_s: PointInTime
@@ -46,6 +47,13 @@ class Maintenance(SparseRecord):
     """The node had yet to connect to a new manager when the maintenance began."""
     departs_until_s: PointInTime = 0.0
     """While this is set, the host is shutting down, and heads drop its legs."""
+    stopped: bool = False
+    """The cluster is stopped until all nodes with this flag have rebooted."""
+    replacing: bool = False
+    """The node is emptied and removed. Its duties go to `successor` if that is set."""
+    successor: NodeId | None = None
+    manager: NodeId | None = None
+    """The node that becomes the only manager in its place."""
 
 
 def is_departing(plan: Maintenance | None) -> bool:

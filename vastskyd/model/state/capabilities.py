@@ -284,6 +284,7 @@ class Capability(Enum):
         roles=(Role.MANAGER,),
         volumes=lambda volume: volume.protected,
     )
+    HOST_PROCEDURES = Row("replacing a node, or stopping the cluster,", "0.6.0", Scope.MANAGERS)
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

@@ -415,6 +415,4 @@ def promote_volume(context: PlanningContext, request: requests.PromoteVolume) ->
         context.records.put(msgspec.structs.replace(task, again=False))
     elif task:
         fail_task(context, task, CancelledError(f"volume {volume.name} was promoted"))
-    for job in context.running_jobs(JobKind.PROMOTE, subject=volume.id):
-        return job
-    return context.start_job(JobKind.PROMOTE, volume.id, volume.name)
+    return context.ensure_job(JobKind.PROMOTE, volume.id, volume.name)

@@ -195,8 +195,7 @@ def _detach(context: PlanningContext, volume: Volume, *, complete: bool) -> None
 
 
 def _delete(context: PlanningContext, volume: Volume) -> None:
-    for job in context.running_jobs(*JobKind, subject=volume.id):
-        context.fail_job(job, ConflictError(f"volume {volume.name} was deleted"))
+    context.fail_jobs(volume.id, ConflictError(f"volume {volume.name} was deleted"), *JobKind)
     drop_volume(context, volume)
     message = f"volume {volume.name} is deleted, because its restore did not complete"
     context.event(Severity.INFO, "volume-deleted", volume.id, message)

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 import msgspec
 
 from vastskyd.manager.features.objects.state import store_of
+from vastskyd.manager.rules.attachment.detached_repair import ready_heads
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.cluster.backups import (
@@ -17,7 +18,7 @@ from vastskyd.model.cluster.backups import (
     Work,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Role, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import InvalidError, NotFoundError
 from vastskyd.model.ids import NodeId, VolumeId, is_volume_id
 from vastskyd.model.state.backup_state import RunStatus
@@ -238,15 +239,7 @@ def run_status(context: PlanningContext, task: BackupTask) -> RunStatus | None:
 def usable_heads(context: PlanningContext, target: str) -> list[NodeId]:
     """Returns the heads that can work on the target now. If it is a folder, which other heads may
     lack, and the head that opened it is usable, that is the only one."""
-    heads = [
-        node.id
-        for node in context.records.nodes.values()
-        if Role.HEAD in node.roles
-        and node.maintenance is None
-        and context.node_status[node.id].online
-        and context.node_status[node.id].fresh
-        and context.node_status[node.id].has(Capability.BACKUPS)
-    ]
+    heads = [h for h in ready_heads(context) if context.node_status[h].has(Capability.BACKUPS)]
     known = context.records.backup_targets.get(target)
     if known is not None and known.access.url.startswith("/") and known.head in heads:
         return [known.head]

@@ -39,17 +39,12 @@ from vastskyd.model.ids import VolumeId
 def start_store_job(context: PlanningContext, store: Store, volume: Volume | None = None) -> Job:
     """Returns the job that ends when the running gateways use the store's settings, and the new set
     on `volume` accepts files."""
-    subject = store.id if volume is None else volume.id
-    for job in context.running_jobs(JobKind.STORE, subject=subject):
-        return job
-    return context.start_job(JobKind.STORE, subject, store.name if volume is None else volume.name)
+    return context.ensure_job(JobKind.STORE, (volume or store).id, (volume or store).name)
 
 
 def start_revocation(context: PlanningContext, store: Store) -> Job:
     """Like `start_store_job`, but the job fails if a gateway may still have the former settings."""
-    for job in context.running_jobs(JobKind.REVOKE, subject=store.id):
-        return job
-    return context.start_job(JobKind.REVOKE, store.id, store.name)
+    return context.ensure_job(JobKind.REVOKE, store.id, store.name)
 
 
 def attach_new_part(context: PlanningContext, volume: Volume) -> None:

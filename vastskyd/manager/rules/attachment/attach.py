@@ -12,6 +12,7 @@ from vastskyd.model.cluster.records import (
     HEAD_HAS_VOLUME,
     Attachment,
     AttachmentState,
+    Role,
     Severity,
     Transport,
     Volume,
@@ -36,13 +37,11 @@ def attach_on(
     old = volume.user_attachment()
     if old is not None and old.head != head:
         message = f"volume {volume.name} moves from {old.head}, {why}, to {head}"
-        for job in context.running_jobs(JobKind.ATTACH, JobKind.DETACH, subject=volume.id):
-            context.fail_job(job, ConflictError(message))
+        context.fail_jobs(volume.id, ConflictError(message), JobKind.ATTACH, JobKind.DETACH)
         context.event(Severity.WARNING, "head-fenced", volume.id, message)
     begin_attachment(context, volume, head, forced=forced)
-    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
-        return job  # it was started while another head repaired the volume
-    return context.start_job(JobKind.ATTACH, volume.id, volume.name)
+    # A job may have been started while another head repaired the volume.
+    return context.ensure_job(JobKind.ATTACH, volume.id, volume.name)
 
 
 def begin_attachment(
@@ -195,16 +194,28 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
 
 def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
     """Returns the first of the volume's standby heads that is online and can serve it, or None.
-    The users of a shared volume come first."""
-    current = None if volume.attachment is None else volume.attachment.head
-    for head in (*staying_users(volume), *volume.standby):
-        status = context.node_status[head]
-        known = context.records.nodes.get(head)
-        if known is None or known.maintenance is not None:
-            continue
-        if head != current and status.online and status.can_serve(volume):
-            return head
-    return None
+    The users of a shared volume come first. Any head may succeed one that is being replaced,
+    except during an outage that its programs may survive."""
+    old = context.records.nodes.get(volume.attachment.head) if volume.attachment else None
+    heads = [*staying_users(volume), *volume.standby]
+    plan = old.maintenance if old and (old.lost or context.node_status[old.id].online) else None
+    heads = successors(context, volume, plan.successor) if plan and plan.replacing else heads
+    others = (head for head in heads if old is None or head != old.id)
+    return next((head for head in others if can_take_over(context, volume, head)), None)
+
+
+def successors(context: PlanningContext, volume: Volume, first: NodeId | None) -> list[NodeId]:
+    """Returns all heads that can take the volume over, the best first."""
+    attached = context.records.indexes.attached_on
+    others = sorted(context.records.nodes, key=lambda node: (len(attached.get(node, ())), node))
+    heads = (first, *staying_users(volume), *volume.standby, *others)
+    return [head for head in heads if head and can_take_over(context, volume, head)]
+
+
+def can_take_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
+    node, status = context.records.nodes.get(head), context.node_status[head]
+    is_ready = node and Role.HEAD in node.roles and node.maintenance is None and status.online
+    return bool(is_ready and status.can_serve(volume))
 
 
 def fail_over(context: PlanningContext) -> None:

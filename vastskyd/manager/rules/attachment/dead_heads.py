@@ -35,8 +35,7 @@ def fence_blocking_heads(context: PlanningContext) -> None:
         # Otherwise it may be the manager that is cut off.
         if all(leg_status.is_readable(context, s) for s in leg_status.required_segments(volume)):
             message = f"volume {volume.name} is taken from {on.head}: other work waits for it"
-            for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
-                context.fail_job(job, ConflictError(message))
+            context.fail_jobs(volume.id, ConflictError(message), JobKind.ATTACH)
             context.event(Severity.WARNING, "head-fenced", volume.id, message)
             last = volume.attachment and msgspec.structs.replace(volume.attachment, then=None)
             context.records.put(unused := msgspec.structs.replace(volume, uses=(), attachment=last))

@@ -202,7 +202,7 @@ def repair_note(context: PlanningContext, volume: Volume) -> str:
         what = f"read by {readers_of(volume)}" if has_readers(volume) else "being repaired"
         what = "a leg is being moved" if has_marks(volume) else what
         return f"{what} on {on.head}"
-    if on is None and RepairCheck(context).needs_repair(volume) and not any(_heads(context)):
+    if on is None and RepairCheck(context).needs_repair(volume) and not any(ready_heads(context)):
         return "it will be repaired once a head is online"
     return ""
 
@@ -257,7 +257,7 @@ def _is_paused(context: PlanningContext, volume: VolumeId) -> bool:
     return False
 
 
-def _heads(context: PlanningContext) -> Iterator[NodeId]:
+def ready_heads(context: PlanningContext) -> Iterator[NodeId]:
     for node in context.records.nodes.values():
         status = context.node_status[node.id]
         if Role.HEAD not in node.roles or node.unseen or node.maintenance is not None:
@@ -272,7 +272,7 @@ def _choose_head(
     """Returns the online head with the fewest volumes. The head where the last repair failed is
     chosen only if there is no other. A backup needs the head that is reserved for it."""
     if (source := volume.backup_source) is not None and source.head != excluded:
-        return source.head if source.head in _heads(context) else None
+        return source.head if source.head in ready_heads(context) else None
     has = context.records.indexes.attached_on
     # Moves can take hours, and must not keep a repair from starting.
     is_move = has_marks(volume)
@@ -281,7 +281,7 @@ def _choose_head(
     failed, _ = context.condition_timers.get((volume.id, _FAILED_ON), ("", 0.0))
     free = [
         head
-        for head in _heads(context)
+        for head in ready_heads(context)
         if head != excluded
         and mends[head] < REPAIRS_MAX
         and context.node_status[head].can_use(volume)

@@ -70,6 +70,5 @@ def fall_back(context: PlanningContext, volume: Volume, failed: Attachment) -> N
 
 
 def _fail(context: PlanningContext, volume: Volume, error: VastskyError) -> None:
-    for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
-        context.fail_job(job, error)
+    context.fail_jobs(volume.id, error, JobKind.ATTACH)
     context.event(Severity.WARNING, "move-failed", volume.id, error.message)

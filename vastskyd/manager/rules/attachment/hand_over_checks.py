@@ -1,6 +1,6 @@
 """Decides whether the head of a shared volume can change now."""
 
-from vastskyd.manager.rules.attachment.attach import is_interrupted
+from vastskyd.manager.rules.attachment.attach import can_take_over, is_interrupted
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import leg_statuses, reachable, required_segments
 from vastskyd.manager.state.pools import pool_report
@@ -11,11 +11,6 @@ from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.quorum import recovery_quorum, recovery_set
 from vastskyd.model.state.reported_state import LegCondition
-
-
-def can_take_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
-    node, status = context.records.nodes.get(head), context.node_status[head]
-    return bool(node and node.maintenance is None and status.online and status.can_serve(volume))
 
 
 def hand_over_obstacle(context: PlanningContext, volume: Volume, target: NodeId) -> str:

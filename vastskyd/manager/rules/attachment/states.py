@@ -7,6 +7,7 @@ import msgspec
 from vastskyd.manager.rules.attachment.attach import (
     attach_on,
     begin_detach,
+    can_take_over,
     is_interrupted,
     next_standby,
     with_boot_id,
@@ -18,8 +19,8 @@ from vastskyd.manager.rules.attachment.hand_over import (
     fall_back,
     refuse_hand_over,
 )
-from vastskyd.manager.rules.hosts.maintenance import keep_in_use
-from vastskyd.manager.state.absences import is_restarting
+from vastskyd.manager.rules.hosts.maintenance import keep_on
+from vastskyd.manager.state.absences import is_restarting, stopped_nodes
 from vastskyd.manager.state.clones import (
     has_readers,
     is_on_source,
@@ -236,6 +237,8 @@ def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Att
 
 def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
     """Lets the new head assemble the volume once the old one is fenced."""
+    if stopped_nodes(context):
+        return
     head = context.node_status[attachment.head]
     # A head that rebooted into a kernel without the alignment check keeps its volumes.
     lacking = head.lacks_for(volume, Role.HEAD, repair=True)
@@ -484,7 +487,7 @@ def _detaching(context: PlanningContext, volume: Volume, attachment: Attachment)
         if is_moving and volume.shared:
             refuse_hand_over(context, volume, users)
         if not jobs:
-            keep_in_use(context, volume, users)
+            keep_on(context, attachment.head, volume, users)
         for job in jobs:
             why = f"volume {volume.name} is in use: {users}"[:TEXT_LENGTH_MAX]
             context.records.put(msgspec.structs.replace(job, message=why))
@@ -530,7 +533,8 @@ def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) 
     context.event(Severity.INFO, "volume-detached", volume.id, message)
     if attachment.then is not None:  # the head is entering maintenance
         free = context.records.volumes[volume.id]
-        attach_on(context, free, next_standby(context, free) or attachment.head)
+        head = attachment.then if can_take_over(context, free, attachment.then) else None
+        attach_on(context, free, head or next_standby(context, free) or attachment.head)
 
 
 def _unfenced(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:

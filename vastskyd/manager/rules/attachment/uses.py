@@ -9,10 +9,11 @@ import msgspec
 from vastskyd.manager.rules.attachment.attach import (
     attach_on,
     begin_detach,
+    can_take_over,
     is_interrupted,
     next_standby,
 )
-from vastskyd.manager.rules.attachment.hand_over_checks import can_take_over
+from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import (
@@ -104,6 +105,7 @@ def _follow_detach(context: PlanningContext, volume: Volume, use: Use) -> None:
     ]
     if jobs and status is not None and status.condition is UseCondition.IN_USE:
         context.records.put(with_state(volume, use, UseState.ATTACHED))
+        keep_on(context, use.node, volume, "; ".join(status.users) or "it is open")
         why = f"volume {volume.name} is in use on {use.node}: {'; '.join(status.users)}"
         for job in jobs:
             context.records.put(msgspec.structs.replace(job, message=why[:TEXT_LENGTH_MAX]))

@@ -31,12 +31,8 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
     for job in context.running_jobs(JobKind.RETIRE, subject=disk.id):
         return job
     legs = legs_on(context, disk)
-    if context.is_dead(disk.node) and (lost := volumes_only_on(context, disk)):
-        raise BusyError(
-            f"{disk.node} is unreachable, and {disk_name(disk)} holds {sole_data(context, lost)}",
-            hint=host_hint(disk.node, lost),
-        )
     if context.is_dead(disk.node):
+        check_sole_data(context, disk)
         check_parity_legs(context, disk, BusyError)
     alone = sorted(
         {volume.name for volume, s, _ in legs if not LAYOUTS[volume.layout_of(s)].redundant}
@@ -63,6 +59,14 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
         context.event(Severity.INFO, "disk-draining", disk.id, message)
     _continue_retirement(context, disk)
     return context.records.jobs[job.id]
+
+
+def check_sole_data(context: PlanningContext, disk: Disk) -> None:
+    if lost := volumes_only_on(context, disk):
+        raise BusyError(
+            f"{disk.node} is unreachable, and {disk_name(disk)} holds {sole_data(context, lost)}",
+            hint=host_hint(disk.node, lost),
+        )
 
 
 def volumes_only_on(context: PlanningContext, disk: Disk) -> list[str]:
@@ -160,8 +164,7 @@ def remove_disk(context: PlanningContext, disk: Disk, message: str) -> None:
     remember_retired(context, disk)
     for job in context.running_jobs(JobKind.RETIRE, subject=disk.id):
         context.end_job(job, message)
-    for job in context.running_jobs(JobKind.ENROL, subject=disk.id):
-        context.fail_job(job, ConflictError(message))
+    context.fail_jobs(disk.id, ConflictError(message), JobKind.ENROL)
     context.event(Severity.INFO, "disk-retired", disk.id, f"{disk_name(disk)} is retired")
 
 

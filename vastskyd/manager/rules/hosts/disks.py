@@ -53,8 +53,7 @@ def follow_disks(context: PlanningContext) -> None:
                 if disk.automatic:
                     refused_automatic(context, disk, error)
                 context.records.delete(disk)
-                for job in context.running_jobs(JobKind.ENROL, subject=disk.id):
-                    context.fail_job(job, error)
+                context.fail_jobs(disk.id, error, JobKind.ENROL)
         else:
             _follow_disk(context, disk, status.condition, status.message)
             if disk.reported:  # a disk that returns is online at first

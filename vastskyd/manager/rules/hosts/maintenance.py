@@ -6,26 +6,32 @@ import msgspec
 from vastskyd.manager.rules.attachment.attach import begin_detach, next_standby
 from vastskyd.manager.rules.hosts.switch_off import (
     attached_to,
+    is_running,
     is_unmirrored,
     legs_of,
     obstacles,
     ready_message,
+    remaining_volumes,
     to_copy,
 )
 from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.legs.transport_changes import paused_change_notes
+from vastskyd.manager.state.absences import stopped_nodes, waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
 from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.revisions import generation_of
 from vastskyd.model.times import format_duration
 
 
 def follow_maintenance(context: PlanningContext) -> None:
+    stopped = stopped_nodes(context)
+    for node in stopped if all(_has_rebooted(context, each) for each in stopped) else ():
+        end_maintenance(context, node, "all hosts have rebooted, and the cluster starts")
     for node in list(context.records.nodes.values()):
         plan = node.maintenance
         if plan is None:
@@ -47,10 +53,16 @@ def follow_maintenance(context: PlanningContext) -> None:
         elif not (online or plan.left or first_report_left_s(context, node.id)):
             _put(context, node, msgspec.structs.replace(plan, left=True))
         elif online and (plan.shutting_down or not awaited_hosts(context)):
-            _move_volumes(context, node, plan)
+            (_stop_volumes if plan.stopped else _move_volumes)(context, node, plan)
             if plan.empty:
                 _move_single_copies(context, node)
             _end_job(context, node, plan)
+
+
+def _has_rebooted(context: PlanningContext, node: Node) -> bool:
+    status, plan = context.node_status[node.id], node.maintenance
+    is_new = status.report and plan and status.report.boot_id != plan.boot_id
+    return bool(is_new and status.online and status.fresh)
 
 
 def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
@@ -70,9 +82,19 @@ def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bo
 
 def _end_job(context: PlanningContext, node: Node, plan: Maintenance) -> None:
     jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id)
-    if jobs and not any(obstacles(context, node, plan)):
+    if jobs and not plan.replacing and not any(obstacles(context, node, plan)):
         for job in jobs:
-            context.end_job(job, ready_message(context, node, plan))
+            if error := use_error(context, node, plan):
+                context.fail_job(job, error)
+            else:
+                context.end_job(job, ready_message(context, node, plan))
+
+
+def use_error(context: PlanningContext, node: Node, plan: Maintenance) -> BusyError | None:
+    """Returns the error of a stop or a replacement that only volumes in use still prevent."""
+    used = [f"{name} ({why})" for name, why in remaining_volumes(context, node, plan).items()]
+    hint = f"close them and repeat the command; or give up: `vastskyctl node resume {node.id}`"
+    return BusyError(f"volumes are in use: {', '.join(used)}", hint=hint) if used else None
 
 
 def _put(context: PlanningContext, node: Node, plan: Maintenance | None) -> None:
@@ -85,8 +107,7 @@ def end_maintenance(context: PlanningContext, node: Node, why: str) -> None:
     _put(context, node, None)
     message = f"the maintenance of node {node.id} has ended: {why}"
     context.event(Severity.INFO, "maintenance-ended", node.id, message)
-    for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
-        context.fail_job(job, ConflictError(message))
+    context.fail_jobs(node.id, ConflictError(message), JobKind.MAINTAIN)
 
 
 # --- volumes that are attached there --------------------------------------------------------
@@ -111,13 +132,19 @@ def _move_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> No
             context.records.put(msgspec.structs.replace(volume, move_to=head))
 
 
-def keep_in_use(context: PlanningContext, volume: Volume, users: str) -> None:
-    """Records that the volume is in use and cannot move, so that the move is not retried."""
-    if volume.attachment is not None:
-        keep_on(context, volume.attachment.head, volume, users)
+def _stop_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> None:
+    """Moves the volumes to their own head, where attachment/states.py holds them until the cluster
+    starts. No leg can miss a write meanwhile. A source outlasts the clones that read it."""
+    for volume in attached_to(context, node):
+        on, sources = volume.attachment, volume.pool.clones if volume.pool else ()
+        clones = filter(None, (context.records.volumes.get(each.clone) for each in sources))
+        is_kept = volume.id in plan.stays or any(map(is_running, clones))
+        if on and on.state is not AttachmentState.DETACHING and is_running(volume) and not is_kept:
+            begin_detach(context, volume, on, then=on.then if on.mending else on.head)
 
 
 def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) -> None:
+    """Records that the volume cannot leave the host, so that the move is not retried."""
     node = context.records.nodes.get(head)
     if node is not None and node.maintenance is not None:
         stays = {**node.maintenance.stays, volume.id: why}
@@ -150,6 +177,10 @@ def maintenance_note(context: PlanningContext, node: Node) -> str:
     plan = node.maintenance
     if plan is None:
         return ""
+    if plan.stopped:
+        return f"stopped until all hosts have rebooted, or `vastskyctl node resume {node.id}`"
+    if plan.replacing:
+        return f"being replaced; `vastskyctl node resume {node.id}` keeps it"
     left = format_duration(max(0.0, plan.until_s - context.wall_s))
     if plan.until_back and not context.node_status[node.id].online:
         return f"shut down, and expected back within {left}"
@@ -169,10 +200,12 @@ def maintenance_notes(context: PlanningContext) -> tuple[str, ...]:
 def maintenance_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
     """Returns the bytes that have left the node, if it is being emptied, and what is waited for."""
     node = context.records.nodes.get(NodeId(job.subject))
-    if node is None or node.maintenance is None:
+    if node is None or (plan := node.maintenance) is None:
         return job.total_bytes, ""
     left_bytes = bytes_on(context, node) if job.total_bytes else 0
-    waits_for = "; ".join(obstacles(context, node, node.maintenance))
+    absent = "" if node.lost and plan.replacing else waiting_for_nodes(context, [node.id])
+    last = "wiping its disks" if plan.replacing else ""
+    waits_for = absent or "; ".join(obstacles(context, node, plan)) or last
     return max(0, job.total_bytes - left_bytes), waits_for
 
 

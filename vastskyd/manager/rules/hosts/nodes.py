@@ -24,6 +24,7 @@ from vastskyd.manager.state.leg_status import required_segments, suspect_legs
 from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.uses import use_on
+from vastskyd.model.cluster.backups import lost_head_note
 from vastskyd.model.cluster.disks import Disk
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Severity, Volume
@@ -48,7 +49,7 @@ def remove(context: PlanningContext, node: Node) -> None:
     names = join_names(sorted(exposed.values())) if exposed else ""
     if context.is_dead(node.id):
         _check_lost(context, node.id, disks)
-        _fence_head(context, node.id)
+        fence_head(context, node.id)
         for disk in disks:
             _fail_legs(context, disk)
             remove_disk(context, disk, f"{disk_name(disk)} is removed together with node {node.id}")
@@ -71,6 +72,8 @@ def remove(context: PlanningContext, node: Node) -> None:
     for target in list(context.records.backup_targets.values()):
         if target.head == node.id:
             context.records.put(msgspec.structs.replace(target, head=NodeId("")))
+            if target.access.url.startswith("/"):
+                context.warnings.append(lost_head_note(target.name, target.access.url))
     context.records.delete(node)
     context.event(Severity.INFO, "node-removed", node.id, f"node {node.id} is removed")
 
@@ -171,11 +174,10 @@ def _only_trusted_on(context: PlanningContext, disk: Disk) -> Iterator[str]:
             yield volume.name
 
 
-def _fence_head(context: PlanningContext, node: NodeId) -> None:
+def fence_head(context: PlanningContext, node: NodeId) -> None:
     """Fences the head for all its volumes. Should it still run, it can acknowledge no write."""
     for volume in _attached_on(context, node):
-        for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
-            context.fail_job(job, ConflictError(f"node {node} was removed"))
+        context.fail_jobs(volume.id, ConflictError(f"node {node} was removed"), JobKind.ATTACH)
         attachment = volume.user_attachment()
         if attachment is not None and attachment.state is not AttachmentState.UNFENCED:
             fence_dead_head(context, volume)

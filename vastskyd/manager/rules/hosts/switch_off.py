@@ -19,7 +19,9 @@ from vastskyd.manager.state.absences import (
     absent_nodes,
     describe_absences,
     is_released,
+    stopped_nodes,
     waiting_for_disks,
+    waiting_for_nodes,
 )
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
@@ -27,11 +29,13 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.space.geometry import count_domains
+from vastskyd.manager.state.space.reserve import evacuation_shortage
+from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.uses import use_on
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
-from vastskyd.model.cluster.records import Leg, LegState, Node, Segment, Volume
+from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Leg, LegState, Node, Segment, Volume
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import spare_legs, write_quorum
 from vastskyd.model.state.reported_state import LegCondition
@@ -39,7 +43,6 @@ from vastskyd.model.times import format_duration
 from vastskyd.model.units import format_size
 
 _COMPLETE = (LegState.IN_SYNC, LegState.JOINING)
-_NAMES_MAX = 10
 
 
 def legs_of(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Segment, Leg]]:
@@ -60,6 +63,29 @@ def _needed_legs(context: PlanningContext, node: Node) -> Iterator[tuple[Volume,
 def attached_to(context: PlanningContext, node: Node) -> list[Volume]:
     found = context.records.indexes.attached_on.get(node.id, frozenset[VolumeId]())
     return [context.records.volumes[volume] for volume in sorted(found)]
+
+
+def used_on(context: PlanningContext, node: Node) -> list[Volume]:
+    """Returns the shared volumes of which the node is a user."""
+    found = sorted(context.records.indexes.used_on.get(node.id, ()))
+    return [volume for each in found if use_on(volume := context.records.volumes[each], node.id)]
+
+
+def is_running(volume: Volume) -> bool:
+    return volume.attachment is not None and volume.attachment.state in HEAD_HAS_VOLUME
+
+
+def remaining_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> dict[str, str]:
+    """Returns the names of the volumes that a stop or a replacement has yet to take from live
+    hosts. Those that were found in use map to their users."""
+    hosts = stopped_nodes(context) if plan.stopped else [node] if plan.replacing else []
+    return {
+        volume.name: host.maintenance.stays.get(volume.id, "")
+        for host in hosts
+        if host.maintenance and not context.is_dead(host.id)
+        for volume in attached_to(context, host) + ([] if plan.stopped else used_on(context, host))
+        if plan.replacing or is_running(volume)
+    }
 
 
 def only_copies(context: PlanningContext, node: Node) -> list[str]:
@@ -100,7 +126,14 @@ def _awaits_copy(context: PlanningContext, node: Node, volume: Volume, segment: 
 def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
     """Yields the reasons why the node cannot be switched off yet."""
     if awaited := awaited_hosts(context):
-        yield f"waiting for {_names(awaited)} to report"
+        yield f"waiting for {list_names(awaited)} to report"
+    if not all((left := remaining_volumes(context, node, plan)).values()):
+        names = list_names(f"{name} (in use)" if why else name for name, why in left.items())
+        yield f"detaching {names}" if plan.stopped else f"moving {names}, once a head is available"
+    if plan.stopped:
+        return
+    if plan.manager and node.id in managers_of(context.records.the_cluster()):
+        yield waiting_for_nodes(context, context.records.nodes) or "moving the manager role"
     for volume in attached_to(context, node):
         if volume.attachment is not None and volume.attachment.then is not None:
             yield f"volume {volume.name} is moving to {volume.attachment.then}"
@@ -141,7 +174,13 @@ def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) 
         return
     volumes = context.records.volumes.values()
     if names := [volume.name for volume in volumes if is_switching(context, volume)]:
-        yield f"waiting for the legs of {_names(names)} to reconnect"
+        yield f"waiting for the legs of {list_names(names)} to reconnect"
+
+
+def stuck_data(context: PlanningContext, node: Node) -> list[str]:
+    """Returns the reasons why not all legs of a node that is being emptied can move."""
+    found = [e for e in _remaining_data(context, node) if not e.startswith(("moving", "waiting"))]
+    return found or list(filter(None, [evacuation_shortage(context, legs_of(context, node))]))
 
 
 def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
@@ -159,27 +198,27 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
     }
     moving = {volume.name for volume, _, _ in legs} - stuck
     if stuck and not count_domains(context, 1, now=False):
-        yield f"no other host has disks for {_names(stuck)}; enrol disks on another host"
+        yield f"no other host has disks for {list_names(stuck)}; enrol disks on another host"
         return
     if wide := stuck & {volume.name for volume, _, _ in legs if _needs_every_host(context, volume)}:
         stuck -= wide
         yield (
-            f"no other host can take the legs of {_names(wide)}, since all hosts with disks are"
+            f"no other host can take the legs of {list_names(wide)}, since all hosts with disks are"
             " needed; enrol disks on another host, or reduce the number of copies or legs"
         )
     absent = [each for each in absent_nodes(context) if each != node.id] if stuck else []
     cause = f" while {describe_absences(context, absent)}" if absent else ""
     for shortage, names in host_shortages(context, [e for e in legs if e[0].name in stuck]).items():
         stuck -= names
-        yield f"{shortage} for {_names(names)}{cause}"
+        yield f"{shortage} for {list_names(names)}{cause}"
     if stuck and cause:
-        yield f"no other host has space for {_names(stuck)}{cause}"
+        yield f"no other host has space for {list_names(stuck)}{cause}"
     elif stuck:
-        yield f"no other host has space for {_names(stuck)}; enrol disks or delete volumes"
+        yield f"no other host has space for {list_names(stuck)}; enrol disks or delete volumes"
     copied = (v for v, s, _ in legs if s.parity or is_unmirrored(v, s))
     yield from sorted({copy_obstacle(context, volume) for volume in copied} - {""})
     if moving:
-        yield f"moving the legs of {_names(moving)} to other hosts"
+        yield f"moving the legs of {list_names(moving)} to other hosts"
         yield from move_obstacles(context, legs)
 
 
@@ -209,19 +248,19 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
         and not _has_other_copy(context, node, volume, segment, released)
     ]
     if rebuilt := {v.name for v, s, _ in _needed_legs(context, node) if _is_rebuilding(context, s)}:
-        yield f"waiting for the rebuild of {_names(rebuilt)} to end"
+        yield f"waiting for the rebuild of {list_names(rebuilt)} to end"
         exposed = [each for each in exposed if each[0] not in rebuilt]
     if not exposed:
         return
     if released:
-        names = _names({name for name, _ in exposed})
+        names = list_names({name for name, _ in exposed})
         yield f"a host in maintenance ({', '.join(sorted(released))}) has legs of {names}, too"
         return
     lacks = []
     if mirrored := {name for name, segment in exposed if segment.parity is None}:
-        lacks.append(f"no other complete copy of {_names(mirrored)} is reachable yet")
+        lacks.append(f"no other complete copy of {list_names(mirrored)} is reachable yet")
     if striped := {name for name, segment in exposed if segment.parity is not None}:
-        lacks.append(f"too few other legs of {_names(striped)} are in sync and reachable")
+        lacks.append(f"too few other legs of {list_names(striped)} are in sync and reachable")
     extents = (leg.extent for _, segment in exposed for leg in segment.all_legs())
     cause = waiting_for_disks(context, extents)
     yield ", and ".join(lacks) + (f": {cause}" if cause else "")
@@ -288,6 +327,8 @@ def _missing_managers(context: PlanningContext, node: Node) -> list[NodeId]:
 
 def ready_message(context: PlanningContext, node: Node, plan: Maintenance) -> str:
     """Reports that the node can be switched off, and what stops working then."""
+    if plan.stopped:
+        return f"cluster {context.records.the_cluster().name} is stopped; shut its hosts down"
     # In whole minutes, or two hours would read as one a moment after the request.
     left = format_duration(math.ceil((plan.until_s - context.wall_s) / 60) * 60)
     message = f"{node.id} can be switched off; for {left} its legs are not rebuilt elsewhere"
@@ -302,14 +343,13 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     ]
     attached += [
         f"{volume.name} (through {volume.attachment.head})"
-        for each in sorted(context.records.indexes.used_on.get(node.id, ()))
-        if (volume := context.records.volumes[each]).attachment and use_on(volume, node.id)
-        if volume.attachment.head != node.id
+        for volume in used_on(context, node)
+        if volume.attachment and volume.attachment.head != node.id
     ]
     if attached:
         yield f"Still attached there: {', '.join(attached)}"
     if lost := unavailable_without(context, node):
-        yield f"While it is off, {_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
+        yield f"While it is off, {list_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
     yield from _rebuild_cost(context, node)
     cluster = context.records.the_cluster()
     if not cluster.managers and cluster.manager == node.id:
@@ -319,7 +359,7 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     else:
         return
     blocked = _blocked_without(context, node) - lost
-    writes = f", and writes to {_names(blocked)} block" if blocked else ""
+    writes = f", and writes to {list_names(blocked)} block" if blocked else ""
     yield f"{cause}: while it is off, cluster commands and failovers do not work{writes}"
 
 
@@ -335,12 +375,12 @@ def _rebuild_cost(context: PlanningContext, node: Node) -> Iterator[str]:
     written_bytes = sum(rebuild_bytes(segment) for _, segment, _ in legs)
     read_bytes = sum(rebuild_bytes(segment) * parity.data_legs for _, segment, parity in legs)
     cost = (
-        f"When it returns, its legs of {_names({volume.name for volume, _, _ in legs})} are rebuilt"
+        f"When it returns, its legs of {list_names(v.name for v, _, _ in legs)} are rebuilt"
         f" in full, which reads {format_size(read_bytes)} and writes {format_size(written_bytes)}"
     )
     bare = {v.name for v, s, _ in legs if _spare_legs_without(context, node, v, s) <= 0}
     has = "has" if len(bare) == 1 else "have"
-    yield cost + (f"; until then {_names(bare)} {has} no redundancy" if bare else "")
+    yield cost + (f"; until then {list_names(bare)} {has} no redundancy" if bare else "")
 
 
 def unavailable_without(context: PlanningContext, node: Node) -> set[str]:
@@ -372,9 +412,3 @@ def needs_manager(context: PlanningContext, node: Node, volume: Volume, segment:
         or not LAYOUTS[volume.layout_of(segment)].drops_legs
         or is_cached(volume, segment)
     )
-
-
-def _names(names: Iterable[str]) -> str:
-    ordered = sorted(names)
-    more = len(ordered) - _NAMES_MAX
-    return ", ".join(ordered[:_NAMES_MAX]) + (f" and {more} more" if more > 0 else "")

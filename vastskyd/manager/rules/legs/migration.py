@@ -173,18 +173,18 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
     if full := [v for v in stuck if not any(v.name in names for names in shortages.values())]:
         sectors = "".join(sorted({sector_size_note(context, volume) for volume in full}))
         messages.append(
-            f"no other disk has space for the legs of {_names(full)}{sectors}, which continue to "
+            f"no other disk has space for the legs of {listed(full)}{sectors}, which continue to "
             "use it"
         )
     messages += sorted({copy_obstacle(context, v) for v, s, _ in legs if s.parity} - {""})
     if idle:
         messages.append(
-            f"the legs of {_names(idle)} are moved off it as soon as a head is available"
+            f"the legs of {listed(idle)} are moved off it as soon as a head is available"
         )
     if alone:
         another = f"`vastskyctl volume set {alone[0].name} --copies 2`"
-        messages.append(f"the only copy of {_names(alone)} is on it: add another with {another}")
-    messages = messages or [f"the legs of {_names(v for v, _, _ in legs)} are being moved off it"]
+        messages.append(f"the only copy of {listed(alone)} is on it: add another with {another}")
+    messages = messages or [f"the legs of {listed(v for v, _, _ in legs)} are being moved off it"]
     return "; ".join((*messages, *move_obstacles(context, copied)))
 
 
@@ -232,7 +232,7 @@ def _lacks_space(
     )
 
 
-def _names(volumes: Iterable[Volume]) -> str:
+def listed(volumes: Iterable[Volume]) -> str:
     return ", ".join(sorted({volume.name for volume in volumes}))
 
 

@@ -5,6 +5,7 @@ import msgspec
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.cluster.records import (
     AttachmentState,
     Leg,
@@ -42,9 +43,8 @@ def paused_change_notes(context: PlanningContext) -> tuple[str, ...]:
     names = sorted(each.name for each in volumes if each.attachment and _late_legs(context, each))
     if not names:
         return ()
-    more = f" and {len(names) - 1} more" if names[1:] else ""
     note = (
-        f"the transport change of volume {names[0]}{more} is paused while the only manager,"
+        f"the transport change of volume {list_names(names, 1)} is paused while the only manager,"
         f" {context.records.the_cluster().manager}, is in maintenance"
     )
     return (note,)

@@ -178,7 +178,6 @@ def _extend(
 
 
 def abandon_clone(context: PlanningContext, clone: Volume, error: VastskyError) -> None:
-    for job in context.running_jobs(*JobKind, subject=clone.id):
-        context.fail_job(job, error)
+    context.fail_jobs(clone.id, error, *JobKind)
     drop_volume(context, clone)
     context.event(Severity.INFO, "volume-deleted", clone.id, error.message)

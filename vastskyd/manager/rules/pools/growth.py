@@ -87,8 +87,7 @@ def _begin_queued(context: PlanningContext, clone: Volume) -> None:
             return
         context.records.put(clone)
         message = f"volume {clone.name} could not be extended: {error.message}"
-        for job in context.running_jobs(JobKind.GROW, subject=clone.id):
-            context.fail_job(job, type(error)(message, hint=error.hint))
+        context.fail_jobs(clone.id, type(error)(message, hint=error.hint), JobKind.GROW)
         context.event(Severity.WARNING, "growth-failed", clone.id, message)
         return
     for job in context.running_jobs(JobKind.GROW, subject=clone.id):
@@ -214,8 +213,7 @@ def _fail(context: PlanningContext, volume: Volume, error: VastskyError) -> None
         message = f"{error.message}; the volume is kept until it is deleted again"
         error = type(error)(message, hint=error.hint)
     give_up_growth(context, volume)
-    for job in context.running_jobs(*_waiting_kinds(volume), subject=volume.id):
-        context.fail_job(job, error)
+    context.fail_jobs(volume.id, error, *_waiting_kinds(volume))
     context.event(Severity.WARNING, "growth-failed", volume.id, error.message)
 
 

@@ -1,6 +1,6 @@
 """Places single legs of existing volumes, and explains why too few hosts can take them."""
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from zlib import crc32
 
 import msgspec
@@ -101,6 +101,16 @@ def class_choices(volume: Volume) -> tuple[Volume, ...]:
     return volume, msgspec.structs.replace(volume, disk_class="")
 
 
+def _choices(
+    context: PlanningContext, volume: Volume, old: ExtentId, spaces: Sequence[FreeSpace]
+) -> Iterator[tuple[Volume, Sequence[FreeSpace]]]:
+    """Yields where to try placing a leg instead of `old`: first on the successor of its host."""
+    node = context.node_of(old)
+    if node and (plan := context.records.nodes[node].maintenance) and plan.successor:
+        yield volume, [space for space in spaces if space.node == plan.successor]
+    yield from ((each, spaces) for each in class_choices(volume))
+
+
 def place_replacement(
     context: PlanningContext,
     volume: Volume,
@@ -111,8 +121,8 @@ def place_replacement(
 ) -> PlacedExtent | None:
     """Returns space for a leg that replaces the lost one, in another class if need be, or None."""
     found = (
-        place_in_class(context, each, segment, lost, spaces, rebuilds)
-        for each in class_choices(volume)
+        place_in_class(context, each, segment, lost, some, rebuilds)
+        for each, some in _choices(context, volume, lost, spaces)
     )
     return next(filter(None, found), None)
 
@@ -148,9 +158,9 @@ def place_elsewhere(
     there = context.locations(leg.extent for leg in segment.legs)
     length_bytes = leg_length(volume, segment)
     found = (
-        place_matching_leg(context, each, length_bytes, spaces, there, FailureDomain.HOST)
-        or place_in_class(context, each, segment, failing, spaces)
-        for each in class_choices(volume)
+        place_matching_leg(context, each, length_bytes, some, there, FailureDomain.HOST)
+        or place_in_class(context, each, segment, failing, some)
+        for each, some in _choices(context, volume, failing, spaces)
     )
     return next(filter(None, found), None)
 

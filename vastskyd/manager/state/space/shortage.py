@@ -1,7 +1,7 @@
 """Explains why a volume does not fit, for the cluster and for each disk."""
 
 import dataclasses
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
 
@@ -145,6 +145,12 @@ def _full(by_domain: dict[str, int]) -> str:
 def class_note(disk_class: str) -> str:
     """Returns the end of a sentence about missing space, for a volume of this class."""
     return f" (counting only disks of class {disk_class})" if disk_class else ""
+
+
+def list_names(names: Iterable[str], most: int = 10) -> str:
+    """Returns the names in order and without duplicates, as in "a, b and 3 more"."""
+    more = len(ordered := sorted(set(names))) - most
+    return ", ".join(ordered[:most]) + (f" and {more} more" if more > 0 else "")
 
 
 def join_names(names: Sequence[str], more: str = "") -> str:

@@ -184,6 +184,18 @@ class MaintainNode(JobRequest):
     """Set by the node itself to announce that it is shutting down."""
 
 
+class ReplaceNode(JobRequest):
+    """Moves a node's legs, attachments, standby entries and manager role, and removes it."""
+
+    node: NodeId
+    successor: str = ""
+    """The node that takes them over where it can. By default, the cluster chooses."""
+
+
+class StopCluster(JobRequest):
+    """Takes all volumes offline until all hosts have rebooted, or a node is resumed."""
+
+
 class ResumeNode(ChangeRequest):
     """Ends a node's maintenance."""
 

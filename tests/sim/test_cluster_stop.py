@@ -1,0 +1,227 @@
+"""Stopping the whole cluster, and starting its hosts in any order without a resync."""
+
+import asyncio
+from collections.abc import Iterable
+from functools import partial
+
+import pytest
+
+from tests.sim import backups, served, sharing, stores
+from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
+from tests.sim.fixtures.hosts import maintain, skip, still_running
+from tests.sim.fixtures.releases import run_older
+from tests.sim.health import faults
+from tests.sim.parity import create_parity
+from tests.sim.shapes import INSTANT, PLAIN_HARDWARE, converged, simulate, simulated
+from tests.sim.shares import new_share, share_view
+from tests.tiers import long_except
+from vastskyd.head.shutdown import HeadShutdown
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import MIB, TIB
+
+STOP = requests.StopCluster()
+HOSTS = ("n1", "n2", "n3")
+RESYNCS = {"leg-lost", "leg-replaced", "leg-in-sync", "volume-mending", "head-fenced"}
+
+
+def three(managers: int = 1, **options: object) -> SimCluster:
+    return converged(1, 3, disks=1, managers=managers, **{"hardware": PLAIN_HARDWARE} | options)
+
+
+async def shut_down(cluster: SimCluster, hosts: Iterable[str]) -> None:
+    """Does what systemd does on each host in turn."""
+    world = cluster.world
+    for host in hosts:
+        await world.daemons[host].door.spawn(cluster.members[host].announce_shutdown())
+        world.kill_daemon(host, down_s=3600)
+        ports = world.ports(host)
+        await HeadShutdown(ports.kernel, ports.clock).run()
+        world.power_cut(host)
+        await asyncio.sleep(1)
+
+
+async def written(cluster: SimCluster, name: str, head: str) -> None:
+    await cluster.attach(name, head)
+    for grain in range(3):
+        assert await cluster.checker.write(head, name, grain)
+
+
+async def verify(cluster: SimCluster, heads: dict[str, str]) -> None:
+    """Waits until the volumes are back on these heads, and reads them."""
+    for name, head in heads.items():
+        await cluster.until(
+            f"{name} is on {head}", 60, partial(cluster.world.hosts[head].has_volume, name)
+        )
+        await cluster.checker.read_all(head, name)
+
+    async def is_healthy() -> bool:
+        jobs = cluster.state().jobs.values()
+        return all(j.state is not JobState.RUNNING for j in jobs) and not faults(
+            await cluster.status()
+        )
+
+    await cluster.until("the cluster is healthy", 120, is_healthy)
+
+
+CASES = [
+    (managers, "".join(off), "".join(on))
+    for managers in (1, 3)
+    for off, on in (("123", "123"), ("321", "321"), ("213", "132"), ("132", "231"))
+]
+
+
+@pytest.mark.parametrize(("managers", "off", "on"), long_except(CASES, (1, "123", "123")))
+def test_hosts_start_in_any_order_without_a_resync(managers: int, off: str, on: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, standby=HOSTS))
+        await create_parity(cluster, "parity")
+        await cluster.do(requests.CreateVolume(name="both", size_bytes=8 * MIB, shared=True))
+        await cluster.do(new_share(head="n3"))
+        heads = {"v": "n1", "parity": "n2", "both": "n2"}
+        for name, head in heads.items():
+            await written(cluster, name, head)
+        await cluster.do(sharing.attach("n3", "both", also=True))
+        extents = set(cluster.state().extents)
+
+        assert "is stopped" in (await cluster.do(STOP)).message
+        await shut_down(cluster, (f"n{number}" for number in off))
+        for number in on:
+            assert not any(cluster.world.hosts[host].has_volume("v") for host in HOSTS)
+            cluster.power_on(f"n{number}")
+            await skip(cluster, 5 * 3600)
+
+        await verify(cluster, heads)
+        await cluster.checker.read_all("n3", "both")
+        assert (await share_view(cluster)).head == "n3"
+        assert served.served_on(cluster, "n3", "docs")
+        assert set(cluster.state().extents) == extents
+        assert not RESYNCS.intersection(await cluster.events())
+
+    simulate(body, partial(three, managers))
+
+
+@simulated(three)
+async def test_volume_in_use_fails_the_stop_until_it_is_closed(cluster: SimCluster) -> None:
+    for name in ("idle", "v"):
+        await cluster.create(name, 8 * MIB)
+        await written(cluster, name, "n2")
+    cluster.world.hosts["n2"].mount("v")
+    failed = await cluster.job(await cluster.start_job(STOP))
+    assert failed.error_code == "Busy"
+    assert "in use: v (mounted" in failed.message
+    assert await cluster.checker.write("n2", "v", 0)
+
+    cluster.world.hosts["n2"].unmount("v")
+    await cluster.do(STOP)
+    assert not cluster.stacks("n2")
+    for refused in (maintain("n2"), requests.ReplaceNode(node=NodeId("n2"))):
+        with pytest.raises(ConflictError, match="the cluster is stopped"):
+            await cluster.ask(refused)
+    await cluster.ask(requests.ResumeNode(node=NodeId("n3")))
+    await verify(cluster, {"idle": "n2", "v": "n2"})
+
+
+@pytest.mark.long
+@simulated(three)
+async def test_cluster_starts_without_a_host_when_it_is_resumed(cluster: SimCluster) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, standby=HOSTS))
+    await written(cluster, "v", "n3")
+    await cluster.create("later", 8 * MIB)
+    await cluster.do(STOP)
+    await shut_down(cluster, HOSTS)
+    cluster.power_on("n1", "n2")
+    attach = await cluster.start_job(requests.AttachVolume(volume="later", head=NodeId("n1")))
+    await asyncio.sleep(3 * REBUILD_DELAY_S)
+    assert "stopped" in await still_running(cluster, attach)
+    assert "vastskyctl node resume n3" in " ".join((await cluster.status()).problems)
+
+    await cluster.ask(requests.ResumeNode(node=NodeId("n3")))
+    assert (await cluster.job(attach)).state is JobState.DONE
+    await cluster.until("v fails over", 60, lambda: cluster.attached_on("v") == "n1")
+    await cluster.checker.read_all("n1", "v")
+    await cluster.until("v is rebuilt", 300, cluster.redundant)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("dead", ["n1", "n3"])
+@simulated(partial(three, 3))
+async def test_dead_host_delays_neither_stop_nor_start(cluster: SimCluster, dead: str) -> None:
+    await cluster.create("v", 8 * MIB)
+    await written(cluster, "v", "n2")
+    cluster.world.power_cut(dead)
+    await asyncio.sleep(2 * REBUILD_DELAY_S)
+    await cluster.do(STOP)
+    alive = [host for host in HOSTS if host != dead]
+    await shut_down(cluster, alive)
+    cluster.power_on(*alive)
+    await cluster.until("v is back", 120, lambda: cluster.attached_on("v") == "n2")
+    await cluster.checker.read_all("n2", "v")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("managers", [1, 3])
+def test_stop_survives_the_manager(managers: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("v", 8 * MIB)
+        await written(cluster, "v", "n2")
+        job = await cluster.start_job(STOP)
+        cluster.world.kill_daemon(cluster.state().the_cluster().manager, down_s=20)
+        assert (await cluster.job(job)).state is JobState.DONE
+        await asyncio.sleep(60)
+        assert not cluster.stacks("n2")
+
+    simulate(body, partial(three, managers))
+
+
+@pytest.mark.long
+@simulated(partial(three, policy=sharing.SLOW_COPIES))
+async def test_clones_backups_and_stores_continue_after_the_start(cluster: SimCluster) -> None:
+    await cluster.do(stores.new_store())
+    stores.put(cluster, "a")
+    for name in ("v", "detached"):
+        await cluster.create(name, 32 * MIB)
+        await written(cluster, name, "n2")
+    await cluster.detach("detached")
+    (await backups.add_target(cluster, "nas", "/nas")).grain_s = 10
+    jobs = [await cluster.start_job(requests.CreateBackup(volume="detached"))]
+    jobs.append(await cluster.start_job(requests.CloneVolume(volume="v", name="clone")))
+    await cluster.attach("clone", "n3")
+    await cluster.do(STOP)
+    assert not any(map(cluster.stacks, HOSTS))
+    assert all(cluster.state().jobs[job.id].state is JobState.RUNNING for job in jobs)
+    await shut_down(cluster, HOSTS)
+    cluster.power_on(*HOSTS)
+    for job in jobs:
+        assert (ended := await cluster.job(job)).state is JobState.DONE, ended.message
+    await verify(cluster, {"v": "n2", "clone": "n3"})
+    assert await stores.sets_of(cluster, "a") == [1]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("count", "size_bytes"), [(1, 16 * TIB), (100, MIB)])
+def test_two_hosts_with_large_or_many_volumes(count: int, size_bytes: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        for number in range(count):
+            await cluster.do(requests.CreateVolume(name=f"v{number}", size_bytes=size_bytes), 1e5)
+            await cluster.attach(f"v{number}", "n2")
+        await cluster.do(STOP)
+        await shut_down(cluster, HOSTS[:2])
+        cluster.power_on(*HOSTS[:2])
+        await verify(cluster, {f"v{number}": "n2" for number in range(count)})
+        assert not RESYNCS.intersection(await cluster.events())
+
+    hardware, disk_bytes = INSTANT, max(2 * size_bytes, 1024 * MIB)
+    simulate(body, lambda: converged(1, 2, disks=1, disk_bytes=disk_bytes, hardware=hardware))
+
+
+def test_older_manager_prevents_stop_and_replacement(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        for request in (STOP, requests.ReplaceNode(node=NodeId("n3"))):
+            with pytest.raises(ConflictError, match="not supported on n2"):
+                await cluster.ask(request)
+
+    run_older(monkeypatch, {"n2"}, "0.5.0")
+    simulate(body, partial(three, 3))
