@@ -1,6 +1,7 @@
 """Tests when a volume's file system is frozen for a snapshot, with device-mapper mocked."""
 
 import asyncio
+import errno
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest.mock import AsyncMock, Mock, patch
@@ -12,7 +13,7 @@ from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.kernel.devicemapper.pool_tables import PoolState
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind
 from vastskyd.model.device_names import PoolName
-from vastskyd.model.errors import BusyError, LateError
+from vastskyd.model.errors import BusyError, DeviceError, LateError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import GIB, MIB
 from vastskyd.ports.thin_pools import PoolStatus, PoolTable
@@ -31,9 +32,7 @@ class InlineDm:
     async def ask(self, _what: str, act: Callable[[], Any], _timeout_s: float = 0) -> Any:
         return act()
 
-    async def change(
-        self, _name: str, _verb: str, act: Callable[[], Any], _timeout_s: float
-    ) -> Any:
+    async def change(self, _name: str, _verb: str, act: Callable[[], Any], timeout_s: float) -> Any:
         return act()
 
 
@@ -200,3 +199,67 @@ async def test_removal_does_not_wait_for_a_long_restore(monkeypatch: pytest.Monk
     done.set()
     await writing
     await pools.remove_pool(NAME)
+
+
+@pytest.fixture
+def stages(kernel: Mock) -> list[str]:
+    """Records freezes, suspends and the pool's messages in their order."""
+    found: list[str] = []
+    status = kernel.call.return_value
+
+    def call(command: Command, _name: str, **options: Any) -> Mock:
+        if command is Command.DEV_SUSPEND:
+            status.flags = options.get("flags", Flag.NONE)
+            found.append("suspend" if status.flags else "resume")
+        elif command is Command.TARGET_MESSAGE and options["message"] != "set_transaction_id 1 1":
+            verb = options["message"].split()[0]
+            if verb in found:
+                raise OSError(errno.EEXIST, "it exists")
+            found.append(verb)
+        return status
+
+    kernel.state.return_value = fill(80)
+    kernel.call.side_effect = call
+    kernel.freeze.freeze.side_effect = lambda *_, **__: found.append("freeze") or Mock()
+    kernel.freeze.thaw.side_effect = lambda _: found.append("thaw")
+    return found
+
+
+async def take_in_group(stages: list[str], late: str = "") -> None:
+    async def meet(stage: str) -> None:
+        if stage == late:
+            raise TimeoutError
+        stages.append(stage.upper())
+
+    await thin_pools.LinuxThinPools(InlineDm()).take_in_group(NAME, STEP, "volume", meet)
+
+
+@pytest.mark.parametrize(
+    ("places", "order"),
+    [
+        (("/mnt",), "READY freeze suspend FROZEN SUSPENDED create_snap resume thaw"),
+        ((), "READY FROZEN suspend SUSPENDED create_snap resume"),
+    ],
+)
+async def test_member_of_a_group_meets_the_others_at_each_stage(
+    stages: list[str], places: tuple[str, ...], order: str
+) -> None:
+    with patch.object(thin_pools.device_users, "mounted_at", return_value=places):
+        await take_in_group(stages)
+    assert " ".join(stages) == f"{order} COPIED set_transaction_id"
+
+
+@pytest.mark.parametrize("late", ["frozen", "suspended", "copied"])
+async def test_member_of_a_failed_group_resumes_without_completing_its_step(
+    stages: list[str], late: str
+) -> None:
+    with pytest.raises(TimeoutError):
+        await take_in_group(stages, late)
+    assert stages[-2:] == ["resume", "thaw"]
+
+
+async def test_member_of_a_group_refuses_an_earlier_snapshot(stages: list[str]) -> None:
+    stages.append("create_snap")
+    with pytest.raises(DeviceError, match="interrupted"):
+        await take_in_group(stages)
+    assert stages[-2:] == ["resume", "thaw"]
