@@ -210,6 +210,21 @@
         <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
       </arg>
     </method>
+    <method name="CreateSnapshotGroup">
+      <annotation name="org.gtk.GDBus.DocString" value="Creates snapshots of several volumes at one instant. If the job fails, none is kept. Errors: Conflict, Exists, NoSpace, NotFound. polkit: org.vastsky.vastsky1.change-volume." />
+      <arg name="volumes" type="as" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="Up to 32 volumes. The attached ones must have the same head." />
+      </arg>
+      <arg name="snapshot" type="s" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="The name of each snapshot; empty for the current UTC time." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+      <arg name="job" type="o" direction="out">
+        <annotation name="org.gtk.GDBus.DocString" value="The job's object path; / for a dry run." />
+      </arg>
+    </method>
     <method name="ListShares">
       <annotation name="org.gtk.GDBus.DocString" value="Returns a page of the shares, or one share. Errors: NotFound." />
       <arg name="options" type="a{sv}" direction="in">

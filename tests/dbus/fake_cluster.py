@@ -252,6 +252,7 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.FailoverVolume: JobKind.ATTACH,
     requests.MoveVolume: JobKind.ATTACH,
     requests.CreateSnapshot: JobKind.SNAPSHOT,
+    requests.CreateSnapshotGroup: JobKind.SNAPSHOT,
     requests.CloneVolume: JobKind.CLONE,
     requests.CompactVolume: JobKind.COMPACT,
     requests.AddBackupTarget: JobKind.TARGET,

@@ -104,6 +104,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "SetStorageTrust", "ba{sv}", [True, {}], "manage-cluster", {}),
     (ROOT, "SetDefaultCopies", "xa{sv}", [3, {}], "change-cluster", {}),
     (ROOT, "SetDefaultCache", "sa{sv}", ["write-back", {}], "change-cluster", {}),
+    (ROOT, "CreateSnapshotGroup", "assa{sv}", [["data"], "monday", {}], "change-volume", {}),
     (ROOT, "Rebalance", "a{sv}", [{}], "change-cluster", {}),
     (ROOT, "RenewCa", "a{sv}", [{}], "manage-cluster", {}),
     (ROOT, "SetManagers", "asa{sv}", [["m1"], {}], "manage-cluster", {}),

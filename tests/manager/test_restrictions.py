@@ -74,7 +74,7 @@ ALLOWED_IN = {
         create_snapshot delete_share detach_snapshot failover_volume grow_volume move_volume
         remove_share_user scrub_volume set_backup_schedule set_for_guest set_local_copy set_share
         set_share_password set_shared set_snapshot_schedule set_standby set_volume_cache
-        set_protected unshare_volume
+        create_snapshot_group set_protected unshare_volume
     """,
     "backing-up store": "roll_back_volume",
     "backing-up standby updating protected": "rename_volume",
@@ -87,6 +87,7 @@ ALLOWED_IN = {
 
 NEED_CONTENTS = """
     clone_volume create_backup create_snapshot replace_volume serve_mount serve_volume share_volume
+    create_snapshot_group
 """
 """The requests that an incomplete import rules out."""
 
@@ -122,7 +123,8 @@ def context_in(state: str) -> PlanningContext:
 
 
 def refusal(state: str, method: str, **values: Any) -> VastskyError | None:
-    request = example(CHANGES[method], **{"volume": "v", "sets": ("1=v",)} | values)
+    named = {"volume": "v", "volumes": ("other", "v"), "sets": ("1=v",)}
+    request = example(CHANGES[method], **named | values)
     try:
         RESTRICTED.check_request(context_in(state), request)
     except VastskyError as error:

@@ -22,7 +22,7 @@ METHODS_BY_ANSWER = {
     "JobStarted": """
         add_backup_target add_share_user add_store_key add_store_set adopt_store attach_snapshot
         attach_volume clone_volume compact_volume
-        create_backup create_share create_snapshot create_store
+        create_backup create_share create_snapshot create_snapshot_group create_store
         create_volume delete_backup delete_share delete_store delete_volume detach_snapshot
         detach_volume enrol_disk failover_volume grow_volume maintain_node move_volume rebalance
         remove_share_user remove_store_key remove_store_set restore_backup retire_disk scrub_volume

@@ -6,8 +6,38 @@ _TESTS = "tests/sim/test_unzeroed_pools.py"
 _SPECS = "vastskyd/manager/derived/desired_state.py"
 _COMPACTION = "vastskyd/manager/features/reclaim/compaction.py"
 _LAGGING = "tests/sim/test_compaction.py::test_database_is_lost_while_the_disks_of_one_volume_lag"
+_GROUPS = "tests/sim/test_snapshot_groups.py"
+_POOLS = "vastskyd/manager/rules/pools/thin_pools.py"
 
 MUTANTS = (
+    mutant(
+        "group-members-do-not-wait",
+        "a volume gets its snapshot and resumes while another of its group is still written to",
+        "vastskyd/head/snapshot_groups.py",
+        ("await attempt.stages[stage].wait()", "await asyncio.sleep(0)"),
+        f"{_GROUPS}::test_snapshots_are_consistent_although_one_volume_is_slow",
+    ),
+    mutant(
+        "group-uses-earlier-snapshot",
+        "a snapshot from before a crash joins the later ones of its group",
+        "vastskyd/kernel/devicemapper/thin_pools.py",
+        ("if not created_s:", "if False:"),
+        "tests/kernel/test_thin_pools.py::test_member_of_a_group_refuses_an_earlier_snapshot",
+    ),
+    mutant(
+        "group-ignores-attachments",
+        "a detached member of a group is written to before the others get their snapshots",
+        _POOLS,
+        ("if group_epoch(volume) != member.epoch:", "if False:"),
+        f"{_GROUPS}::test_change_of_a_member_fails_the_group",
+    ),
+    mutant(
+        "snapshot-leaves-volume-suspended",
+        "a restarted daemon waits for a manager before it resumes a volume",
+        "vastskyd/head/planning/assembly.py",
+        ("*connects, *resumes)", "*connects)"),
+        f"{_GROUPS}::test_restarted_daemon_resumes_volumes_without_a_manager",
+    ),
     mutant(
         "compaction-trusts-a-small-clone",
         "a volume is replaced by a clone that is then deleted for lack of space",

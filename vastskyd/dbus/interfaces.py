@@ -109,6 +109,12 @@ MANAGER = Interface(
             Action.CREATE_VOLUME,
             raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
+        Method(
+            "CreateSnapshotGroup", requests.CreateSnapshotGroup,
+            "Creates snapshots of several volumes at one instant. If the job fails, none is kept.",
+            Action.CHANGE_VOLUME, arguments=("volumes", "snapshot"),
+            raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
+        ),
         *share_methods.MANAGER_METHODS,
         *backup_methods.MANAGER_METHODS,
         *store_methods.MANAGER_METHODS,

@@ -92,6 +92,24 @@ class Snapshot(Operation):
         _expect_snapshot(self.scenario, self._name, self.asked_s)
 
 
+class SnapshotGroup(Snapshot):
+    """The other member is detached, so that no state separates it from the volume."""
+
+    async def prepare(self) -> None:
+        request = requests.CreateVolume(name="log", size_bytes=8 * MIB, copies=2, thin=True)
+        await self.cluster.do(request)
+
+    async def start(self) -> Job:
+        self._name = f"s{self.scenario.rng.randrange(10**6)}"
+        volumes = ("log", self.scenario.name)
+        request = requests.CreateSnapshotGroup(volumes=volumes, snapshot=self._name)
+        return await self.cluster.start_job(request)
+
+    async def completed(self, job: Job | None) -> None:
+        assert [each.name for each in self.cluster.state_of("log").pool.snapshots] == [self._name]
+        await super().completed(job)
+
+
 def _expect_snapshot(scenario: Scenario, name: str, asked_s: float) -> None:
     """Records that the snapshot has what the volume had at some time since `asked_s`."""
     volume = scenario.cluster.state_of(scenario.name)
@@ -710,6 +728,7 @@ class ChangeManagers(Operation):
 OPERATIONS: dict[str, type[Operation]] = {
     "grow": Grow,
     "snapshot": Snapshot,
+    "snapshot-group": SnapshotGroup,
     "rollback": RollBack,
     "clone": Clone,
     "larger-clone": LargerClone,

@@ -32,7 +32,6 @@ from vastskyd.head.planning.pool_actions import (
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
     POOL_BLOCK_BYTES,
-    GroupMember,
     PoolCondition,
     PoolStep,
     StepKind,
@@ -186,7 +185,7 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
         for step in steps:
             if step.kind is StepKind.DELETE and step.device in active:
                 break
-            if GroupMember(spec.id, step.number, spec.epoch) in pool.group:
+            if any(each.volume == spec.id and each.device == step.number for each in pool.group):
                 draft.actions.append(TakeStep(seen.name, step, used, pool.group))
                 break
             draft.actions += [*before_step(pool, seen, step), TakeStep(seen.name, step, used)]

@@ -7,6 +7,7 @@ which the volume's head runs (rules/pools/thin_pools.py); if it is detached, at 
 import msgspec
 
 from vastskyd.manager.rules.pools.thin_pools import (
+    group_epoch,
     with_changed_snapshot,
     with_pool,
     with_snapshot,
@@ -23,6 +24,7 @@ from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detac
 from vastskyd.model.api.requests import (
     AttachSnapshot,
     CreateSnapshot,
+    CreateSnapshotGroup,
     DeleteSnapshot,
     DetachSnapshot,
     RollBackVolume,
@@ -30,7 +32,15 @@ from vastskyd.model.api.requests import (
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
-from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, Snapshot, SnapshotSchedule, StepKind
+from vastskyd.model.cluster.pools import (
+    GROUP_MAX,
+    SNAPSHOTS_MAX,
+    GroupMember,
+    Pool,
+    Snapshot,
+    SnapshotSchedule,
+    StepKind,
+)
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import (
     BusyError,
@@ -52,6 +62,48 @@ def create_snapshot(context: PlanningContext, request: CreateSnapshot) -> Job:
     """Records the snapshot and returns the job that ends when it exists."""
     volume = context.records.volume(request.volume)
     name = snapshot_name(request.name) if request.name else time_name(volume, context.wall_s)
+    context.records.put(_with_new_snapshot(context, volume, name, request.content))
+    return context.start_job(JobKind.SNAPSHOT, volume.id, f"{volume.name}@{name}")
+
+
+def create_group(context: PlanningContext, request: CreateSnapshotGroup) -> Job:
+    """Records a snapshot of each volume, and returns the job that ends when all exist."""
+    volumes = list({v.id: v for v in map(context.records.volume, request.volumes)}.values())
+    if not 1 <= len(volumes) <= GROUP_MAX:
+        raise InvalidError(f"a snapshot group has 1 to {GROUP_MAX} volumes")
+    default = max(time_name(volume, context.wall_s) for volume in volumes)
+    name = snapshot_name(request.snapshot) if request.snapshot else default
+    _check_group(context, volumes, name)
+    volumes = [_with_new_snapshot(context, volume, name) for volume in volumes]
+    pools = [(volume, volume.pool) for volume in volumes if volume.pool]
+    group = tuple(GroupMember(volume=v.id, device=p.last, epoch=group_epoch(v)) for v, p in pools)
+    for volume, pool in pools:
+        grouped = msgspec.structs.replace(pool, group=group)
+        context.records.put(msgspec.structs.replace(volume, pool=grouped))
+    about = ", ".join(f"{volume.name}@{name}" for volume in volumes)
+    return context.start_job(JobKind.SNAPSHOT, volumes[0].id, about)
+
+
+def _check_group(context: PlanningContext, volumes: list[Volume], name: str) -> None:
+    named = [volume.name for volume in volumes if find_snapshot(volume, name)]
+    if 0 < len(named) < len(volumes):  # not an ExistsError, which a script may take for success
+        message = f"volume {named[0]} has a snapshot {name} already"
+        raise ConflictError(message, hint="use another name")
+    for volume in volumes:
+        if group_epoch(volume) < 0 or (volume.pool and volume.pool.group and not named):
+            message = f"volume {volume.name} is being attached or detached, or is in another group"
+            raise ConflictError(message, hint=WAIT_HINT)
+    heads = {on.head: volume.name for volume in volumes if (on := volume.user_attachment())}
+    if len(heads) > 1:
+        where = ", ".join(f"{volume} is on {head}" for head, volume in heads.items())
+        hint = "attach them to one head, or stop their writers and create separate snapshots"
+        raise ConflictError(f"snapshots at one instant need one head, but {where}", hint=hint)
+    check_cluster(context, Capability.SNAPSHOT_GROUPS, also=heads)
+
+
+def _with_new_snapshot(
+    context: PlanningContext, volume: Volume, name: str, content: str = ""
+) -> Volume:
     if find_snapshot(volume, name) is not None:
         raise ExistsError(
             f"volume {volume.name} has a snapshot {name} already",
@@ -62,9 +114,8 @@ def create_snapshot(context: PlanningContext, request: CreateSnapshot) -> Job:
     volume, pool = ensure_pool(context, volume)
     _check_count(volume, pool)
     check_space(context, volume, pool, "get a snapshot")
-    content = snapshot_content(request.content) if request.content else ""
-    context.records.put(with_snapshot(volume, pool, name, context.wall_s, content=content))
-    return context.start_job(JobKind.SNAPSHOT, volume.id, f"{volume.name}@{name}")
+    content = content and snapshot_content(content)
+    return with_snapshot(volume, pool, name, context.wall_s, content=content)
 
 
 def _check_count(volume: Volume, pool: Pool) -> None:

@@ -55,6 +55,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.StopServing: serving.stop_serving,
         # Snapshots and clones
         requests.CreateSnapshot: snapshots.create_snapshot,
+        requests.CreateSnapshotGroup: snapshots.create_group,
         requests.DeleteSnapshot: snapshots.delete_snapshot,
         requests.AttachSnapshot: snapshots.attach_snapshot,
         requests.DetachSnapshot: snapshots.detach_snapshot,

@@ -261,6 +261,9 @@ def delete_progress(context: PlanningContext, job: Job, volume: Volume) -> Progr
 
 
 def snapshot_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
+    group = volume.pool.group if volume.pool else ()
+    members = (context.records.volumes.get(each.volume) for each in group)
+    volume = next((each for each in members if each and each.growing), volume)
     preparing = preparation_note(context, new_extents(volume, volume.growing))
     report = pool_report(context, volume)
     obstacle = "" if report is None else snapshot_obstacle(report, volume.size_bytes)

@@ -78,7 +78,7 @@ def _incomplete(_context: PlanningContext, volume: Volume) -> ConflictError | No
 def _ignores_contents(request: r.ChangeRequest) -> bool:
     if isinstance(request, r.CloneVolume):
         return bool(request.snapshot)
-    copying = (r.CreateBackup, r.CreateSnapshot, r.ReplaceVolume)
+    copying = (r.CreateBackup, r.CreateSnapshot, r.CreateSnapshotGroup, r.ReplaceVolume)
     return not isinstance(request, (*copying, r.ServeMount, r.ServeVolume, r.ShareVolume))
 
 

@@ -69,6 +69,7 @@ class RestJudge:
             or volume.unclean
             or volume.growing
             or volume.queued_bytes
+            or (volume.pool is not None and volume.pool.group)
             or (volume.shared and not self._has_settled_uses(volume))
             or (volume.unformatted and volume.attachment is not None)
             or _changes_cache(volume)

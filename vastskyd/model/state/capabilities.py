@@ -285,6 +285,13 @@ class Capability(Enum):
         volumes=lambda volume: volume.protected,
     )
     HOST_PROCEDURES = Row("replacing a node, or stopping the cluster,", "0.6.0", Scope.MANAGERS)
+    SNAPSHOT_GROUPS = Row(
+        "a snapshot of several volumes at one instant",
+        "0.6.0",
+        Scope.ONLINE,  # storage hosts record the group for a rebuild of the database
+        roles=(Role.MANAGER,),
+        volumes=lambda volume: volume.pool and volume.pool.group,
+    )
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

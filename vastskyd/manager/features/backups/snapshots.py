@@ -8,13 +8,14 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from vastskyd.manager.commands.snapshots import check_steps, ensure_pool
 from vastskyd.manager.features.backups.state import (
     put_plan,
     run_status,
     start_task,
     tasks_of,
 )
-from vastskyd.manager.rules.pools.thin_pools import with_pool, with_step, without_device
+from vastskyd.manager.rules.pools.thin_pools import with_step, without_device
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
@@ -23,11 +24,11 @@ from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
-from vastskyd.manager.state.support import check_cluster, unsupported
-from vastskyd.manager.state.volumes import WAIT_HINT, check_created
+from vastskyd.manager.state.support import unsupported
+from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, StepKind
+from vastskyd.model.cluster.pools import Pool, StepKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError
@@ -97,17 +98,9 @@ def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
     check_copied(context, volume, "be backed up")
     check_formatted(volume, "be backed up")
     check_created(volume)
-    if volume.pool is not None:
-        if len(volume.pool.steps) >= 2 * SNAPSHOTS_MAX:
-            raise ConflictError(
-                f"volume {volume.name} has too many changes of its snapshots pending",
-                hint=f"attach it: `vastskyctl volume attach {volume.name} HEAD`",
-            )
-        return volume, volume.pool
-    if volume.growing:
-        raise ConflictError(f"volume {volume.name} is growing", hint=WAIT_HINT)
-    check_cluster(context, Capability.POOLS, "the snapshot for a backup")
-    return with_pool(context, volume)
+    volume, pool = ensure_pool(context, volume)
+    check_steps(volume, pool)
+    return volume, pool
 
 
 def has_backup_devices_in_use(volume: Volume) -> bool:

@@ -8,6 +8,7 @@ import msgspec
 
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import (
     empty_pool,
     find_snapshot,
@@ -28,13 +29,17 @@ from vastskyd.manager.state.space.pool_growth import (
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.pools import Pool, PoolStep, Snapshot, StepKind
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.pools import GroupMember, Pool, PoolStep, Snapshot, StepKind
+from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.device_names import volume_device
-from vastskyd.model.errors import BusyError, ConflictError, NoSpaceError
+from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import format_size
+
+# A group that waits for one member delays the later steps of the others.
+_GROUP_WAIT_S = 600.0
 
 
 def new_pool(context: PlanningContext, size_bytes: int, standby: tuple[NodeId, ...]) -> Pool:
@@ -128,9 +133,12 @@ def follow_pools(context: PlanningContext) -> None:
         if report is not None:
             _record_steps(context, volume, volume.pool, report)
             _extend(context, context.records.volumes[volume.id], report)
+        grouped = [each.device for each in volume.pool.group if each.volume == volume.id]
         for snapshot in volume.pool.snapshots:
-            if snapshot.device in volume.pool.pending:
+            if snapshot.device in volume.pool.pending and snapshot.device not in grouped:
                 _follow_snapshot(context, context.records.volumes[volume.id], snapshot, report)
+    for group in dict.fromkeys(v.pool.group for v in context.volumes() if v.pool and v.pool.group):
+        _follow_group(context, group)
 
 
 def _record_steps(context: PlanningContext, volume: Volume, pool: Pool, report: PoolReport) -> None:
@@ -186,25 +194,33 @@ def _follow_snapshot(
     context: PlanningContext, volume: Volume, snapshot: Snapshot, report: PoolReport | None
 ) -> None:
     """Records that the snapshot exists, or fails it if it cannot be created."""
-    pool, name = volume.pool, f"{volume.name}@{snapshot.name}"
-    assert pool is not None  # noqa: S101 - it has the snapshot
     # The next head of a detached volume runs the steps before anybody can write.
     is_fixed = volume.user_attachment() is None and has_metadata(volume)
     if is_fixed or (report is not None and report.step >= snapshot.device):
-        created = msgspec.structs.replace(snapshot, made_s=_time_of(context, snapshot, report))
-        pool = _not_pending(pool, created.device)
-        if created.automatic and volume.schedule is not None:
-            pool = without_oldest(pool, volume.schedule.keep)
-        context.records.put(with_changed_snapshot(volume, pool, created))
-        context.event(Severity.INFO, "snapshot-created", volume.id, f"snapshot {name} is created")
-    elif not _is_behind_deletion(pool, snapshot) and (error := snapshot_error(context, volume)):
-        message = f"snapshot {name} cannot be created: {error.message}"
-        pool = without_device(pool, snapshot.device)
-        context.records.put(msgspec.structs.replace(volume, pool=pool))
-        for job in context.running_jobs(JobKind.SNAPSHOT, subject=volume.id):
-            if _snapshot_name(job) == snapshot.name:
-                context.fail_job(job, NoSpaceError(message, hint=error.hint))
-        context.event(Severity.WARNING, "snapshot-failed", volume.id, message)
+        _complete(context, volume, snapshot, made_s=_time_of(context, snapshot, report))
+    elif error := _space_error(context, volume, snapshot):
+        _fail(context, volume, snapshot, error)
+
+
+def _complete(context: PlanningContext, volume: Volume, snapshot: Snapshot, made_s: float) -> None:
+    assert volume.pool is not None  # noqa: S101 - it has the snapshot
+    pool, name = _not_pending(volume.pool, snapshot.device), f"{volume.name}@{snapshot.name}"
+    if snapshot.automatic and volume.schedule is not None:
+        pool = without_oldest(pool, volume.schedule.keep)
+    created = msgspec.structs.replace(snapshot, made_s=made_s)
+    context.records.put(with_changed_snapshot(volume, pool, created))
+    context.event(Severity.INFO, "snapshot-created", volume.id, f"snapshot {name} is created")
+
+
+def _fail(context: PlanningContext, volume: Volume, snapshot: Snapshot, why: VastskyError) -> None:
+    assert volume.pool is not None  # noqa: S101 - it has the snapshot
+    message = f"snapshot {volume.name}@{snapshot.name} cannot be created: {why.message}"
+    pool = without_device(volume.pool, snapshot.device)
+    context.records.put(msgspec.structs.replace(volume, pool=pool))
+    for job in context.running_jobs(JobKind.SNAPSHOT, subject=volume.id):
+        if _snapshot_name(job) == snapshot.name:
+            context.fail_job(job, type(why)(message, hint=why.hint))
+    context.event(Severity.WARNING, "snapshot-failed", volume.id, message)
 
 
 def _time_of(context: PlanningContext, snapshot: Snapshot, report: PoolReport | None) -> float:
@@ -213,11 +229,62 @@ def _time_of(context: PlanningContext, snapshot: Snapshot, report: PoolReport | 
     return min(context.wall_s, max(snapshot.made_s, times.get(snapshot.device, context.wall_s)))
 
 
-def _is_behind_deletion(pool: Pool, snapshot: Snapshot) -> bool:
-    """Returns whether the pool's next step may free space for the snapshot."""
-    return any(
-        step.kind is StepKind.DELETE and step.number < snapshot.device for step in pool.steps[:1]
-    )
+def _space_error(context: PlanningContext, volume: Volume, of: Snapshot) -> VastskyError | None:
+    """Returns why the snapshot lacks space, unless the pool's next step may free some."""
+    steps = volume.pool.steps[:1] if volume.pool else ()
+    may_free = any(step.kind is StepKind.DELETE and step.number < of.device for step in steps)
+    return None if may_free else snapshot_error(context, volume)
+
+
+# --- snapshot groups ----------------------------------------------------------------------
+
+
+def group_epoch(volume: Volume) -> int:
+    """Returns the `epoch` of a GroupMember, or -1 during an attach or a detach."""
+    on = volume.user_attachment()
+    return 0 if on is None else on.epoch if on.state is AttachmentState.ATTACHED else -1
+
+
+def _follow_group(context: PlanningContext, group: tuple[GroupMember, ...]) -> None:
+    """Records all snapshots of the group, or deletes all. A head completes the step of one member
+    only when all snapshots exist."""
+    members, errors, times = [], list[VastskyError](), []
+    for member in group:
+        volume = context.records.volumes.get(member.volume)
+        snapshots = volume.pool.snapshots if volume and volume.pool else ()
+        snapshot = next((each for each in snapshots if each.device == member.device), None)
+        if volume and volume.pool and volume.pool.group == group:
+            members.append((volume, msgspec.structs.replace(volume.pool, group=()), snapshot))
+        if volume is None or snapshot is None:
+            errors.append(ConflictError("another snapshot of its group was deleted or has failed"))
+        elif error := _member_error(context, member, volume, snapshot):
+            errors.append(type(error)(f"volume {volume.name}: {error.message}", hint=error.hint))
+        elif member.epoch and (r := pool_report(context, volume)) and r.step >= member.device:
+            times.append(_time_of(context, snapshot, r))
+    is_taken = times or not any(member.epoch for member in group)
+    if errors or (is_taken and all(has_metadata(volume) for volume, _, _ in members)):
+        for volume, pool, snapshot in members:
+            context.records.put(alone := msgspec.structs.replace(volume, pool=pool))
+            if snapshot and errors:
+                _fail(context, alone, snapshot, errors[0])
+            elif snapshot:
+                _complete(context, alone, snapshot, min(times, default=context.wall_s))
+
+
+def _member_error(
+    context: PlanningContext, member: GroupMember, volume: Volume, snapshot: Snapshot
+) -> VastskyError | None:
+    hint = "no snapshot of the group was kept; try again"
+    if group_epoch(volume) != member.epoch:
+        return ConflictError("it was attached, detached or moved meanwhile", hint=hint)
+    if member.epoch and volume.attachment and (status := volume_status(context, volume)):
+        if not context.node_status[volume.attachment.head].has(Capability.SNAPSHOT_GROUPS):
+            return ConflictError("its head was downgraded", hint=hint)
+        if status.pool and status.pool.failed_device == member.device:
+            return DeviceError(status.message, hint=hint)
+    if abs(context.wall_s - snapshot.made_s) > _GROUP_WAIT_S:
+        return BusyError(f"its group was not ready within {_GROUP_WAIT_S:g} s", hint=hint)
+    return _space_error(context, volume, snapshot)
 
 
 # --- jobs ---------------------------------------------------------------------------------
@@ -253,6 +320,8 @@ def follow_snapshot_job(context: PlanningContext, job: Job) -> None:
 
 
 def _outcome(job: Job, snapshot: Snapshot) -> str:
+    if job.about.count("@") > 1:
+        return f"snapshots {job.about} are created"
     if snapshot.attached:
         return f"snapshot {job.about} is {volume_device(job.about)} on its head"
     was_attached = snapshot.told_revision > 0

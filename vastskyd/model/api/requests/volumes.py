@@ -242,6 +242,18 @@ class CreateSnapshot(JobRequest):
     """After an import: the `content` id of the exported snapshot."""
 
 
+class CreateSnapshotGroup(JobRequest):
+    """Creates snapshots of several volumes at one instant: either all of them, or none."""
+
+    volumes: tuple[str, ...]
+    """Up to 32 volumes. The attached ones must have the same head."""
+    snapshot: str = ""
+    """The name of each snapshot; empty for the current UTC time."""
+
+    def named_volumes(self) -> tuple[str, ...]:
+        return self.volumes
+
+
 class DeleteSnapshot(ChangeRequest):
     """Deletes a detached snapshot."""
 
