@@ -3,7 +3,7 @@
 import contextlib
 import logging
 
-from vastskyd.model.errors import ConflictError, NotLeadingError, VastskyError
+from vastskyd.model.errors import ConflictError, NotLeadingError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
@@ -64,7 +64,8 @@ class Standby:
         return True
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
-        raise ConflictError(
+        is_final = self._leader not in ("", self._node)  # else the host tries again
+        raise (ConflictError if is_final else UnreachableError)(
             self._error().message,
             hint="create a new token, which names the current leader: `vastskyctl cluster token`",
         )

@@ -46,6 +46,7 @@ from vastskyd.node.credentials import Credentials
 from vastskyd.node.desired_state_file import DesiredStateFile
 from vastskyd.node.export_certificates import ServerCertificates
 from vastskyd.node.kernel import HostKernel
+from vastskyd.node.manager_client import across_restarts, with_key
 from vastskyd.node.manager_storage import ManagerStorage
 from vastskyd.node.managers import Managers, connection_delay_s
 from vastskyd.node.metrics_source import MetricsSource
@@ -342,14 +343,21 @@ class Host:
     # --- used by the D-Bus service --------------------------------------------------------
 
     async def forward(self, request: Record) -> Record:
-        if self._member is None:
-            raise ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
+        keyed = with_key(request, self._clock)
         try:
-            return await self._member.forward(request)
+            return await across_restarts(lambda: self._node().forward(keyed), self._since_s)
         except UnreachableError as error:
             if expired := self._certificate_expired():
                 raise UnreachableError(expired, hint=rejoin_hint("this host")) from error
             raise
+
+    def _since_s(self) -> float:
+        return asyncio.get_running_loop().time() if self._hub is None else self._hub.interrupted_s
+
+    def _node(self) -> ClusterNode:
+        if self._member is None:
+            raise ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
+        return self._member
 
     def _certificate_expired(self) -> str:
         return "" if self._certificates is None else self._certificates.expiry_message()
@@ -508,14 +516,10 @@ class Host:
         return tuple(problems)
 
     async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
-        if self._member is None:
-            raise ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
-        return await self._member.list_changes(request)
+        return await self._node().list_changes(request)
 
     async def load_key(self, request: requests.LoadKey) -> views.LoadedKey:
-        if self._member is None:
-            raise ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
-        return await self._member.load_key(request)
+        return await across_restarts(lambda: self._node().load_key(request), self._since_s)
 
     def local(self) -> views.LocalView:
         identity = self._identity

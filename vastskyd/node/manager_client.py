@@ -1,6 +1,8 @@
 """Sends administrative requests to the manager, and limits how many are in flight."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 import msgspec
 
@@ -25,6 +27,31 @@ _MINORITY_TIMEOUT_S = 10.0
 # An attempt with less time left says nothing about its manager if it times out.
 _ATTEMPT_MIN_S = 5.0
 _KEY_DIGITS = 32
+_RESTART_S = 8.0
+
+T = TypeVar("T")
+
+
+def with_key(request: Record, clock: Clock) -> Record:
+    """Makes a change safe to repeat: it may have been executed although its answer was lost."""
+    is_harmless = isinstance(request, CreateToken | ServeVolume)  # they take no key
+    if isinstance(request, ChangeRequest) and not (is_harmless or request.idempotency_key):
+        return msgspec.structs.replace(request, idempotency_key=clock.new_token(_KEY_DIGITS))
+    return request
+
+
+async def across_restarts(attempt: Callable[[], Awaitable[T]], since_s: Callable[[], float]) -> T:
+    """Repeats the attempt while the manager may only be restarting its services, as all hosts do
+    when the managers change. `since_s` returns the loop's time at which that would have begun."""
+    now_s = asyncio.get_running_loop().time
+    deadline_s = now_s() + _ASK_TIMEOUT_S
+    while True:
+        try:
+            return await attempt()
+        except (UnreachableError, NotLeadingError) as error:
+            if isinstance(error, RefusedError) or now_s() > min(deadline_s, since_s() + _RESTART_S):
+                raise
+        await asyncio.sleep(_RETRY_S)
 
 
 class ManagerClient:
@@ -54,12 +81,8 @@ class ManagerClient:
             self._slots.release()
 
     async def _forward_to_leader(self, request: Record) -> Record:
-        """Tries the managers in turn until the leader answers. Retries carry the same idempotency
-        key, because a request may have been executed although its answer was lost."""
-        may_repeat = not isinstance(request, CreateToken | ServeVolume)
-        if isinstance(request, ChangeRequest) and may_repeat and not request.idempotency_key:
-            key = self._clock.new_token(_KEY_DIGITS)
-            request = msgspec.structs.replace(request, idempotency_key=key)
+        """Tries the managers in turn until the leader answers."""
+        request = with_key(request, self._clock)
         began_s = self._clock.monotonic_s()
         errors: dict[NodeId, VastskyError] = {}
         while (took_s := self._clock.monotonic_s() - began_s) < _ASK_TIMEOUT_S:
@@ -75,7 +98,7 @@ class ManagerClient:
                     if error.hint or manager not in errors:
                         errors[manager] = error
                 except UnreachableError as error:
-                    if isinstance(error, RefusedError) or not may_repeat:
+                    if isinstance(error, RefusedError):
                         raise
                     if left_s > _ATTEMPT_MIN_S:
                         errors[manager] = error

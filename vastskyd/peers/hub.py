@@ -95,6 +95,7 @@ class PeerHub:
         self._duplicates: dict[NodeId, tuple[tuple[str, str], float]] = {}
         self._kept: dict[NodeId, _PermanentSession] = {}
         self._cancelled: set[asyncio.Task[None]] = set()
+        self.interrupted_s = 0.0  # when the hub was started, or last lost a session
 
     @property
     def port(self) -> int:
@@ -103,6 +104,7 @@ class PeerHub:
 
     async def start(self) -> None:
         """Raises OSError if the port is taken."""
+        self.interrupted_s = asyncio.get_running_loop().time()
         self._acceptor.open(self._options.host, self._options.port)
 
     async def stop(self) -> None:
@@ -355,6 +357,7 @@ class PeerHub:
         session.add_finished_callback(self._ending.discard)
         if self._sessions.get(node) is session:
             del self._sessions[node]
+            self.interrupted_s = asyncio.get_running_loop().time()
             self._log.event("disconnected", node, f"session ended: {session.reason}")
             self._report_change(node, False)
 
