@@ -36,7 +36,7 @@ def cluster(hosts: Hosts) -> Hosts:
     """A cluster of them all, with all disks of the storage servers."""
     manager = hosts.manager
     roles = "--role manager --role head" if manager in hosts.heads else "--role manager"
-    manager.run(f"vastskyctl cluster init --name vagrant {roles} {manager.addresses}")
+    manager.run(f"vastskyctl cluster init --name vagrant --one-manager {roles} {manager.addresses}")
     for role, members in (("head", hosts.heads), ("storage", hosts.stores)):
         token = manager.ask(requests.Token, f"cluster token --role {role}").token
         for host in members:

@@ -294,6 +294,15 @@ class Cluster:
     def online(self, limit_s: float = 90) -> None:
         eventually("all hosts are online", lambda: self.hosts.online() == len(self.all), limit_s)
 
+    def await_managers(self, count: int, limit_s: float = 120) -> str:
+        """Waits until the cluster has this many managers, and returns the leader."""
+
+        def leader() -> str:
+            status = self.hosts.look(views.ClusterStatus, "Status")
+            return status.manager if len(status.managers) == count else ""
+
+        return str(eventually(f"the cluster has {count} managers", leader, limit_s))
+
     def healthy(self, volume: str, health: str = "redundant", limit_s: float = 90) -> None:
         seen = ""
 
@@ -494,7 +503,7 @@ def unite(hosts: Hosts, disk: str, encryption: str = "none") -> None:
     """Creates a cluster in which each host has all roles, and enrols this disk of each."""
     lab, names = hosts.lab, (*hosts.heads, *hosts.stores)
     init = f"vastskyctl cluster init --data-encryption {encryption} {hosts.addresses(MANAGER)}"
-    lab[MANAGER].run(init, 90)
+    lab[MANAGER].run(init + hosts.one_manager(), 90)
     token = hosts.ask(requests.Token, "cluster token").token
     for name in names[1:]:
         lab[name].run(f"vastskyctl join {token} {hosts.addresses(name)}", 90)
@@ -538,7 +547,7 @@ def make_cluster(
     transport = "" if TRANSPORT == "nbd" else f" --transport {TRANSPORT}"
     cluster.ctl(
         f"cluster init --name lab --data-encryption {encryption}{transport}"
-        " --role manager --role head"
+        f"{hosts.one_manager()} --role manager --role head"
         f" {hosts.addresses(MANAGER)}"
     )
     hosts.join_all(racks)

@@ -111,6 +111,12 @@ class Hosts:
 
     # --- the cluster
 
+    def one_manager(self) -> str:
+        """Returns the option of `cluster init` that keeps one manager, as releases up to 0.5.0 do
+        without one."""
+        usage = self.lab[self.manager].run("vastskyctl cluster init --help", 60).stdout
+        return " --one-manager" if "--one-manager" in usage else ""
+
     def join_all(self, racks: Mapping[str, str] | None = None) -> None:
         """All hosts but the manager."""
         labels = {name: f" --rack {rack}" for name, rack in (racks or {}).items()}

@@ -43,7 +43,8 @@ class Single(Cluster):
         single = cls(lab, hosts)
         partition = single._make_partition()
         single._make_file()
-        single.ctl(f"cluster init --single --data-encryption none {hosts.addresses(ONE)}")
+        init = f"cluster init --single --data-encryption none {hosts.addresses(ONE)}"
+        single.ctl(init + hosts.one_manager())
         whole = [lab[ONE].disk_link(name) for name in WHOLE]
         paths = (*whole, partition, IMAGE)
         eventually("all are offered", lambda: set(paths) <= single.offered_names(), 60)
