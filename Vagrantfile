@@ -1,4 +1,5 @@
 # A cluster to try things in: a manager, two heads, three storage servers (docs/internals/testing.md).
+# The box includes etcd, so both heads become managers too once they have joined mgr1.
 #
 #   ./run package && ./run box && vagrant up                   # all six, or
 #   vagrant up head1 store1 store2                             # some of them

@@ -81,7 +81,7 @@ AREAS = {
     ),
     "managers": Area(
         "vastskyd/manager/ vastskyd/store/ vastsky-etcd",
-        "/test_managers_ /test_matrix_manager_ /test_site_",
+        "/test_managers_ /test_readme_managers_ /test_matrix_manager_ /test_site_",
     ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
     "systemd": Area(

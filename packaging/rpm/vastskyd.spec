@@ -28,12 +28,12 @@ Requires:       systemd >= 253
 Requires:       systemd-udev
 Requires:       util-linux-core
 Requires:       vastsky-client = %{version}-%{release}
+Recommends:     etcd
 Recommends:     polkit
 Recommends:     python3dist(pyfuse3)
 Recommends:     cryptsetup >= 2.4
 Recommends:     restic >= 0.18
 Recommends:     smartmontools
-Suggests:       etcd
 Suggests:       iscsi-initiator-utils
 Suggests:       nfs-utils
 Suggests:       openssh-clients

@@ -46,6 +46,7 @@ async def test_a_host_that_comes_up_before_the_manager_tries_again(
     lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(daemon, "_JOIN_RETRY_S", 0.05)
+    monkeypatch.setattr("vastskyd.node.manager_client._RESTART_S", 0.0)
     manager, registrar = await manager_of(lab)
     port = manager.hub.port
     await manager.hub.stop()

@@ -3,27 +3,34 @@
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Callable
+from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from tests.kernel.calls_here import CallsHere
 from tests.node.host_files import complete_host, put
 from tests.peers.lab import HOST, soon
+from tests.tiers import long_except
 from vastskyd.config.settings import Config
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import Encryption, Role, Transport
+from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.cluster.records import JOINING_ROLES, Encryption, Role, Transport
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId
-from vastskyd.node import daemon, preflight
+from vastskyd.node import bootstrap, daemon, preflight
 from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.daemon import Host
+from vastskyd.node.manager_storage import ManagerStorage
 from vastskyd.node.prerequisites import find_missing
+from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.simulator.kernel.host import FakeKernel
 from vastskyd.simulator.world import World
 
 Start = Callable[[str], Host]
+_HOST: ContextVar[str] = ContextVar("host")
 init = partial(requests.InitCluster, name="test", node="a", addresses=(HOST,))
 
 
@@ -36,20 +43,27 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-async def start(root: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Start]:
-    """Each host must enter the cluster before the next one is started."""
-    world = World(1)
-    tasks = []
+async def world() -> World:
+    return World(1)
+
+
+@pytest.fixture
+async def start(root: Path, world: World, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Start]:
+    tasks, kernels = [], {}
+    monkeypatch.setattr(daemon, "HostKernel", lambda *_: kernels[_HOST.get()])
+    monkeypatch.setattr(daemon, "make_target", lambda *_: kernels[_HOST.get()].exports)
+    monkeypatch.setattr(daemon, "LinuxDisks", lambda _: kernels[_HOST.get()].disks)
+    monkeypatch.setattr(daemon, "LinuxSmart", lambda: kernels[_HOST.get()].smart)
 
     def start(name: str) -> Host:
-        kernel = FakeKernel(world.add_host(name, Role.STORAGE, disks=1), world.door(name))
+        hardware = world.add_host(name, Role.STORAGE, disks=1)
+        hardware.addresses = (f"127.0.0.{len(world.hosts)}",)
+        kernel = FakeKernel(hardware, world.door(name))
         monkeypatch.setattr(kernel, "close", lambda: None, raising=False)
         # Only the real servers of uses have certificates to renew.
         monkeypatch.setattr(kernel.use_servers, "running", kernel.exports.running, raising=False)
-        monkeypatch.setattr(daemon, "HostKernel", lambda *_: kernel)
-        monkeypatch.setattr(daemon, "make_target", lambda *_: kernel.exports)
-        monkeypatch.setattr(daemon, "LinuxDisks", lambda _: kernel.disks)
-        monkeypatch.setattr(daemon, "LinuxSmart", lambda: kernel.smart)
+        kernels[name] = kernel
+        _HOST.set(name)
         with socket.create_server((HOST, 0)) as free:
             port = free.getsockname()[1]
         config = Config(state_dir=f"{root}/{name}", runtime_dir=f"{root}/run/{name}", port=port)
@@ -86,6 +100,75 @@ async def test_disks_can_be_enrolled_right_after_init_and_join(start: Start, roo
     assert (await second.join(join())).problems == (problem,)
     assert f"node b: {problem}" in (await status(first)).problems
     await enrol(second, second.local().disks[0].path)
+
+
+@pytest.fixture
+def fake_etcd(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Replaces only etcd: hosts restart their services and renew their certificates as usual."""
+    world.shared.limits, world.shared.lost_answers = SharedLimits(election_s=0.5), 0.0
+
+    class Storage(ManagerStorage):
+        def __init__(self, identity: Identity, config: Config, *others: Any) -> None:
+            super().__init__(identity, config, *others)
+            ports = world.ports(identity.node)
+            self.members = ports.members  # type: ignore[assignment]
+            if self.shared is not None:
+                if bootstrap.database(config).exists():
+                    world.stores[identity.node].commit((("in", "use", b""),), ())
+                self.shared = ports.shared  # type: ignore[assignment]
+
+        async def run(self, certificates_changed: asyncio.Event) -> None:
+            pass
+
+        def close(self) -> None:
+            if self.database is not None:
+                self.database.close()
+
+    monkeypatch.setattr(daemon, "ManagerStorage", Storage)
+
+
+@pytest.mark.usefixtures("fake_etcd")
+@pytest.mark.parametrize("joins_s", long_except([0.0, 0.3, 1.0, 5.0, 6.0, 7.0], 0.0))
+async def test_commands_succeed_while_the_cluster_gets_three_managers(
+    start: Start, joins_s: float
+) -> None:
+    first = start("a")
+    await first.init(init())
+
+    async def join(name: str, address: str) -> Host:
+        token = await first.forward(requests.CreateToken(roles=JOINING_ROLES, valid_s=3600))
+        assert isinstance(token, requests.Token)
+        host = start(name)
+        request = requests.JoinCluster(token=token.token, node=name, addresses=(address,))
+        assert (await host.join(request)).problems == ()
+        return host
+
+    async def work(host: Host) -> None:
+        while len((seen := await status(host)).managers) != 3 or seen.jobs_running:
+            assert seen.nodes_online >= min(3, seen.nodes - 1), seen.problems
+            await host.forward(requests.SetClusterCopies(copies=seen.default_copies % 3 + 1))
+            await host.forward(requests.CreateToken(roles=JOINING_ROLES, valid_s=1))
+            await asyncio.sleep(0.05)
+
+    second = await join("b", "127.0.0.2")
+    async with asyncio.timeout(60), asyncio.TaskGroup() as group:
+        for host in (first, second):
+            group.create_task(work(host))
+        await join("c", "127.0.0.3")
+        await asyncio.sleep(joins_s)
+        await join("d", "127.0.0.4")
+    seen = await status(second)
+    assert (seen.manager, seen.managers) == ("a", ("a", "b", "c"))
+
+
+@pytest.mark.parametrize("one_manager", [False, True])
+async def test_init_records_the_choice_of_managers(start: Start, one_manager: bool) -> None:
+    host = start("a")
+    await host.init(init(one_manager=one_manager))
+    manager = host._node().manager
+    assert manager is not None
+    assert manager.records is not None
+    assert manager.records.the_cluster().auto_managers is not one_manager
 
 
 async def test_health_is_degraded_until_the_host_is_repaired(start: Start, root: Path) -> None:

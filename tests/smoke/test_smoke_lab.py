@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.smoke]
 @pytest.fixture
 def scenario(lab_template, debs):
     with Lab() as lab:
-        yield Scenario(lab, Options(debs, generous_timeouts=True))
+        yield Scenario(lab, Options(debs, generous_timeouts=True, one_manager=True))
 
 
 def test_volume_survives_storage_and_head_power_cuts(scenario):

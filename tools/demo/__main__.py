@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from tools.cluster.checks import CheckError
-from tools.demo.scenario import DEVICE, FOLDER, MANAGER, Options, Scenario
+from tools.demo.scenario import DEVICE, FOLDER, Options, Scenario
 from tools.lab import server
 from tools.lab.host import LabError, say
 from tools.lab.installed import ensure_installed
@@ -66,7 +66,7 @@ def keep_running(scenario: Scenario) -> None:
     scenario.narrator.lines(
         f"./run lab ssh {scenario.head}        a root shell; the volume is mounted at {FOLDER}\n"
         f"./run lab poweron {scenario.victim}    boot the host that lost power\n"
-        f"./run lab run {MANAGER} vastskyctl events\n"
+        f"./run lab run {scenario.head} vastskyctl events\n"
         "./run lab down             stop all hosts and delete their disks"
     )
     server.Server(scenario.cluster.lab).serve()

@@ -8,7 +8,7 @@ from pathlib import Path
 from tools.cluster.checks import require
 from tools.cluster.cluster import SETTINGS, Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
-from tools.cluster.hosts import MIB, Hosts
+from tools.cluster.hosts import MIB, SETTINGS_FILE, Hosts
 from tools.cluster.writer import last_acknowledged
 from tools.demo.narrator import Narrator
 from tools.lab.guest import Disk, Guest
@@ -32,10 +32,12 @@ class Options:
     disk_mib: int = 256
     volume_mib: int = 32
     generous_timeouts: bool = False
+    one_manager: bool = False
 
 
 class Scenario:
-    """`victim` is the host that loses power. `head` is the third host, where the volume is used."""
+    """`victim` is the host that loses power: the leading manager, unless it is the only one. `head`
+    is another host, where the volume is used."""
 
     victim: str
     head: str
@@ -64,11 +66,14 @@ class Scenario:
     def start_hosts(self) -> None:
         self.narrator.step("Start three Debian 13 hosts with the packages and one empty disk each")
         settings = SETTINGS.format(rebuild_delay_s=REBUILD_DELAY_S)
-        self.cluster.lab.up(
-            {name: [Disk("d1", self.options.disk_mib * MIB)] for name in HOSTS},
-            self.options.debs,
-            lambda guest: self.hosts.prepare(guest, settings, self.options.generous_timeouts),
-        )
+
+        def prepare(guest: Guest) -> None:
+            self.hosts.prepare(guest, settings, self.options.generous_timeouts)
+            if guest.name != MANAGER and not self.options.one_manager:
+                guest.put(SETTINGS_FILE, settings.encode())
+
+        disks = {name: [Disk("d1", self.options.disk_mib * MIB)] for name in HOSTS}
+        self.cluster.lab.up(disks, self.options.debs, prepare)
 
     def create_cluster(self) -> None:
         self.narrator.step("Create a cluster and enrol the disks")
@@ -77,7 +82,7 @@ class Scenario:
             init += f" --data-encryption {self.options.encryption}"
         if self.options.transport != "nbd":
             init += f" --transport {self.options.transport}"
-        self.type(MANAGER, init)
+        self.type(MANAGER, init + " --one-manager" * self.options.one_manager)
         token = self.cluster.ctl("cluster token").stdout.strip()
         shown = f"{token[:12]}..."
         self.narrator.lines(f"{MANAGER}# vastskyctl cluster token\n{shown}")
@@ -89,16 +94,24 @@ class Scenario:
         for name in HOSTS[1:]:
             self.narrator.lines(f"{name}# vastskyctl join {shown} {self.hosts.addresses(name)}")
         self.hosts.each(join, HOSTS[1:])
+        # The last disk is enrolled after the volume exists, so that the leader stores a replica.
+        self.enrol(HOSTS if self.options.one_manager else HOSTS[:COPIES])
+
+    def enrol(self, names: Sequence[str]) -> None:
         first = self.cluster[MANAGER]
         device = first.run(["realpath", first.disk_link("d1")]).stdout.strip()
-        disks = " ".join(f"{name}:{device}" for name in HOSTS)
+        disks = " ".join(f"{name}:{device}" for name in names)
         self.type(MANAGER, f"vastskyctl disk enrol {disks}")
 
     def create_volume(self) -> None:
         self.narrator.step("Create a volume with two replicas, and mount it")
         self.type(MANAGER, f"vastskyctl volume create {VOLUME} {self.options.volume_mib}M")
-        self.victim = min(self.replica_hosts() - {MANAGER})
-        (self.head,) = set(HOSTS) - {MANAGER, self.victim}
+        if self.options.one_manager:
+            self.victim = min(self.replica_hosts() - {MANAGER})
+            (self.head,) = set(HOSTS) - {MANAGER, self.victim}
+        else:
+            self.victim, self.head = MANAGER, HOSTS[-1]
+            self.enrol([self.head])
         self.type(MANAGER, f"vastskyctl volume attach {VOLUME} {self.head}")
         self.type(self.head, f"mkfs.ext4 -q -b 4096 {DEVICE} && mount {DEVICE} {FOLDER}")
         self.cluster.healthy(VOLUME)
@@ -116,10 +129,14 @@ class Scenario:
         self.narrator.lines(f"{self.writer.count()} writes acknowledged so far")
 
     def cut_power(self) -> None:
-        self.narrator.step(f"Cut the power of {self.victim}")
+        role = ", the leading manager" * (self.victim == MANAGER)
+        self.narrator.step(f"Cut the power of {self.victim}{role}")
+        if self.victim == MANAGER:
+            require(self.cluster.await_managers(len(HOSTS)) == MANAGER, "another manager leads")
+            self.hosts.manager = self.head
         self.cluster[self.victim].kill()
         eventually("the host is reported unreachable", lambda: self.hosts.online() < len(HOSTS), 60)
-        self.type(MANAGER, "vastskyctl status")
+        self.type(self.hosts.manager, "vastskyctl status")
         self.writer.goes_on()
         self.narrator.verified(f"{self.victim} lost power and was reported; writes continued")
 
@@ -137,7 +154,7 @@ class Scenario:
             return view.health == "redundant" and self.victim not in self.replica_hosts()
 
         eventually("the volume is redundant again", rebuilt, 150)
-        self.type(MANAGER, f"vastskyctl volume show {VOLUME}")
+        self.type(self.hosts.manager, f"vastskyctl volume show {VOLUME}")
         self.writer.goes_on(3)
         where = " and ".join(sorted(self.replica_hosts()))
         self.narrator.verified(f"the lost replica was rebuilt online; replicas are on {where}")

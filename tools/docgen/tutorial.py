@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 from vastskyd.model.api import requests, views
-from vastskyd.simulator.live.cluster import LiveCluster
+from vastskyd.simulator.live.cluster import LiveCluster, shape_of
 from vastskyd.simulator.live.loop import fast_forward
 from vastskyd.simulator.live.session import Session, open_session
 
@@ -34,7 +34,7 @@ def with_output(page: str, *, real_time: bool = False) -> str:
     Only in `real_time` do the timestamps show how long the cluster has waited.
     """
     sleep = asyncio.sleep if real_time else fast_forward
-    with open_session(1.0 if real_time else _CLOCK_SPEED) as session:
+    with open_session(1.0 if real_time else _CLOCK_SPEED, shape=shape_of("3")) as session:
         return _STEP.sub(lambda step: _perform(session, step, sleep), page)
 
 

@@ -8,6 +8,7 @@ _CLIENT = "vastskyd/node/manager_client.py"
 _CERTIFIER = "vastskyd/manager/certificates.py"
 _ETCD = "tests/store/test_etcd.py"
 _MANAGERS = "tests/sim/test_managers.py"
+_DEFAULT = "tests/sim/test_default_managers.py"
 _CHANGES = "tests/sim/test_manager_changes.py"
 _NEW = "tests/sim/test_new_manager.py"
 
@@ -48,6 +49,20 @@ MUTANTS = (
         f"{_CHANGES}::test_late_cancellation_keeps_the_majority",
     ),
     mutant(
+        "managers-failed-default-repeats",
+        "a failed automatic change of managers is started again and again",
+        "vastskyd/manager/commands/managers.py",
+        ("(), auto_managers=False", '(), managers_error=""'),
+        f"{_DEFAULT}::test_a_failed_change_is_reverted_and_not_repeated",
+    ),
+    mutant(
+        "managers-default-trusts-storage",
+        "a storage host becomes a manager automatically, and gets the CA",
+        "vastskyd/manager/rules/hosts/managers.py",
+        (" if {*node.roles} != STORAGE_ONLY", ""),
+        f"{_DEFAULT}::test_the_only_manager_stays",
+    ),
+    mutant(
         "managers-standby-mixes-clusters",
         "a standby keeps the records of an abandoned etcd cluster",
         "vastskyd/store/etcd/followed_records.py",
@@ -72,10 +87,7 @@ MUTANTS = (
         "managers-requests-done-twice",
         "a request whose answer was lost with the leader is done again by the next one",
         _CLIENT,
-        (
-            "request = msgspec.structs.replace(request, idempotency_key=key)",
-            "msgspec.structs.replace(request, idempotency_key=key)",
-        ),
+        ("        request = with_key(request, self._clock)\n", ""),
         f"{_MANAGERS}::test_request_during_a_leader_failure_runs_once",
     ),
     mutant(

@@ -3,6 +3,7 @@
 import contextlib
 from collections.abc import Awaitable, Callable
 
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, NoSpaceError, RefusedError
 from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates
@@ -41,10 +42,13 @@ async def answer_after_reports(
     is_early: Callable[[], bool],
     clock: Clock,
     deadline_s: float,
+    records: ClusterState,
 ) -> Record:
-    """Answers when `is_early` is false. Queries and urgent changes wait only if refused."""
+    """Answers when `is_early` is false. Queries and urgent changes wait only if refused, but no
+    query shows the restarts that an automatic change of managers causes."""
+    hides = any(each.auto_managers and each.new_managers for each in records.cluster.values())
     while is_early() and clock.monotonic_s() < deadline_s:
-        if isinstance(request, _URGENT) or not isinstance(request, _PLANNING):
+        if isinstance(request, _URGENT) or not (hides or isinstance(request, _PLANNING)):
             with contextlib.suppress(ConflictError, NoSpaceError, RefusedError):
                 return await answer(request)
         await clock.sleep(PAUSE_S)

@@ -509,8 +509,8 @@ class Manager:
     async def execute(self, request: Record) -> Record:
         """Executes any request of ADMIN_REQUESTS."""
         deadline_s = self._clock.monotonic_s() + WAIT_MAX_S
-        answer = partial(self._execute, deadline_s)
-        return await answer_after_reports(request, answer, self._is_early, self._clock, deadline_s)
+        answer, clock, state = partial(self._execute, deadline_s), self._clock, self._state
+        return await answer_after_reports(request, answer, self._is_early, clock, deadline_s, state)
 
     def _is_early(self) -> bool:
         return bool(self._awaited) and not (self._changes.has_ended or self._store.error)

@@ -7,6 +7,7 @@ import asyncio
 import logging
 import shutil
 import socket
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -25,6 +26,7 @@ from vastskyd.model.host_names import node_name
 from vastskyd.model.ids import SHORT_ID_DIGITS, ClusterId, NodeId, node_id
 from vastskyd.node.addresses import checked, default_addresses, reachable, require_networks
 from vastskyd.node.credentials import Credentials
+from vastskyd.node.manager_client import across_restarts
 from vastskyd.peers import private_files
 from vastskyd.peers.ca import (
     CA_CERT,
@@ -224,6 +226,7 @@ def init_cluster(
         copies_apart=FailureDomain.DISK if request.single else FailureDomain.HOST,
         transport=request.transport,
         sealing_key=clock.new_token(SECRET_DIGITS),
+        auto_managers=not request.one_manager,
     )
     key = _new_key(credentials)
     member = Node(
@@ -370,35 +373,35 @@ async def join_cluster(
         host=host,
         replace=request.replace,
     )
+    identity = Identity(
+        cluster=token.cluster,
+        cluster_name="",
+        node=applicant.node,
+        roles=applicant.roles,
+        addresses=addresses,
+        port=applicant.port,
+        rack=applicant.rack,
+        manager=token.manager,
+        manager_addresses=token.addresses,
+        manager_port=token.port,
+    )
     if request.dry_run:
-        return Identity(
-            cluster=token.cluster,
-            cluster_name="",
-            node=applicant.node,
-            roles=applicant.roles,
-            addresses=addresses,
-            port=applicant.port,
-            rack=applicant.rack,
-            manager=token.manager,
-            manager_addresses=token.addresses,
-            manager_port=token.port,
-        )
-    key = _stored_key(config, credentials)
-    joined = await join(token, applicant, key, now_s=clock.now_s())
+        return identity
+    key, began_s = _stored_key(config, credentials), asyncio.get_running_loop().time()
+    attempt = partial(join, token, applicant, key, now_s=clock.now_s())
+    joined = await across_restarts(attempt, lambda: began_s)
     key.save(
         tls_directory(config),
         joined.certificate_pem,
         joined.ca_pem,
         keep_key=not credentials.node_key(),
     )
-    identity = Identity(
+    identity = msgspec.structs.replace(
+        identity,
         cluster=joined.cluster,
         cluster_name=joined.cluster_name,
         node=joined.node,
         roles=joined.roles,
-        addresses=applicant.addresses,
-        port=applicant.port,
-        rack=applicant.rack,
         manager=joined.manager,
         manager_addresses=joined.manager_addresses,
         manager_port=joined.manager_port,

@@ -38,6 +38,7 @@ class SharedMembers:
         self.limits = SharedLimits()
         self.delay_s = 0.0
         """The additional time that each request takes."""
+        self.lost_answers = 0.01
         self.spawn = spawn
         self.network = network
 
@@ -149,7 +150,7 @@ class SharedStore:
         self._door.point_now("store.commit")
         try:
             await self._port.ask()
-            if self._rng.random() < 0.01:
+            if self._rng.random() < self._members.lost_answers:
                 raise UnreachableError("the answer was lost")
         except UnreachableError:
             self._is_closed = True

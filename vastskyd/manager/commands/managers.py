@@ -2,15 +2,9 @@
 
 import msgspec
 
-from vastskyd.manager.rules.hosts.managers import end_change, managers_of
+from vastskyd.manager.rules.hosts.managers import end_change, managers_of, start_change, undo_change
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import (
-    check_cluster,
-    check_hosts,
-    check_new_managers,
-    hosts_without,
-    reported_hosts,
-)
+from vastskyd.manager.state.support import check_cluster, check_new_managers, hosts_without
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import KeptCa
@@ -24,8 +18,8 @@ _NUMBERS = (1, 3, 5)
 
 
 def set_managers(context: PlanningContext, request: SetManagers) -> Job:
-    """Starts the change, which manager/manager_changes.py performs. It replaces a running one."""
-    cluster = context.records.the_cluster()
+    """Starts a change of managers, which replaces a running one."""
+    cluster = _choose_manually(context)
     wanted = tuple(context.records.node(node).id for node in dict.fromkeys(request.managers))
     _check_set(context, cluster, wanted)
     check_new_managers(context, wanted)
@@ -35,17 +29,21 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
             return job
         why = f"a later request replaced this one, for the managers {', '.join(wanted)}"
         context.fail_job(job, ConflictError(why))
-    job = context.start_job(JobKind.MANAGE, cluster.id, ", ".join(wanted))
     if is_same and not cluster.new_managers:
-        end_change(context, job)
-    else:
-        _request(context, cluster, wanted)
-    return context.records.jobs[job.id]
+        names = ", ".join(managers_of(cluster))
+        return context.instant_job(JobKind.MANAGE, cluster.id, names, f"the managers are {names}")
+    return start_change(context, wanted)
+
+
+def _choose_manually(context: PlanningContext) -> Cluster:
+    cluster = context.records.the_cluster()
+    context.records.put(msgspec.structs.replace(cluster, auto_managers=False, managers_error=""))
+    return context.records.the_cluster()
 
 
 def cancel_change(context: PlanningContext, job: Job) -> None:
     """Replaces the change with one that restores the previous managers."""
-    cluster = context.records.the_cluster()
+    cluster = _choose_manually(context)
     present = managers_of(cluster)
     names = ", ".join(present)
     if set(cluster.new_managers or present) == set(present):
@@ -53,18 +51,7 @@ def cancel_change(context: PlanningContext, job: Job) -> None:
             f"job {job.id} cannot be cancelled now: the managers are {names} already",
             hint="to choose others: `vastskyctl cluster set --manager NODE`",
         )
-    _request(context, cluster, present)
-    undo = context.start_job(JobKind.MANAGE, cluster.id, names)
-    context.fail_job(job, CancelledError(f"it was cancelled; job {undo.id} reverts to {names}"))
-
-
-def _request(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
-    if cluster.new_managers and len(wanted) > 1:
-        # Older releases neither keep abandoned managers nor notice that etcd was founded again.
-        check_hosts(context, Capability.REPLACING_CHANGES, reported_hosts(context, wanted))
-    abandoned = tuple(dict.fromkeys((*cluster.abandoned_managers, *cluster.new_managers)))
-    changed = msgspec.structs.replace(cluster, new_managers=wanted, abandoned_managers=abandoned)
-    context.records.put(changed)
+    undo_change(context, job, CancelledError, "it was cancelled")
 
 
 def note_step(context: PlanningContext, request: NoteManagerStep) -> None:
@@ -131,7 +118,7 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
         return  # the change was replaced or cancelled during its last step
     managers = request.managers if len(request.managers) > 1 else ()
     changed = msgspec.structs.replace(
-        cluster, managers=managers, new_managers=(), abandoned_managers=()
+        cluster, managers=managers, new_managers=(), abandoned_managers=(), auto_managers=False
     )
     context.records.put(changed)
     _set_roles(context, request.managers)

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import islice
 
 from vastskyd.manager.rules.attachment.attach import next_standby
+from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS, candidates
 from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unavailable_without
 from vastskyd.manager.state.absences import is_released, is_restarting
 from vastskyd.manager.state.context import PlanningContext
@@ -51,6 +52,20 @@ def blocking_manager(context: PlanningContext) -> str:
     legs = () if cluster.managers else islice(legs_of(context, node), _EXAMINED_MAX)
     blocks = any(v.copies > 1 and needs_manager(context, node, v, s) for v, s, _ in legs)
     return node.id if blocks else ""
+
+
+def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
+    cluster, choose = context.records.the_cluster(), "`vastskyctl cluster set --manager NODE`"
+    hosts = candidates(context) if cluster.auto_managers and not cluster.new_managers else []
+    reports = {node: context.node_status[node].report for node in hosts}
+    lacking = [node for node, report in reports.items() if report and not report.can_manage]
+    if blocking:
+        risk = f"{blocking} is the only manager and stores legs, so its failure blocks writes"
+        yield risk if cluster.new_managers else f"{risk}; choose three managers: {choose}"
+    if error := cluster.managers_error:
+        yield f"{error}; open TCP port 8887, see `journalctl -u vastsky-etcd`, and repeat: {choose}"
+    elif lacking and len(hosts) >= AUTO_MANAGERS:
+        yield f"for three managers, install etcd-server (Fedora: etcd) on {join_names(lacking)}"
 
 
 def clock_skew(context: PlanningContext) -> str:

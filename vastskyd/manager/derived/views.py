@@ -29,7 +29,7 @@ from vastskyd.manager.derived.health import (
 from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.placement_views import placement_notes
 from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuild_start_s, worst_of
-from vastskyd.manager.derived.protection import blocking_manager
+from vastskyd.manager.derived.protection import blocking_manager, manager_notes
 from vastskyd.manager.derived.space import space_of, total
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_views import count_attached
@@ -173,12 +173,8 @@ def _count_healths(context: PlanningContext, found: Healths) -> VolumeHealths:
 
 
 def _notes(context: PlanningContext, blocking: str) -> tuple[str, ...]:
-    managers = (
-        f"{blocking} is the only manager and stores legs, so its failure blocks writes; choose"
-        " three managers: `vastskyctl cluster set --manager NODE`"
-    )
     return (
-        *([managers] if blocking else ()),
+        *manager_notes(context, blocking),
         *version_notes(context),
         *colocation_notes(context),
         *spare_host_notes(context),

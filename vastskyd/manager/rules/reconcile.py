@@ -20,7 +20,7 @@ from vastskyd.manager.rules.creation import finish_creations, record_headers
 from vastskyd.manager.rules.hosts.disk_discovery import follow_candidates
 from vastskyd.manager.rules.hosts.disks import follow_disks, follow_extents, follow_moved_disks
 from vastskyd.manager.rules.hosts.maintenance import follow_maintenance
-from vastskyd.manager.rules.hosts.managers import finish_manager_changes
+from vastskyd.manager.rules.hosts.managers import add_managers, finish_manager_changes
 from vastskyd.manager.rules.hosts.nodes import clear_returned_nodes
 from vastskyd.manager.rules.legs.balance import balance, follow_classes
 from vastskyd.manager.rules.legs.copy_changes import change_copies
@@ -145,7 +145,7 @@ def next_timeout_s(context: PlanningContext) -> float:
 
 
 # These start work that can wait, and whose result depends on which hosts are available.
-_AFTER_FIRST_REPORTS = (Phase.SCHEDULES, widen_volumes, balance, start_due_scrubs)
+_AFTER_FIRST_REPORTS = (Phase.SCHEDULES, widen_volumes, balance, start_due_scrubs, add_managers)
 
 _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
     Phase.REPORTS: (follow_head, follow_layout_changes),
@@ -184,5 +184,5 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         repair_detached,
     ),
     Phase.SCRUBS: (follow_scrubs, start_due_scrubs),
-    Phase.JOBS: (finish_manager_changes, watch_work),
+    Phase.JOBS: (finish_manager_changes, add_managers, watch_work),
 }

@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import math
 import random
 import time
 from collections.abc import Callable, Coroutine
@@ -9,6 +10,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
@@ -36,16 +38,21 @@ _POLL_S = 0.02
 
 
 def shape_of(hosts: str) -> Shape:
-    """Parses a number of hosts, or their names. The first one is the manager."""
+    """Parses a number of hosts, or their names. Of three or more, the first three are managers."""
     names = hosts.split(",")
     if hosts.isdecimal():
         names = [f"host{number + 1}" for number in range(int(hosts[:3]))]
     if not 0 < len(names) == len(set(names)) <= _HOSTS_MAX:
         raise InvalidError(f"--hosts takes 1 to {_HOSTS_MAX} different hosts")
-    return {node_id(name): (ALL_ROLES if name == names[0] else JOINING_ROLES, 2) for name in names}
+    managers = names[: 1 if len(names) < AUTO_MANAGERS else AUTO_MANAGERS]
+    return {node_id(name): (ALL_ROLES if name in managers else JOINING_ROLES, 2) for name in names}
 
 
-THREE_HOSTS = shape_of("3")
+def with_one_manager(shape: Shape) -> Shape:
+    return shape | {name: (JOINING_ROLES, shape[name][1]) for name in list(shape)[1:]}
+
+
+THREE_HOSTS = with_one_manager(shape_of("3"))
 
 
 class _FastDisks(FakeDisks):
@@ -74,7 +81,8 @@ class LiveCluster(DaemonCluster):
     ) -> None:
         world = World(seed=1, restart_s=1.0)
         world.tracing = False
-        world.slow_commits = 0.0
+        world.slow_commits = world.shared.lost_answers = 0.0
+        world.shared.leader, world.shared.leads_until_s = node_id(next(iter(shape))), math.inf
         self.changed = changed
         self.pulled: dict[str, tuple[str, FakeMedia]] = {}
         faster = max(1, disk_bytes // DISK_BYTES) ** 2  # terabytes must not take hours

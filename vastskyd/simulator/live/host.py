@@ -7,13 +7,13 @@ from typing import Any, Self, TypeVar
 
 from vastskyd import __version__
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.records import FailureDomain, Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.simulator.cluster import CLUSTER, Shape
 from vastskyd.simulator.faults import DaemonCrash
-from vastskyd.simulator.live.cluster import ALL_ROLES, DISK_BYTES, THREE_HOSTS, LiveCluster
+from vastskyd.simulator.live.cluster import DISK_BYTES, THREE_HOSTS, LiveCluster, with_one_manager
 from vastskyd.simulator.live.loop import PacedLoop, in_thread
 
 T = TypeVar("T")
@@ -75,15 +75,16 @@ class SimulatedHost:
             raise ConflictError(f"this host is already a node of {self._cluster.name}")
         if not request.dry_run:
             apart = FailureDomain.DISK if request.single else FailureDomain.HOST
+            shape = with_one_manager(self._shape) if request.one_manager else self._shape
             self._cluster = LiveCluster(
-                self._shape, request.name, apart, self._refresh_view, self._disk_bytes
+                shape, request.name, apart, self._refresh_view, self._disk_bytes
             )
             await self._cluster.wait_for_disks()
         return views.Initialised(
             cluster=CLUSTER,
             cluster_name=request.name,
             node=NodeId(next(iter(self._shape))),
-            roles=ALL_ROLES,
+            roles=tuple(Role),
             addresses=_ADDRESSES,
         )
 

@@ -26,7 +26,7 @@ Try:
   vastskyctl volume create data 10G
   vastskyctl volume attach data host1
   vastskyctl volume show data
-  sim poweroff host3  or another host that stores a replica
+  sim poweroff host2  or another host that stores a replica
   vastskyctl top      lost replicas are rebuilt after {POLICY.rebuild_delay_s:g} s
 
 Simulated hardware:

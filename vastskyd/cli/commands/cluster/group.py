@@ -71,6 +71,7 @@ def cluster() -> None:
         default_text=_CONFIGURED)  # fmt: skip
 @option("--transport", field=requests.InitCluster.transport, type=choice(Transport),
         default_text="nbd")  # fmt: skip
+@option("--one-manager", field=requests.InitCluster.one_manager, is_flag=True)
 @option("--dry-run", field=requests.InitCluster.dry_run, is_flag=True)
 @json_option
 def init(
@@ -82,6 +83,7 @@ def init(
     roles: tuple[str, ...],
     data_encryption: str | None,
     transport: str | None,
+    one_manager: bool,
     dry_run: bool,
     as_json: bool,
 ) -> None:
@@ -110,6 +112,7 @@ def init(
         roles=parse_roles(roles),
         single=single,
         transport=Transport(transport or Transport.NBD),
+        one_manager=one_manager,
         dry_run=dry_run,
     )
     with connect() as client:
@@ -150,8 +153,8 @@ def set_(
     their transport, cache mode and number of copies.
 
     Three managers tolerate the loss of one, and five the loss of two. Multiple managers require
-    etcd (`apt install etcd-server`). Volumes stay online during the change. --manager cannot be
-    combined with the other settings.
+    etcd. Volumes stay online during the change. --manager overrides the automatic choice of three
+    managers, and cannot be combined with the other settings.
 
     \b
     Examples:

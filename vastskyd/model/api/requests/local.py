@@ -50,7 +50,7 @@ class InitCluster(UserRequest):
     """Creates a cluster with this host as its first node. Empty options use the configuration."""
 
     ANSWER = views.Initialised
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "dry_run": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "dry_run": 1, "one_manager": 4}
 
     name: str
     """The cluster's name. API: Empty for `vastsky`."""
@@ -71,6 +71,9 @@ class InitCluster(UserRequest):
     """The default transport for new volumes. Only `nbd` supports encryption."""
     dry_run: bool = False
     """Check this host and report its node name, roles and addresses, without changing anything."""
+    one_manager: bool = False
+    """Keep this host as the only manager. By default, the first two heads that join and have etcd
+    become managers too."""
 
 
 class JoinCluster(UserRequest):

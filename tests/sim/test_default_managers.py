@@ -1,0 +1,183 @@
+"""A new cluster gets three managers, unless its administrator has chosen otherwise."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from tests.sim import runs
+from tests.sim.cluster import APART, SimCluster
+from tests.sim.fixtures.managers import have, leader, managers, set_managers
+from tests.sim.fixtures.releases import run_older
+from tests.sim.fixtures.volumes import attached
+from tests.sim.shapes import all_roles, simulate, simulated
+from tests.tiers import long_except
+from vastskyd.manager.state.cluster_state import Transaction, load
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.records import Role
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import MIB
+from vastskyd.simulator.cluster import Shape
+from vastskyd.simulator.shared_records import FakeManagerMembers
+
+THREE = ("n1", "n2", "n3")
+LONG_S = 300
+
+
+def new_cluster(shape: Shape | None = None, seed: int = 0) -> SimCluster:
+    cluster = SimCluster(seed, shape or all_roles(2, disks=1))
+    records = Transaction(load(cluster.records.load()))
+    records.put(replace(records.the_cluster(), auto_managers=True))
+    cluster.records.commit(records.puts(), records.deletes())
+    return cluster
+
+
+def changes(cluster: SimCluster) -> list[Job]:
+    return [job for job in cluster.state().jobs.values() if job.kind is JobKind.MANAGE]
+
+
+async def join(cluster: SimCluster, name: str = "n3") -> None:
+    await cluster.join(name, Role.STORAGE, Role.HEAD, disks=1, disk_bytes=128 * MIB)
+
+
+async def changes_end(cluster: SimCluster, count: int) -> None:
+    def have_ended() -> bool:
+        return sum(job.state is not JobState.RUNNING for job in changes(cluster)) == count
+
+    await cluster.until("the changes of managers end", LONG_S, have_ended)
+
+
+async def notes(cluster: SimCluster) -> str:
+    status = await cluster.status()
+    assert status.health == "ok", status.problems
+    return "\n".join(status.notes)
+
+
+@pytest.mark.parametrize("victim", long_except(THREE, "n1"))
+def test_writes_continue_during_the_change_and_then_without_any_host(victim: str) -> None:
+    async def body(cluster: SimCluster) -> None:
+        head = "n2" if victim == "n1" else "n1"
+        await attached(cluster, head=head)
+        assert (await cluster.status()).blocking_manager == "n1"
+        joining = asyncio.create_task(join(cluster))
+        while not cluster.state().the_cluster().managers:
+            async with asyncio.timeout(0.5):
+                await cluster.checker.write(head, "v", 0)
+            await asyncio.sleep(0.2)
+        await joining
+        await changes_end(cluster, 1)
+        assert (await managers(cluster), leader(cluster)) == (set(THREE), "n1")
+        assert "manager" not in await notes(cluster)
+        cluster.world.power_cut(victim)
+        async with asyncio.timeout(15):
+            await cluster.checker.write(head, "v", 1)
+        await cluster.checker.read_all(head, "v")
+
+    simulate(body, new_cluster)
+
+
+@pytest.mark.parametrize("after_s", long_except([0, 0.5, 1, 1.5, 2, 3, 5, 8, 10, 12], 0))
+def test_disks_and_volumes_are_added_during_the_change(after_s: float) -> None:
+    async def main() -> None:
+        cluster = new_cluster(all_roles(3, disks=1))
+        await cluster.until("the change starts", 30, lambda: changes(cluster))
+        await asyncio.sleep(after_s)
+        assert (await cluster.status()).nodes_online == len(THREE)
+        for name in THREE:
+            path = f"/dev/disk/by-id/{name}-0"
+            await cluster.do(requests.EnrolDisk(node=NodeId(name), path=path))
+        await attached(cluster, copies=3, head="n3")
+        await changes_end(cluster, 1)
+        assert await managers(cluster) == set(THREE)
+        assert not {"leg-lost", "node-unreachable"} & {*await cluster.events()}
+        cluster.world.check()
+
+    runs.run(main())
+
+
+@pytest.mark.parametrize("after_s", long_except([0, 2, 5, 8, 10, 12], 2))
+@pytest.mark.parametrize("chosen", long_except(["n1", "n1 n2 n3", "n1 n3 n4"], "n1"))
+def test_a_choice_during_the_change_stands(chosen: str, after_s: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        assert changes(cluster)
+        await asyncio.sleep(after_s)
+        await have(cluster, *chosen.split())
+        await asyncio.sleep(35)
+        assert await managers(cluster) == set(chosen.split())
+
+    simulate(body, lambda: new_cluster(all_roles(4, disks=1)))
+
+
+@pytest.mark.parametrize("why", ["chosen", "upgraded", "storage hosts", "older release"])
+def test_the_only_manager_stays(why: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    run_older(monkeypatch, ["n2"] if why == "older release" else [], "0.5.0")
+
+    async def body(cluster: SimCluster) -> None:
+        if why == "chosen":
+            await cluster.do(set_managers("n1"))
+        if why != "storage hosts":
+            await join(cluster)
+        await asyncio.sleep(35)
+        assert len(await managers(cluster)) == 1
+        assert all(job.about == "n1" for job in changes(cluster))
+
+    def build() -> SimCluster:
+        if why == "upgraded":
+            return SimCluster(0, all_roles(2, disks=1))
+        return new_cluster(APART if why == "storage hosts" else None)
+
+    simulate(body, build)
+
+
+def test_the_change_waits_for_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
+    lacking = {"n2"}
+    monkeypatch.setattr(FakeManagerMembers, "can_start", lambda self: self._host not in lacking)
+
+    async def body(cluster: SimCluster) -> None:
+        assert "etcd" not in await notes(cluster)
+        await join(cluster)
+        assert "install etcd-server (Fedora: etcd) on n2" in await notes(cluster)
+        assert not changes(cluster)
+        lacking.clear()
+        await changes_end(cluster, 1)
+        assert await managers(cluster) == set(THREE)
+
+    simulate(body, new_cluster)
+
+
+@pytest.mark.parametrize("fault", long_except(["firewall", "slow etcd"], "firewall"))
+def test_a_failed_change_is_reverted_and_not_repeated(
+    fault: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def never(*_: object) -> bool:
+        return False
+
+    async def body(cluster: SimCluster) -> None:
+        with monkeypatch.context() as patch:
+            if fault == "firewall":
+                patch.setattr(FakeManagerMembers, "promote", never)
+            else:
+                patch.setattr(cluster.world.shared, "delay_s", 3.0)
+            await join(cluster)
+            await attached(cluster, head="n2", pause_s=10)
+            await changes_end(cluster, 2)
+        await asyncio.sleep(LONG_S)
+        assert (await managers(cluster), len(changes(cluster))) == ({"n1"}, 2)
+        assert set(cluster.world.shared.running) <= {"n1"}
+        assert "n1, n2, n3 could not become the managers" in await notes(cluster)
+        await have(cluster, *THREE)
+        assert "manager" not in await notes(cluster)
+        await cluster.checker.read_all("n2", "v")
+
+    simulate(body, new_cluster)
+
+
+@simulated(new_cluster)
+async def test_a_cancelled_change_is_not_repeated(cluster: SimCluster) -> None:
+    await cluster.join("n3", Role.HEAD, disk_bytes=0)
+    await cluster.until("the change starts", 30, lambda: changes(cluster))
+    await cluster.ask(requests.CancelJob(job=changes(cluster)[0].id))
+    await changes_end(cluster, 2)
+    await asyncio.sleep(35)
+    assert (await managers(cluster), len(changes(cluster))) == ({"n1"}, 2)
