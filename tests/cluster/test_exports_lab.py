@@ -1,4 +1,4 @@
-"""Copies of volumes as streams, on real kernels."""
+"""Copies of volumes as streams and images, on real kernels."""
 
 from pathlib import Path
 
@@ -79,6 +79,47 @@ def test_a_scripted_chain_of_exports_can_be_restored(cluster: Cluster) -> None:
         head.run(f"mount {restored} /mnt", 60)
         assert head.run("cd /mnt && sha256sum b c").stdout == wanted
         head.run("umount /mnt; rm -r /backup /usr/local/sbin/backup-volume")
+
+
+def test_an_image_goes_in_and_out_unchanged(cluster: Cluster) -> None:
+    head, size_bytes = cluster[HEAD], (64 << 20) + 512
+
+    def run(command: str, limit_s: float = 180) -> str:
+        return head.run(f"mkdir -p /run/images && cd /run/images && {command}", limit_s).stdout
+
+    run(f"qemu-img create -f qcow2 in.qcow2 {size_bytes}")
+    writes = "-c 'write -P 1 0 64k' -c 'write -P 2 30M 1M' -c 'write -P 3 64M 512'"
+    run(f"qemu-io {writes} in.qcow2")
+    run("vastskyctl volume import guest in.qcow2 --thin", 300)
+    view = cluster.volume("guest")
+    assert (view.size_bytes, view.labels, view.thin) == (size_bytes, (), True)
+    cluster.ctl("volume snapshot guest imported", 180)
+    run("vastskyctl volume export guest@imported stream")
+    run("vastskyctl volume export guest out.qcow2 --format qcow2 && qemu-img compare *.qcow2")
+    assert int(run("stat -c %s out.qcow2")) < 4 << 20
+    view = cluster.volume("guest")
+    assert [each.name for each in view.snapshots] == ["imported"]
+    assert view.space_used_bytes < 16 << 20, "the volume stays thin"
+
+    run(f"yes | head -c 2M > disk && truncate -s {size_bytes} disk")
+    loop = run("losetup -f --show disk").strip()
+    export = f"vastskyctl volume export guest@imported {loop} --format raw --yes"
+    run(f"mkfs.ext4 -qF {loop} && mount {loop} /mnt")
+    assert "is in use" in head.run(export, 180, check=False).stderr
+    run(f"umount /mnt && udevadm settle && {export}")
+    run(f"qemu-img compare -f qcow2 -F raw in.qcow2 {loop}")
+
+    failed = head.run("head -c -99 /run/images/stream | vastskyctl volume import guest - --yes"
+                      " --no-snapshot", 180, check=False)  # fmt: skip
+    assert "is truncated" in failed.stderr
+    assert "import is incomplete" in cluster.volume("guest").message
+    run(f"udevadm settle && vastskyctl volume import guest {loop} --yes && losetup -d {loop}")
+    run("qemu-img compare -f qcow2 -F raw in.qcow2 /dev/vastsky/guest && rm -r /run/images")
+    assert not cluster.volume("guest").labels
+    cluster.ctl("volume delete guest@imported --yes", 60)
+    cluster.ctl("volume detach guest", 90)
+    cluster.ctl("volume delete guest --yes", 90)
+    cluster.clean()
 
 
 def restore(name: str) -> str:

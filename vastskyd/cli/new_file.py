@@ -24,8 +24,7 @@ def new_file(name: str) -> Iterator[IO[bytes]]:
     if path.exists() and not path.is_file():
         if stat.S_ISBLK(path.stat().st_mode):
             raise click.UsageError(
-                f"{name} is a block device: to copy to another volume, pipe this into"
-                " `vastskyctl volume import NAME -`"
+                f"{name} is a block device, which only `volume export --format raw` overwrites"
             )
         with path.open("wb") as special:
             yield special

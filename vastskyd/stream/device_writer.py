@@ -1,4 +1,4 @@
-"""Writes an export stream to a volume's device.
+"""Writes an export stream or an image to a device.
 
 The first MiB is zeroed at the start and written last, so that an incomplete import is never
 mistaken for a file system.
@@ -18,29 +18,37 @@ from vastskyd.stream.format import Part, is_zeros
 
 _BLKDISCARD = 0x1277
 _RANGE = struct.Struct("=QQ")
+_LOCK, _UNLOCKED = struct.pack("h30x", fcntl.F_WRLCK), struct.pack("h", fcntl.F_UNLCK)
+
+
+@contextmanager
+def open_device(device: str, name: str, flags: int = os.O_RDONLY) -> Iterator[int]:
+    """With O_EXCL, this fails if the device is mounted or otherwise claimed, and prevents mounting
+    until it is closed. QEMU does not claim its guests' disks, but locks them."""
+    hint = f"unmount it, or stop its virtual machine; `lsblk {device}` shows its users"
+    busy = BusyError(f"{name} is in use", hint=hint)
+    try:
+        fd = os.open(device, flags | os.O_CLOEXEC)
+    except PermissionError:
+        raise DeniedError(f"opening {name} requires root") from None
+    except OSError as error:
+        failure = DeviceError(f"cannot open {device}: {error.strerror}")
+        raise busy if error.errno == errno.EBUSY else failure from None
+    try:
+        if flags & os.O_EXCL and fcntl.fcntl(fd, fcntl.F_GETLK, _LOCK)[:2] != _UNLOCKED:
+            raise busy
+        yield fd
+    finally:
+        os.close(fd)
 
 
 @contextmanager
 def open_exclusive(device: str, name: str) -> Iterator[int]:
-    """Opens the volume's device with O_EXCL, which fails if it is mounted or otherwise claimed, and
-    prevents mounting until it is closed."""
     try:
-        fd = os.open(device, os.O_RDWR | os.O_EXCL | os.O_CLOEXEC)
-    except PermissionError:
-        raise DeniedError("writing to a volume requires root") from None
-    except OSError as error:
-        if error.errno == errno.EBUSY:
-            raise BusyError(
-                f"volume {name} is in use",
-                hint=f"unmount it first; `lsblk {device}` shows its users",
-            ) from None
-        raise DeviceError(f"cannot open {device}: {error.strerror}") from None
-    try:
-        yield fd
+        with open_device(device, name, os.O_RDWR | os.O_EXCL) as fd:
+            yield fd
     except OSError as error:
         raise DeviceError(f"{device}: {error.strerror}", hint="see `journalctl -k`") from error
-    finally:
-        os.close(fd)
 
 
 def try_discard(fd: int, begin: int, end: int) -> bool:

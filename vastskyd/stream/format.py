@@ -7,7 +7,7 @@ reordered part is detected before it is used.
 import struct
 from collections.abc import Callable, Iterator
 from hashlib import blake2b
-from typing import BinaryIO, NamedTuple, NoReturn
+from typing import IO, NamedTuple, NoReturn
 
 import msgspec
 
@@ -110,7 +110,7 @@ class StreamWriter:
 class StreamReader:
     """Reads and validates an untrusted stream. Raises DamagedError if it is corrupt."""
 
-    def __init__(self, source: BinaryIO) -> None:
+    def __init__(self, source: IO[bytes]) -> None:
         """Reads the magic string and the header."""
         self._source = source
         self._checksum = blake2b(digest_size=CHECKSUM_BYTES)
@@ -118,8 +118,9 @@ class StreamReader:
         if self._source.read(len(MAGIC)) != MAGIC:
             raise DamagedError(
                 "the input is not a volume export stream",
-                hint="if it is compressed or encrypted, decode it first: `zstd -dc FILE |"
-                " vastskyctl volume import NAME -`",
+                hint="for a raw image, add --format raw; qcow2 and VMDK images must be files, and"
+                " others need `qemu-img convert`. Decode a compressed or encrypted stream first:"
+                " `zstd -dc FILE | vastskyctl volume import NAME -`",
             )
         self._checksum.update(MAGIC)
         self._read_bytes = len(MAGIC)

@@ -1,7 +1,5 @@
 """Shows a job's progress bar. Imported lazily, because rich is slow to load."""
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from types import TracebackType
 
 from rich.console import Console
@@ -73,10 +71,3 @@ class JobBar:
         self._progress.update(
             self._task, description=cell(text), completed=done_bytes, total=total_bytes or None
         )
-
-
-@contextmanager
-def progress(text: str, total_bytes: int) -> Iterator[Callable[[int], None]]:
-    """Shows a progress bar, and yields a callback that takes the number of bytes done."""
-    with JobBar() as bar:
-        yield lambda done_bytes: bar.count(text, done_bytes, total_bytes)

@@ -1,27 +1,45 @@
-"""Copies a snapshot to a stream, for `vastskyctl volume export`."""
+"""Copies a snapshot to a stream or an image, for `vastskyctl volume export`."""
 
 import os
-import sys
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
 import click
 
 from vastskyd.cli.commands.volume.arguments import ask_snapshot, ask_volume, split_name
 from vastskyd.cli.commands.volume.changes import ask_changes
-from vastskyd.cli.job_wait import run_quietly
-from vastskyd.cli.output.text import say
+from vastskyd.cli.job_wait import run_quietly, show_progress
+from vastskyd.cli.new_file import new_file
+from vastskyd.cli.output.text import confirm, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.device_names import volume_device
-from vastskyd.model.errors import ConflictError, DeniedError, DeviceError, VastskyError
+from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError, VastskyError
+from vastskyd.model.ondisk.disk_metadata import SLOT_MAGIC, SLOT_OFFSETS_BYTES
+from vastskyd.stream import images
+from vastskyd.stream.device_writer import open_device, open_exclusive
 from vastskyd.stream.format import DATA_MAX_BYTES, StreamWriter
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
 
-def describe(client: "Client", name: str, since: str) -> views.VolumeCopy:
+def export(
+    client: "Client", name: str, since: str, file: str, image_format: str
+) -> tuple[views.VolumeCopy, int]:
+    """Writes an image, or else a stream. Returns its source, and the disk's or stream's size."""
+    with _snapshot_of(client, name) as snapshot:
+        copy = _describe(client, snapshot, since)
+        with _snapshot_device(client, snapshot) as device, open_device(device, device) as fd:
+            if image_format:
+                _export_image(client, copy, images.Image(fd, "raw"), file, image_format)
+                return copy, copy.size_bytes
+            with new_file(file) as output:
+                return copy, _export_stream(client, copy, fd, output)
+
+
+def _describe(client: "Client", name: str, since: str) -> views.VolumeCopy:
     """Returns the stream's header. `since` is SNAPSHOT or VOLUME@SNAPSHOT."""
     volume, _ = split_name(name)
     if "@" in since:
@@ -50,7 +68,22 @@ def describe(client: "Client", name: str, since: str) -> views.VolumeCopy:
 
 
 @contextmanager
-def snapshot_device(client: "Client", name: str) -> Iterator[str]:
+def _snapshot_of(client: "Client", name: str) -> Iterator[str]:
+    """Yields the name if it is a snapshot's. A volume may be in use, and gets a temporary one."""
+    if "@" in name:
+        yield name
+        return
+    snapshot = f"export-{os.urandom(4).hex()}"
+    try:
+        run_quietly(client, requests.CreateSnapshot(volume=name, name=snapshot))
+        yield f"{name}@{snapshot}"
+    finally:
+        with suppress(NotFoundError):
+            client.ask(requests.DeleteSnapshot(volume=name, snapshot=snapshot), requests.Done)
+
+
+@contextmanager
+def _snapshot_device(client: "Client", name: str) -> Iterator[str]:
     """Yields the snapshot's device, attaching the snapshot temporarily if necessary."""
     volume, snapshot = split_name(name)
     if ask_snapshot(client, name).device:
@@ -69,52 +102,63 @@ def snapshot_device(client: "Client", name: str) -> Iterator[str]:
                 say(f"vastskyctl: {name} is still attached: {error.message}", err=True)
 
 
-def export_stream(client: "Client", copy: views.VolumeCopy, device: str, output: IO[bytes]) -> int:
-    """Writes the stream and returns its length in bytes."""
+def _ranges(client: "Client", copy: views.VolumeCopy) -> list[tuple[int, int]]:
     found = ask_changes(client, copy.volume, copy.since, copy.snapshot).changes
     # If the volume was once larger, changed ranges can lie beyond the snapshot's end.
-    ranges = [
+    return [
         (each.offset_bytes, min(each.offset_bytes + each.length_bytes, copy.size_bytes))
         for each in found
         if each.offset_bytes < copy.size_bytes
     ]
+
+
+def check_output(file: str, format_: str, *, confirmed: bool) -> None:
+    """Raises an error unless an image may be written to `file`."""
+    path = Path(file)
+    if file != "-" and not path.exists():
+        return
+    if file == "-" or not (path.is_file() or (path.is_block_device() and format_ == "raw")):
+        raise click.UsageError("an image needs a file; a raw one can also go to a block device")
+    if path.resolve() in map(Path.resolve, Path(volume_device("any")).parent.glob("*")):
+        raise click.UsageError(f"{file} is a volume: import into it instead")
+    confirm(f"{file} exists, and its contents will be lost. Continue?", yes=confirmed)
+
+
+def _export_image(
+    client: "Client", copy: views.VolumeCopy, source: images.Image, file: str, format_: str
+) -> None:
+    size_bytes = copy.size_bytes
+    with show_progress(f"export to {file}", size_bytes) as show:
+        if not Path(file).is_block_device():
+            with new_file(file) as output:
+                image = images.create(output.fileno(), format_, size_bytes, Path(file).name)
+                images.copy(source, image, _ranges(client, copy), show)
+            return
+        with open_exclusive(file, file) as target:
+            if os.pread(target, len(SLOT_MAGIC), SLOT_OFFSETS_BYTES[0]) == SLOT_MAGIC:
+                raise ConflictError(f"{file} is an enrolled disk", hint="use another device")
+            if os.lseek(target, 0, os.SEEK_END) < size_bytes:
+                raise ConflictError(f"{file} is too small", hint=f"it needs {size_bytes} bytes")
+            images.write_device(source, size_bytes, target, show)
+
+
+def _export_stream(client: "Client", copy: views.VolumeCopy, fd: int, output: IO[bytes]) -> int:
+    """Writes the stream and returns its length in bytes."""
+    ranges = _ranges(client, copy)
     total_bytes = sum(end - begin for begin, end in ranges)
     writer = StreamWriter(output.write, copy)
     done_bytes = 0
-    text = f"export {copy.volume}@{copy.snapshot}"
-    with _opened(device) as fd, show_progress(text, total_bytes) as show:
+    name = f"{copy.volume}@{copy.snapshot}"
+    with show_progress(f"export {name}", total_bytes) as show:
         for begin, end in ranges:
             for offset in range(begin, end, DATA_MAX_BYTES):
                 length = min(DATA_MAX_BYTES, end - offset)
-                writer.add(offset, _read(fd, offset, length, device))
+                writer.add(offset, _read(fd, offset, length, volume_device(name)))
                 done_bytes += length
                 show(done_bytes)
     writer.end()
     output.flush()
     return writer.size_bytes
-
-
-def show_progress(text: str, total_bytes: int) -> AbstractContextManager[Callable[[int], None]]:
-    """Returns a context that yields a progress callback. The bar appears only on a terminal."""
-    if not sys.stderr.isatty():
-        return nullcontext(lambda done_bytes: None)
-    from vastskyd.cli.output.progress_bar import progress  # noqa: PLC0415 - rich is slow to load
-
-    return progress(text, total_bytes)
-
-
-@contextmanager
-def _opened(device: str) -> Iterator[int]:
-    try:
-        fd = os.open(device, os.O_RDONLY | os.O_CLOEXEC)
-    except PermissionError:
-        raise DeniedError("reading a volume requires root") from None
-    except OSError as error:
-        raise DeviceError(f"cannot open {device}: {error.strerror}") from None
-    try:
-        yield fd
-    finally:
-        os.close(fd)
 
 
 def _read(fd: int, offset: int, length: int, device: str) -> bytes:

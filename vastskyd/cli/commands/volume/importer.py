@@ -1,115 +1,169 @@
-"""Writes a stream to a volume, for `vastskyctl volume import`."""
+"""Writes a stream or an image to a volume, for `vastskyctl volume import`."""
 
+import fcntl
 import os
+import stat
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, BinaryIO
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import IO, TYPE_CHECKING
 
 import click
+from msgspec.structs import replace
 
-from vastskyd.cli.commands.volume.changes import ask_changes
-from vastskyd.cli.commands.volume.exporter import show_progress
-from vastskyd.cli.job_wait import check_request, run_quietly
-from vastskyd.cli.output.text import require_terminal, say
+from vastskyd.cli.commands.volume.arguments import this_head
+from vastskyd.cli.commands.volume.changes import ask_changes, volume_here
+from vastskyd.cli.job_wait import check_request, run_quietly, show_progress
+from vastskyd.cli.output.text import confirm, say
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
+from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.device_names import volume_device
-from vastskyd.model.errors import BusyError, ConflictError, ExistsError, VastskyError
-from vastskyd.model.units import MIB
-from vastskyd.stream.device_writer import VolumeWriter, open_exclusive
+from vastskyd.model.errors import BusyError, ConflictError, ExistsError, NotFoundError, VastskyError
+from vastskyd.model.units import MIB, SECTOR_BYTES
+from vastskyd.stream import images
+from vastskyd.stream.device_writer import VolumeWriter, open_device, open_exclusive
 from vastskyd.stream.format import StreamReader, is_zeros
 
 if TYPE_CHECKING:
     from vastskyd.cli.client import Client
 
+_BLKSSZGET = 0x1268
 
-@contextmanager
-def source(name: str) -> Iterator[BinaryIO]:
-    if name == "-":
-        yield sys.stdin.buffer
-        return
+
+def source(name: str) -> IO[bytes]:
     try:
-        opened = open(name, "rb")  # noqa: SIM115  # closed below
+        return click.open_file(name, "rb")
     except OSError as error:
         raise click.UsageError(f"cannot read {name}: {error.strerror}") from None
-    with opened:
-        yield opened
+
+
+def format_of(file: str, given: str | None) -> str:
+    """A guest can write any header to its disk, so the contents of a device are never examined."""
+    if file == "-" or not (Path(file).is_file() or Path(file).is_block_device()):
+        if given not in (None, "stream"):
+            raise click.UsageError("an image must be an existing file or a block device")
+        return "stream"
+    if given or Path(file).is_block_device():
+        return given or "raw"
+    with source(file) as content:
+        found = images.MAGICS.get(content.read(4), "stream")
+    if found != "stream" and file.lower().endswith(".raw"):
+        raise click.UsageError(f"{file} begins like a {found} image: specify --format")
+    return found
+
+
+def import_image(
+    client: "Client", file: str, format_: str, new: requests.CreateVolume, *, confirmed: bool
+) -> None:
+    """Writes an image to the volume `new`, which is created with the image's size if necessary."""
+    with open_device(file, file, os.O_RDONLY | os.O_EXCL) as fd:
+        image, before = images.Image(fd, format_), os.fstat(fd)
+        size_bytes, sector_bytes = images.checked_size(image, file), SECTOR_BYTES
+        if not size_bytes:
+            raise click.UsageError(f"{file} is empty")
+        if format_ == "raw" and stat.S_ISBLK(before.st_mode):
+            sector_bytes = int.from_bytes(fcntl.ioctl(fd, _BLKSSZGET, bytes(4)), sys.byteorder)
+        view, is_new = _target(client, new, size_bytes)
+        _check_target(view, file, size_bytes, sector_bytes)
+        with open_exclusive(volume_device(view.name), f"volume {view.name}") as target:
+            if not (confirmed or is_new):
+                _confirm(target, view)
+            unused = is_new or (view.thin and not ask_changes(client, view.id, "", "").changes)
+            with _writing(client, view, file) as show:
+                images.write_device(image, size_bytes, target, show, unused and not view.key_id)
+                if stat.S_ISREG(before.st_mode) and os.fstat(fd).st_ctime_ns != before.st_ctime_ns:
+                    raise BusyError(f"{file} was changed during the import")
+
+
+def _target(
+    client: "Client", new: requests.CreateVolume, size_bytes: int
+) -> tuple[views.VolumeView, bool]:
+    """Returns the volume, and whether it had to be created."""
+    with suppress(NotFoundError):
+        return volume_here(client, new.name), False
+    attach = requests.AttachVolume(volume=new.name, head=this_head(client))
+    size_bytes = size_bytes if new.for_guest else max(size_bytes, 8 * MIB)
+    run_quietly(client, replace(new, size_bytes=size_bytes, labels=(INCOMPLETE_IMPORT,)))
+    run_quietly(client, attach)
+    return volume_here(client, new.name), True
 
 
 def import_stream(
-    client: "Client",
-    reader: StreamReader,
-    view: views.VolumeView,
-    *,
-    create_snapshot: bool,
-    confirmed: bool,
-) -> None:
-    """Writes the stream to the volume, then optionally snapshots the result."""
-    copy = reader.copy
+    client: "Client", content: IO[bytes], name: str, create_snapshot: bool, *, confirmed: bool
+) -> views.VolumeCopy:
+    """Writes the stream to the volume, optionally snapshots the result, and returns the header."""
+    reader = StreamReader(content)
+    copy, view = reader.copy, volume_here(client, name)
     snapshot = requests.CreateSnapshot(volume=view.id, name=copy.snapshot, content=copy.content)
-    _check_target(client, view, copy, snapshot if create_snapshot else None)
-    _warn_of_sector_size(view, copy)
+    origin = f"{copy.volume}@{copy.snapshot}"
+    _check_target(view, origin, copy.size_bytes, copy.sector_bytes)
+    if create_snapshot:
+        _check_snapshot(client, view, snapshot)
     if copy.decrypted and not view.key_id:
         say(f"warning: {copy.volume} is encrypted, and {view.name} is not", err=True)
-    with open_exclusive(volume_device(view.name), view.name) as fd:
+    with open_exclusive(volume_device(view.name), f"volume {view.name}") as fd:
         if copy.since:
             _check_base(client, view, copy)
         elif not confirmed:
             _confirm(fd, view)
-        with _warn_on_failure(view, copy):
-            _write(fd, reader, view)
-        if create_snapshot:
-            _create_snapshot(client, view, snapshot)
+        with _writing(client, view, origin) as show:
+            writer = VolumeWriter(
+                fd, incremental=bool(copy.since), discard=view.thin or bool(view.snapshots),
+                show=show, unwritten_gaps=copy.decrypted and bool(view.key_id),
+            )  # fmt: skip
+            for part in reader.parts():
+                writer.write(part)
+            writer.end()
+        try:
+            if create_snapshot:
+                run_quietly(client, snapshot)
+        except VastskyError:
+            say(f"the import into volume {view.name} succeeded, but its snapshot failed", err=True)
+            raise
+    return copy
 
 
-def _warn_of_sector_size(view: views.VolumeView, copy: views.VolumeCopy) -> None:
-    if copy.sector_bytes and view.sector_bytes not in (0, copy.sector_bytes):
-        say(
-            f"warning: {copy.volume} had {copy.sector_bytes}-byte sectors, and {view.name} has"
-            f" {view.sector_bytes}-byte sectors. Its partitions will not be found, and some file"
-            " systems will not mount. To read them: `losetup --find --show --partscan"
-            f" --sector-size {copy.sector_bytes} {volume_device(view.name)}`",
-            err=True,
-        )
-
-
-def _create_snapshot(
-    client: "Client", view: views.VolumeView, snapshot: requests.CreateSnapshot
-) -> None:
-    try:
-        run_quietly(client, snapshot)
-    except VastskyError:
-        say(f"the import into volume {view.name} succeeded, but its snapshot failed", err=True)
-        raise
-
-
-def _check_target(
-    client: "Client",
-    view: views.VolumeView,
-    copy: views.VolumeCopy,
-    snapshot: requests.CreateSnapshot | None,
-) -> None:
-    """Raises an error if the volume is served or too small, or its snapshot would be refused."""
+def _check_target(view: views.VolumeView, origin: str, size_bytes: int, sector_bytes: int) -> None:
+    """Raises an error if the volume is protected, used or too small. Warns of its sector size."""
+    if view.protected and INCOMPLETE_IMPORT not in view.labels:  # a policy protects new volumes
+        raise protection_error(view.name)
+    if others := ", ".join(user.node for user in view.users if user.node != view.head):
+        hint = f"detach it there: `vastskyctl volume detach {view.name} --from NODE`"
+        raise BusyError(f"volume {view.name} is also attached on {others}", hint=hint)
     if view.service is not None and view.service.mount_point:
         raise BusyError(
             f"volume {view.name} is served at {view.service.mount_point}",
             hint=f"import into another volume, or run `vastskyctl volume serve {view.name} --stop`",
         )
-    if view.size_bytes < copy.size_bytes:
-        size = f"{-(-copy.size_bytes // MIB)}M"
+    if view.size_bytes < size_bytes:
+        size = f"{-(-size_bytes // MIB)}M"
         raise ConflictError(
-            f"volume {view.name} is smaller than {copy.volume}@{copy.snapshot}",
+            f"volume {view.name} is smaller than {origin}",
             hint=f"grow it first: `vastskyctl volume grow {view.name} {size}`",
         )
-    if snapshot is None:
-        return
-    if any(each.name == copy.snapshot for each in view.snapshots):
+    if sector_bytes and view.sector_bytes not in (0, sector_bytes):
+        say(
+            f"warning: {origin} had {sector_bytes}-byte sectors, and {view.name} has"
+            f" {view.sector_bytes}-byte sectors. Its partitions will not be found, and some file"
+            " systems will not mount. To read them: `losetup --find --show --partscan"
+            f" --sector-size {sector_bytes} {volume_device(view.name)}`",
+            err=True,
+        )
+
+
+def _check_snapshot(
+    client: "Client", view: views.VolumeView, snapshot: requests.CreateSnapshot
+) -> None:
+    if any(each.name == snapshot.name for each in view.snapshots):
         raise ExistsError(
-            f"volume {view.name} already has a snapshot {copy.snapshot}",
-            hint=f"delete it (`vastskyctl snapshot delete {view.name}@{copy.snapshot}`), or import"
+            f"volume {view.name} already has a snapshot {snapshot.name}",
+            hint=f"delete it (`vastskyctl snapshot delete {view.name}@{snapshot.name}`), or import"
             " into another volume",
         )
-    check_request(client, snapshot)
+    if INCOMPLETE_IMPORT not in view.labels:  # which rules out snapshots until the end
+        check_request(client, snapshot)
 
 
 def _check_base(client: "Client", view: views.VolumeView, copy: views.VolumeCopy) -> None:
@@ -134,33 +188,19 @@ def _check_base(client: "Client", view: views.VolumeView, copy: views.VolumeCopy
 def _confirm(fd: int, view: views.VolumeView) -> None:
     """Asks for confirmation if the first MiB is not all zeros. File systems, partition tables, LVM
     and LUKS have their signatures there."""
-    if is_zeros(os.pread(fd, MIB, 0)):
-        return
-    require_terminal()
-    click.confirm(f"Volume {view.name} contains data, which will be lost. Continue?", abort=True)
+    if not is_zeros(os.pread(fd, MIB, 0)):
+        confirm(f"Volume {view.name} contains data, which will be lost. Continue?")
 
 
 @contextmanager
-def _warn_on_failure(view: views.VolumeView, copy: views.VolumeCopy) -> Iterator[None]:
+def _writing(client: "Client", view: views.VolumeView, origin: str) -> Iterator[images.Show]:
+    """Shows the progress, and labels the volume meanwhile. The label outlasts a killed import."""
+    mark = (INCOMPLETE_IMPORT,)
+    client.ask(requests.SetLabels(volume=view.id, add=mark, remove=()), requests.Done)
     try:
-        yield
+        with show_progress(f"import {view.name}", view.size_bytes) as show:
+            yield show
+        client.ask(requests.SetLabels(volume=view.id, add=(), remove=mark), requests.Done)
     except BaseException:
-        say(
-            f"the import of {copy.volume}@{copy.snapshot} into volume {view.name} is incomplete;"
-            " its first MiB stays zeroed to prevent mounting. Run the import again",
-            err=True,
-        )
+        say(f"the import of {origin} into volume {view.name} is incomplete: run it again", err=True)
         raise
-
-
-def _write(fd: int, reader: StreamReader, view: views.VolumeView) -> None:
-    incremental = bool(reader.copy.since)
-    discard = view.thin or bool(view.snapshots)
-    unwritten = reader.copy.decrypted and bool(view.key_id)
-    with show_progress(f"import {view.name}", view.size_bytes) as show:
-        writer = VolumeWriter(
-            fd, incremental=incremental, discard=discard, show=show, unwritten_gaps=unwritten
-        )
-        for part in reader.parts():
-            writer.write(part)
-        writer.end()

@@ -1,0 +1,46 @@
+"""Mutants of importing and exporting images."""
+
+from tools.mutants.mutant import mutant
+
+_IMAGES = "vastskyd/stream/images.py"
+_IMPORTER = "vastskyd/cli/commands/volume/importer.py"
+_TESTS = "tests/cli/test_images.py"
+_NAMING = f"{_TESTS}::test_image_that_is_not_self_contained_never_reaches_qemu_img"
+
+MUTANTS = (
+    mutant(
+        "image-data-file-is-opened",
+        "an image reads any file of the host into a volume",
+        _IMAGES,
+        ("features & 4:", "False:"),
+        _NAMING,
+    ),
+    mutant(
+        "vmdk-descriptor-is-followed",
+        "a sparse VMDK image without a capacity names other files",
+        _IMAGES,
+        (" or not capacity", ""),
+        _NAMING,
+    ),
+    mutant(
+        "truncated-image-is-imported",
+        "the missing part of an image reads as zeros",
+        _IMAGES,
+        ("allowed=3", "allowed=2"),
+        f"{_TESTS}::test_truncated_image_is_refused",
+    ),
+    mutant(
+        "import-is-not-marked",
+        "an interrupted import looks complete",
+        _IMPORTER,
+        ("add=mark, remove=()", "add=(), remove=()"),
+        f"{_TESTS}::test_failed_copy_leaves_nothing_that_looks_complete",
+    ),
+    mutant(
+        "import-ignores-protection",
+        "an import overwrites a protected volume",
+        _IMPORTER,
+        ("if view.protected and", "if False and"),
+        f"{_TESTS}::test_protected_or_shared_volume_is_not_overwritten",
+    ),
+)
