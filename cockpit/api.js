@@ -95,9 +95,9 @@ const coarseCounts = reply => ({
 /** Returns a page of volumes. `show` is "unhealthy", "attached" or "detached". Without `sort`,
  * unhealthy volumes come first. `counts` is undefined if vastskyd cannot filter, and `sorted` is
  * false if the manager cannot sort. */
-export async function volumes({ match, head, show, sort, order, after } = {}) {
+export async function volumes({ match, head, show, sort, order, after, limit = VOLUMES_PER_PAGE } = {}) {
     const filter = compact({ match: match?.trim(), head });
-    const options = compact({ limit: VOLUMES_PER_PAGE, after });
+    const options = compact({ limit, after });
     const optional = compact({
         brief: true, ...filter,
         unwell: show === "unhealthy", attached: show === "attached", detached: show === "detached",
@@ -124,6 +124,12 @@ export async function volume(name) {
 export async function statistics(volumeId) {
     const [sample] = await call(objectPath("volumes", volumeId), "GetStatistics");
     return sample;
+}
+
+/** Takes a second. What could not be measured is missing from the lists. */
+export async function load() {
+    const [reply] = await call(ROOT, "GetLoad");
+    return reply;
 }
 
 export async function disks({ node, state, match, after, limit = ROWS_PER_PAGE } = {}) {

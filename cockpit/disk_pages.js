@@ -11,6 +11,7 @@ import { h } from "./dom.js";
 import { eventsCard, loadRecentEvents } from "./events_page.js";
 import { diskName, format, latency, number, size } from "./format.js";
 import { diskState, smartHealth } from "./labels.js";
+import { loadColumns, loadText } from "./load.js";
 import { rebalance, setDiskClass } from "./placement_dialogs.js";
 import { MAX_CHECKED } from "./refusals.js";
 import { searchBar } from "./search.js";
@@ -57,6 +58,7 @@ export function diskTable(label, rows, { showHost }) {
         { title: _("Size"), numeric: true, sortBy: disk => disk.size_bytes, cell: disk => size(disk.size_bytes) },
         rows.some(disk => disk.id) &&
             { title: _("Free"), numeric: true, sortBy: disk => usableBytes(disk) ?? -1, cell: freeSpace },
+        ...(rows.some(disk => disk.id) ? loadColumns("disks", disk => disk.id).map(each => ({ ...each, importance: "minor" })) : []),
         { title: _("Contents"), sortBy: disk => disk.volumes.length, cell: contents },
         { title: "", cell: disk => h("div", { class: "actions" }, action(disk, checked.includes(disk))) },
     ];
@@ -113,6 +115,7 @@ export function viewOne({ disk, events }) {
                 [_("Disk class"), disk.disk_class],
                 [_("Size"), size(disk.size_bytes)],
                 [_("Free"), freeSpace(disk)],
+                [_("Load"), disk.id && loadText("disks", disk.id)],
                 [_("Zeroed free space"), disk.zeroing && size(disk.zeroed_bytes)],
                 [_("Volumes"), commaList(disk.volumes.map(volumeLink))],
                 [_("Current kernel name"), disk.device && h("code", null, disk.device)],

@@ -10,17 +10,25 @@ const _ = cockpit.gettext;
 
 const MAINTENANCE_DURATIONS_S = [1800, 7200, 28800, 86400];
 
+const roles = values => ["storage", "head"].filter(role => values[role]);
+
+const roleFields = () => [
+    { name: "storage", label: _("Storage role: provides disks"), kind: "checkbox" },
+    { name: "head", label: _("Head role: attaches volumes"), kind: "checkbox" },
+];
+
+const durationField = () => ({
+    name: "seconds", label: _("Duration"), kind: "select",
+    options: MAINTENANCE_DURATIONS_S.map(each => [String(each), duration(each)]),
+});
+
 export function add() {
-    const roles = values => ["storage", "head"].filter(role => values[role]);
     openDialog({
         title: _("Add a host"),
         button: _("Create token"),
         values: { storage: true, head: true },
         intro: () => h("p", null, _("Install vastskyd on the new host, then join it with a token. A token is valid for one hour.")),
-        fields: () => [
-            { name: "storage", label: _("Storage role: provides disks"), kind: "checkbox" },
-            { name: "head", label: _("Head role: attaches volumes"), kind: "checkbox" },
-        ],
+        fields: roleFields,
         valid: values => roles(values).length > 0,
         command: values => ["cluster", "token", ...(roles(values).length === 2 ? [] : repeatOption("--role", roles(values)))],
         submit: async values => {
@@ -31,6 +39,40 @@ export function add() {
                 h("p", null, _("The token is shown only once. Keep it secret: anyone who has it can join the cluster.")),
             ];
         },
+    });
+}
+
+export function configure(node) {
+    const allRoles = values => [...node.roles.filter(role => role === "manager"), ...roles(values)];
+    openDialog({
+        title: format(_("Rack and roles of host $0"), node.id),
+        button: _("Save"),
+        values: { rack: node.rack, storage: node.roles.includes("storage"), head: node.roles.includes("head") },
+        intro: () => h("p", null, _("Volumes stay online. A role that is in use cannot be removed.")),
+        fields: () => [
+            { name: "rack", label: _("Rack (optional)"), help: _("New copies of a volume are placed in different racks where possible.") },
+            ...roleFields(),
+        ],
+        valid: values => allRoles(values).length > 0,
+        request: values => ({ object: node.object, member: "Configure", options: { rack: values.rack, roles: allRoles(values) } }),
+        command: values => ["node", "set", node.id, "--rack", values.rack, ...repeatOption("--role", allRoles(values))],
+        success: () => format(_("Saved the settings of host $0"), node.id),
+    });
+}
+
+/** It is forced, because the checks before a maintenance protect nothing once the host is down. */
+export function postponeRebuild(node) {
+    openDialog({
+        title: format(_("Postpone the rebuild of host $0"), node.id),
+        button: _("Postpone rebuild"),
+        values: { seconds: "7200" },
+        intro: () => h("p", null,
+            _("The host is in maintenance until it returns, or the time is over. Meanwhile its data is not rebuilt, and its volumes have less redundancy.")),
+        fields: () => [durationField()],
+        request: ({ seconds }) =>
+            ({ object: node.object, member: "Maintain", options: { for_s: Number(seconds), until_back: true, force: true } }),
+        command: ({ seconds }) => ["node", "maintain", node.id, "--for", exactDuration(Number(seconds)), "--until-online", "--force"],
+        success: () => format(_("Postponed the rebuild of host $0"), node.id),
     });
 }
 
@@ -78,10 +120,7 @@ export function startMaintenance(node) {
         intro: () => h("p", null,
             _("Its volumes move to their standby hosts, and its data is not rebuilt while it is off. Wait for the job to finish before you shut it down.")),
         fields: () => [
-            {
-                name: "seconds", label: _("Duration"), kind: "select",
-                options: MAINTENANCE_DURATIONS_S.map(each => [String(each), duration(each)]),
-            },
+            durationField(),
             {
                 name: "empty", label: _("Move all data to other hosts first"), kind: "checkbox",
                 help: _("This takes time, and needs free space on the other hosts."),

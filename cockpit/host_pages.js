@@ -10,9 +10,10 @@ import { duration, format, number, secondsUntil, size, timeUntil, timestamp } fr
 import * as dialogs from "./host_dialogs.js";
 import { jobsCard } from "./job_list.js";
 import { hostState, roleList } from "./labels.js";
+import { loadText } from "./load.js";
 import { refusalOf } from "./refusals.js";
 import { store } from "./store.js";
-import { pageSortNote, sortedTable, table } from "./table.js";
+import { pageSortNote, sortedTable } from "./table.js";
 import { VOLUME_COLUMNS } from "./volume_list_page.js";
 
 const _ = cockpit.gettext;
@@ -106,13 +107,14 @@ export async function loadOne(_options, name) {
 
 export function viewOne({ node, disks, volumes, hasMoreVolumes, jobs, events }) {
     const allVolumes = link(["volumes"], { head: node.id }, hasMoreVolumes ? _("Show all") : _("Show in the volume list"));
-    const volumeColumns = VOLUME_COLUMNS.filter(each => each.sort !== "head").map(each => ({ ...each, sort: null }));
+    const volumeColumns = VOLUME_COLUMNS.filter(each => each.sort !== "head");
     return [
         summaryCard(node),
         jobsCard(jobs),
         disks.length > 0 && card(_("Disks"), { key: "disks" }, diskTable(_("Disks"), disks, { showHost: false })),
         volumes.length > 0 && card(_("Attached volumes"), { key: "volumes", actions: allVolumes },
-            table({ label: _("Attached volumes"), columns: volumeColumns, rows: volumes, key: volume => volume.id })),
+            h("div", { class: "wide" },
+                sortedTable({ label: _("Attached volumes"), columns: volumeColumns, rows: volumes, key: volume => volume.id }))),
         eventsCard(events),
     ];
 }
@@ -122,6 +124,8 @@ function summaryCard(node) {
     const details = stateDetails(node);
     const actions = [
         mainAction(node),
+        canRebuildNow(node) && !node.maintenance && button(_("Postpone rebuild"), () => dialogs.postponeRebuild(node)),
+        button(_("Rack and roles"), () => dialogs.configure(node)),
         button(_("Remove"), () => dialogs.remove(node), {
             kind: "danger",
             blocker: node.roles.includes("manager") ? _("A manager cannot be removed") : refusalOf({ object: node.object, member: "Remove" }),
@@ -139,6 +143,8 @@ function summaryCard(node) {
             [_("Raw capacity"), capacity(node)],
             [_("Allocated"), node.capacity_bytes > 0 && size(node.used_bytes)],
             [_("Free"), freeSpace(node)],
+            [_("Load of its volumes"), node.attached > 0 && loadText("heads", node.id)],
+            [_("Load of its disks"), node.disks > 0 && loadText("storage", node.id)],
             [_("Standby for"), node.standby_for > 0 &&
                 format(cockpit.ngettext("$0 volume", "$0 volumes", node.standby_for), number(node.standby_for))],
             [_("Rack"), node.rack]));

@@ -9,10 +9,12 @@ import * as events from "./events_page.js";
 import { format, language } from "./format.js";
 import * as hosts from "./host_pages.js";
 import * as jobs from "./job_list.js";
+import * as load from "./load_page.js";
 import { dismiss, dismissTransient, notifications } from "./notifications.js";
 import * as objects from "./object_pages.js";
 import * as overview from "./overview_page.js";
 import { cancelSearch } from "./search.js";
+import * as settings from "./settings_page.js";
 import * as shares from "./share_pages.js";
 import { isStale, refresh, run, setLoader, store } from "./store.js";
 import { table } from "./table.js";
@@ -47,8 +49,10 @@ const SECTIONS = new Map([
         title: _("Disks"),
         list: { load: disks.loadList, view: disks.viewList }, detail: { load: disks.loadOne, view: disks.viewOne },
     }],
+    ["load", { title: _("Load"), list: load }],
     ["jobs", { title: _("Jobs"), list: jobs }],
     ["events", { title: _("Events"), list: events }],
+    ["settings", { title: _("Cluster settings"), list: settings }],
 ]);
 
 let route = null;
@@ -111,12 +115,14 @@ const daemonDown = error => banner("bad", _("vastskyd is not responding on this 
     h("p", null, note(error.message)),
     h("p", { class: "actions" },
         button(_("Try again"), refresh, { kind: "primary" }),
+        settings.supportBundleButton(),
         cockpitLink("/system/services#/vastskyd.service", _("Show the service"))));
 
 function clusterError(error) {
     const isUnreachable = error.code === "Unreachable";
     return banner("bad", isUnreachable ? _("The manager is unreachable") : _("The page could not be loaded"),
-        errorText(error), isUnreachable && h("p", null, _("Volumes stay attached.")));
+        errorText(error), isUnreachable && h("p", null, _("Volumes stay attached.")),
+        h("p", { class: "actions" }, settings.supportBundleButton()));
 }
 
 const staleView = view => [

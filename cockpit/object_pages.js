@@ -13,6 +13,7 @@ import { jobsCard } from "./job_list.js";
 import { storePartState, storeState } from "./labels.js";
 import * as access from "./object_access_dialogs.js";
 import * as dialogs from "./object_dialogs.js";
+import { failOverButton } from "./service_failover.js";
 import { redraw } from "./store.js";
 import { pageSortNote, sortedTable, table } from "./table.js";
 
@@ -73,6 +74,7 @@ export const viewOne = ({ store, jobs, events }) =>
 function summaryCard(store) {
     const [state, kind] = storeState(store);
     const actions = [
+        failOverButton(store.index, store.index.volume),
         access.downloadCaButton(store),
         button(_("Settings"), () => dialogs.configure(store)),
         button(_("Delete"), () => dialogs.remove(store), { kind: "danger" }),
@@ -129,7 +131,7 @@ function setsCard(store) {
             title: _("Size"), numeric: true,
             cell: part => h("div", null, size(part.size_bytes), h("div", { class: "note" }, free(part))),
         },
-        { title: "", cell: part => part.id > 0 && setActions(store, part) },
+        { title: "", cell: part => h("div", { class: "actions" }, failOverButton(part, part.volume), part.id > 0 && setActions(store, part)) },
     ];
     const actions = [
         button(_("Locate an object"), () => access.locate(store)),
@@ -140,10 +142,11 @@ function setsCard(store) {
         h("p", { class: "note" }, _("Growth, failover, snapshots and backups are on each volume's page.")));
 }
 
-const setActions = (store, set) => h("div", { class: "actions" },
+const setActions = (store, set) => [
     rowButton(_("Weight"), set.volume, () => dialogs.setWeight(store, set)),
     !set.draining && rowButton(_("Remove"), set.volume, () => dialogs.removeSet(store, set),
-        { kind: "danger", needs: dialogs.storeRequest(store, "RemoveStoreSet", "x", [set.id]) }));
+        { kind: "danger", needs: dialogs.storeRequest(store, "RemoveStoreSet", "x", [set.id]) }),
+];
 
 function spreadCard(store) {
     const { spread } = store;

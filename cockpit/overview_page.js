@@ -12,7 +12,7 @@ import { rebuildNotice, startAdvice } from "./host_pages.js";
 import { jobsCard } from "./job_list.js";
 import { DISK_STATES, HEALTHS, HOST_STATES, backupState, severity, shareState, storeState } from "./labels.js";
 import { toleranceText } from "./layouts.js";
-import { totalRates } from "./statistics.js";
+import { currentLoad } from "./load.js";
 import { isStale } from "./store.js";
 import { findFailovers, suggestedAction } from "./suggestions.js";
 import * as volumeDialogs from "./volume_dialogs.js";
@@ -35,7 +35,7 @@ export async function load() {
 
 async function loadServices() {
     const [shares, stores, { targets }, attached] = await Promise.all([
-        api.shares(), api.objectStores(), api.backupTargets(), api.volumes({ show: "attached" })]);
+        api.shares(), api.objectStores(), api.backupTargets(), api.volumes({ show: "attached", limit: 1 })]);
     return { shares, stores, attached, backups: targets?.length ? await api.volumesWithBackups() : {} };
 }
 
@@ -124,7 +124,7 @@ function serviceTiles({ shares, stores, backups, attached }) {
         stateTile("shares", _("Shares"), shares.shares?.map(shareState), shares.next),
         stateTile("objects", _("Object stores"), stores.stores?.map(storeState), stores.next),
         stateTile("backups", _("Backups"), backups.volumes?.flatMap(each => each.backups.map(backupState)), backups.next),
-        !isStale() && !attached.next && ioTile(attached.volumes.filter(each => each.device && each.health !== "unknown")),
+        !isStale() && attached.volumes.length > 0 && ioTile(),
     ];
     return tiles.some(Boolean) && h("div", { class: "tiles", key: "services" }, tiles);
 }
@@ -138,12 +138,17 @@ function stateTile(page, title, states = [], hasMore) {
         hasMore && _("Only the first page of the list is counted."));
 }
 
-function ioTile(volumes) {
-    const { read, written, iops, count } = totalRates(volumes.map(each => each.id));
-    const parts = [[_("Read"), "busy", read], [_("Write"), "unsure", written]]
+function ioTile() {
+    const current = currentLoad();
+    const count = current?.volumes.size;
+    const sum = member => [...current?.heads.values() ?? []].reduce((total, each) => total + each[member], 0);
+    const written = sum("write_rate_bytes");
+    const parts = [[_("Read"), "busy", sum("rate_bytes") - written], [_("Write"), "unsure", written]]
         .map(([label, kind, value]) => ({ label, kind, value, text: throughput(value) }));
-    return volumes.length > 0 && tile(_("Throughput"), _("Throughput"), count ? throughput(read + written) : "–", parts, swatch,
-        count > 0 && format(ngettext("$0 IOPS on $1 volume", "$0 IOPS on $1 volumes", count), number(iops), number(count)));
+    return tile(_("Throughput"), link(["load"], {}, _("Throughput")), count ? throughput(sum("rate_bytes")) : "–", parts, swatch, [
+        count > 0 && format(ngettext("$0 IOPS on $1 volume", "$0 IOPS on $1 volumes", count), number(sum("iops")), number(count)),
+        current?.unknown.length > 0 && [h("br"), _("Some of the load is unknown")],
+    ]);
 }
 
 const swatch = kind => h("span", { class: `swatch ${kind}` });

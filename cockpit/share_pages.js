@@ -12,6 +12,7 @@ import { eventsCard, loadRecentEvents } from "./events_page.js";
 import { format, number, shellQuote, size } from "./format.js";
 import { jobsCard } from "./job_list.js";
 import { shareState } from "./labels.js";
+import { failOverButton } from "./service_failover.js";
 import * as dialogs from "./share_dialogs.js";
 import { pageSortNote, sortedTable } from "./table.js";
 
@@ -69,6 +70,7 @@ export const viewOne = ({ share, jobs, events }) => [
 function summaryCard(share) {
     const [state, kind] = shareState(share);
     const actions = [
+        failOverButton(share, share.name),
         button(_("Settings"), withErrorReport(() => dialogs.configure(share))),
         button(_("Delete"), () => dialogs.remove(share), { kind: "danger" }),
     ];

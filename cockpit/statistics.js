@@ -1,4 +1,4 @@
-// Samples the I/O counters of the volumes on the open page, and converts them to rates.
+// Samples the I/O counters of the volume on the open page, and converts them to rates.
 
 import * as api from "./api.js";
 import { redraw } from "./store.js";
@@ -8,7 +8,6 @@ const INTERVAL_MS = 2000;
 const ERROR_INTERVAL_MS = 5000;
 // A longer pause, for example while the tab was hidden, leaves a gap in the graphs.
 const MAX_PAUSE_MS = 30000;
-const PAUSE_PER_VOLUME_MS = 300;
 export const HISTORY_MS = 300000;
 
 /** `{ id, sample, points, error }`, or null. `sample` is the latest reply of GetStatistics. */
@@ -49,32 +48,6 @@ function record(state, sample, now_ms) {
         state.points.push({ time_ms: now_ms, ...point });
     state.points = state.points.filter(each => now_ms - each.time_ms <= HISTORY_MS);
     Object.assign(state, { sample, sampled_ms: now_ms, error: null });
-}
-
-const totals = { samples: new Map(), points: [], due_ms: 0 };
-
-/** Returns the sums for the `count` volumes that have answered. Sampling lasts while this is called. */
-export function totalRates(ids) {
-    const late_ms = performance.now() - totals.due_ms;
-    if (late_ms > MAX_PAUSE_MS)
-        Object.assign(totals, { samples: new Map(), points: [] });
-    if (late_ms >= 0 && !cockpit.hidden)
-        sampleAll(ids);
-    const sum = value => totals.points.reduce((total, point) => total + value(point), 0);
-    return {
-        read: sum(each => each.throughput[0]), written: sum(each => each.throughput[1]),
-        iops: sum(each => each.iops[0] + each.iops[1]), count: totals.points.length,
-    };
-}
-
-async function sampleAll(ids) {
-    totals.due_ms = Infinity;
-    const samples = new Map();
-    for (const id of ids)
-        samples.set(id, await api.statistics(id).catch(() => null));
-    const points = [...samples].map(([id, after]) => after && totals.samples.get(id) && rates(totals.samples.get(id), after));
-    const due_ms = performance.now() + FIRST_INTERVAL_MS + ids.length * PAUSE_PER_VOLUME_MS;
-    Object.assign(totals, { samples, points: points.filter(Boolean), due_ms });
 }
 
 /** Returns the rates between two samples as `[read, write]` pairs, or null if the counters were

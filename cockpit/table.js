@@ -12,6 +12,8 @@ const _ = cockpit.gettext;
  *   cell(row)    its content
  *   sort         makes it sortable; passed to `onSort`
  *   numeric      aligns it right
+ *   highestFirst makes the first click sort in descending order
+ *   importance   "minor" hides it on a screen of medium width, and "detail" on a small one
  * `sorting` is `{ sort, descending }`. `selection` is a set of row keys, and adds checkboxes.
  */
 export function table({ label, columns, rows, key, sorting = {}, onSort, selection }) {
@@ -25,19 +27,19 @@ export function table({ label, columns, rows, key, sorting = {}, onSort, selecti
             shown.map((column, index) => bodyCell(column, column.cell(row), index === 0))))));
 }
 
-function headerCell({ title, sort, numeric }, sorting, onSort) {
+function headerCell({ title, sort, numeric, highestFirst, importance }, sorting, onSort) {
     const isCurrent = Boolean(sort) && sort === sorting.sort;
     const direction = sorting.descending ? "descending" : "ascending";
-    const onclick = () => onSort({ sort, descending: isCurrent && !sorting.descending });
+    const onclick = () => onSort({ sort, descending: isCurrent ? !sorting.descending : Boolean(highestFirst) });
     return h("th", {
         role: "columnheader", scope: "col", "aria-sort": isCurrent ? direction : null,
-        class: [sort && "sortable", numeric && "numeric"].filter(Boolean).join(" "),
+        class: [sort && "sortable", numeric && "numeric", importance].filter(Boolean).join(" "),
     }, sort ? h("button", { type: "button", onclick }, title) : title || h("span", { class: "sr-only" }, _("Actions")));
 }
 
-const bodyCell = ({ title, numeric }, content, isHeader) => h(isHeader ? "th" : "td", {
+const bodyCell = ({ title, numeric, importance }, content, isHeader) => h(isHeader ? "th" : "td", {
     role: isHeader ? "rowheader" : "cell", scope: isHeader ? "row" : null, "data-label": title || null,
-    class: isEmpty(content) ? "empty" : numeric && "numeric",
+    class: [isEmpty(content) ? "empty" : numeric && "numeric", importance].filter(Boolean).join(" "),
 }, content);
 
 function checkbox(label, selection, keys) {
@@ -56,16 +58,21 @@ function checkbox(label, selection, keys) {
 const sortings = new Map();
 const collator = new Intl.Collator(language(), { numeric: true });
 
-/** A table that sorts its own rows. Here a column's `sortBy(row)` returns a number or text. */
-export function sortedTable({ label, columns, rows, key }) {
-    const sortable = columns.filter(Boolean).map(column => ({ ...column, sort: column.sortBy && column.title }));
-    const sorting = sortings.get(label) ?? {};
-    const sortBy = sortable.find(column => column.sort && column.sort === sorting.sort)?.sortBy;
+/** `sortBy(row)` returns a number or text. */
+export function sortRows(rows, sortBy, descending) {
     const compare = (a, b) => typeof a === "number" ? a - b : collator.compare(a, b);
-    const sign = sorting.descending ? -1 : 1;
+    return sortBy ? [...rows].sort((a, b) => (descending ? -1 : 1) * compare(sortBy(a), sortBy(b))) : rows;
+}
+
+/** A table that sorts its own rows by a column's `sortBy`, and shows the first `limit`. `initial` is
+ * the sorting until the user chooses one. */
+export function sortedTable({ label, columns, rows, key, initial = {}, limit }) {
+    const sortable = columns.filter(Boolean).map(column => ({ ...column, sort: column.sortBy && column.title }));
+    const sorting = sortings.get(label) ?? initial;
+    const sortBy = sortable.find(column => column.sort && column.sort === sorting.sort)?.sortBy;
     return table({
         label, columns: sortable, key, sorting,
-        rows: sortBy ? [...rows].sort((a, b) => sign * compare(sortBy(a), sortBy(b))) : rows,
+        rows: sortRows(rows, sortBy, sorting.descending).slice(0, limit),
         onSort: chosen => {
             sortings.set(label, chosen);
             redraw();

@@ -8,18 +8,24 @@ import { h } from "./dom.js";
 import { format, number, size } from "./format.js";
 import { attachmentState, volumeHealth } from "./labels.js";
 import { redundancyText } from "./layouts.js";
+import { loadColumns } from "./load.js";
 import { searchBar } from "./search.js";
-import { table } from "./table.js";
+import { pageSortNote, sortRows, table } from "./table.js";
 import * as dialogs from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
 const PATH = ["volumes"];
+const MAX_SORTED_HERE = 500;
 
 export const attachedTo = volume => volume.origin?.backup ? _("Standby volume") :
     volume.head && [hostLink(volume.head), attachmentState(volume) && note(" ", attachmentState(volume))];
 
-/** `sort` is the manager's name for the order. */
+/** Undefined for a thin volume whose host does not report its pool. */
+const usedBytes = volume => volume.space_bytes > 0 ? volume.space_used_bytes : volume.thin ? undefined : volume.size_bytes;
+const lastBackup = volume => Math.max(0, ...(volume.backups ?? []).map(each => each.last_success));
+
+/** `sort` is the manager's name for the order, unless the column has `sortBy`. */
 export const VOLUME_COLUMNS = [
     {
         title: _("Name"), sort: "name",
@@ -27,21 +33,33 @@ export const VOLUME_COLUMNS = [
             volumeLink(volume.name), volume.thin && note(" ", _("thin")), volume.initiators.length > 0 && note(" iSCSI"),
             volume.service?.kind === "share" && note(" ", _("share")),
             volume.service?.kind === "store" && note(" ", _("object store")),
+            volume.labels?.length > 0 && h("div", { class: "labels" }, volume.labels.map(each => h("code", { key: each }, each))),
         ],
     },
     { title: _("Health"), sort: "health", cell: volume => badge(volumeHealth(volume)) },
     { title: _("Size"), sort: "size", numeric: true, cell: volume => size(volume.size_bytes) },
-    { title: _("Redundancy"), sort: "copies", cell: redundancyText },
+    {
+        title: _("Used"), sort: "used", numeric: true, highestFirst: true, sortBy: volume => usedBytes(volume) ?? -1,
+        cell: volume => usedBytes(volume) === undefined ? note(_("Unknown")) : size(usedBytes(volume)),
+    },
+    { title: _("Redundancy"), sort: "copies", importance: "minor", cell: redundancyText },
     { title: _("Attached to"), sort: "head", cell: attachedTo },
-    { title: _("Created"), sort: "created", cell: volume => volume.created > 0 && time(volume.created) },
+    ...loadColumns("volumes", volume => volume.head),
+    {
+        title: _("Last backup"), sort: "backup", sortBy: lastBackup,
+        cell: volume => lastBackup(volume) > 0 ? time(lastBackup(volume)) : note(_("None")),
+    },
+    { title: _("Created"), sort: "created", importance: "minor", cell: volume => volume.created > 0 && time(volume.created) },
 ];
 
 // The ids of the selected volumes. It never includes a volume that is not visible.
 const selection = new Set();
 
+const sortColumn = options => VOLUME_COLUMNS.find(column => column.sort === options.sort);
+
 export function load(options) {
-    const isKnown = VOLUME_COLUMNS.some(column => column.sort === options.sort);
-    return api.volumes({ ...options, sort: isKnown ? options.sort : "" });
+    const column = sortColumn(options);
+    return api.volumes({ ...options, ...(column?.sortBy ? { sort: "", limit: MAX_SORTED_HERE } : { sort: column?.sort }) });
 }
 
 export function leave() {
@@ -53,6 +71,8 @@ export function view({ volumes, next, counts, sorted }, options) {
         if (!volumes.some(volume => volume.id === id))
             selection.delete(id);
     }
+    const sortBy = sortColumn(options)?.sortBy;
+    const descending = options.order === "descending";
     const isFiltered = options.match || options.show || options.head || options.after;
     return card(_("Volumes"), { actions: button(_("Create volume"), withErrorReport(dialogs.create), { kind: "primary" }) },
         counts && filters(options, counts),
@@ -63,14 +83,15 @@ export function view({ volumes, next, counts, sorted }, options) {
             ? h("p", null, isFiltered ? _("No matching volumes.") : _("No volumes yet."))
             : [
                 bulkActions(volumes.filter(volume => selection.has(volume.id))),
-                table({
-                    label: _("Volumes"), columns: VOLUME_COLUMNS, rows: volumes, key: volume => volume.id, selection,
-                    sorting: sorted ? { sort: options.sort, descending: options.order === "descending" } : {},
-                    onSort: ({ sort, descending }) => cockpit.location.go(
-                        PATH, api.compact({ ...options, after: "", sort, order: descending && "descending" })),
-                }),
+                h("div", { class: "wide", key: "table" }, table({
+                    label: _("Volumes"), columns: VOLUME_COLUMNS, rows: sortRows(volumes, sortBy, descending),
+                    key: volume => volume.id, selection, sorting: sorted || sortBy ? { sort: options.sort, descending } : {},
+                    onSort: chosen => cockpit.location.go(PATH,
+                        api.compact({ ...options, after: "", sort: chosen.sort, order: chosen.descending && "descending" })),
+                })),
             ],
         sorted === false && h("p", { class: "note" }, _("Upgrade vastskyd on the manager to sort this list.")),
+        sortBy && pageSortNote(options, next),
         pager(PATH, options, next));
 }
 

@@ -398,7 +398,7 @@ _SCHEMES = {"dark": ".dark", "light": ":not(.dark)"}
 
 def test_accessibility_rules(show: Show) -> None:
     page = show(ScriptedCluster()).go()
-    for place in (*PAGES, *DETAIL_PAGES):
+    for place in (*PAGES, "load", "settings", *DETAIL_PAGES):
         page.run("location.hash = arguments[0]", f"/{place}")
         page.find(f"nav a[href='#/{place.partition('/')[0]}'][aria-current]")
         page.find("main h2")

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from vastskyd.cli.simulation import VARIABLE
 from vastskyd.dbus.backend import Cluster
 from vastskyd.model.errors import FailedError, NotFoundError
 from vastskyd.simulator.live.bus import private_bus
@@ -23,6 +24,9 @@ from vastskyd.simulator.live.service import Service
 TOP = Path(__file__).resolve().parents[2]
 PAGE = "/cockpit/@localhost/vastsky/index.html"
 START_S = 60
+_VASTSKYCTL = f"""#!/bin/sh
+cd "{TOP}" && exec "{sys.executable}" -c 'from vastskyd.cli.start import main; main()' "$@"
+"""
 
 
 class Stage(NamedTuple):
@@ -73,10 +77,15 @@ def stage(
 @contextlib.contextmanager
 def _web_server(folder: Path, bus: str, port: int) -> Iterator[subprocess.Popen[bytes]]:
     program, bridge = find_cockpit()
-    for name in ("home", "run", "config"):
+    for name in ("home", "run", "config", "bin"):
         (folder / name).mkdir()
+    # For the support bundle, which must not describe this machine.
+    (folder / "vastskyd.log").touch()
+    (folder / "bin/vastskyctl").write_text(_VASTSKYCTL)
+    (folder / "bin/vastskyctl").chmod(0o755)
     environment = {
-        "PATH": os.environ.get("PATH", "/usr/bin:/bin"),
+        "PATH": f"{folder / 'bin'}:{os.environ.get('PATH', '/usr/bin:/bin')}",
+        VARIABLE: str(folder),
         "LANG": "C.UTF-8",
         "HOME": str(folder / "home"),
         "XDG_DATA_HOME": str(folder / "data"),
