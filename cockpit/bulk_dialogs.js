@@ -2,10 +2,11 @@
 
 import { scheduleAll } from "./backup_dialogs.js";
 import { icon, message } from "./components.js";
+import { ROOT } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { format, number } from "./format.js";
-import { affectsAll, dryRun, executeAll } from "./jobs.js";
+import { affectsAll, dryRun, execute, executeAll } from "./jobs.js";
 import { copiesField } from "./layouts.js";
 import { notifySuccess } from "./notifications.js";
 import * as snapshots from "./snapshot_dialogs.js";
@@ -18,7 +19,8 @@ const names = volumes => volumes.map(volume => volume.name);
 const countText = count => format(ngettext("$0 volume", "$0 volumes", count), number(count));
 
 /** Each action has the button's `text`, the volumes that it `appliesTo`, and `dialog(volumes)`. That
- * returns a spec for `openDialog` whose `request(values, volume)` is for one volume. */
+ * returns a spec for `openDialog` whose `request(values, volume)` is for one volume. If its
+ * `jointRequest(values)` returns a request, that is sent instead. */
 export const BULK_ACTIONS = [
     {
         text: _("Attach"),
@@ -45,12 +47,17 @@ export const BULK_ACTIONS = [
         text: _("Create snapshots"),
         appliesTo: volume => !volume.origin,
         dialog: volumes => ({
-            values: { name: "" },
-            intro: () => h("p", null, _("The snapshots are created one after another, not at a single point in time.")),
-            fields: values => [snapshots.nameField(values)],
+            values: { name: "", atomic: false },
+            fields: values => [snapshots.nameField(values), {
+                name: "atomic", label: _("Create all at one instant"), kind: "checkbox",
+                help: _("The snapshots are consistent with each other. Attached volumes must be on one host."),
+            }],
             valid: snapshots.isValidName,
             request: ({ name }, volume) => volumeRequest(volume, "Snapshot", "s", [name]),
-            command: ({ name }) => ["snapshot", "create", ...volumes.map(volume => snapshots.fullName(volume, name))],
+            jointRequest: ({ name, atomic }) => atomic &&
+                { object: ROOT, member: "CreateSnapshotGroup", signature: "ass", values: [volumes.map(volume => volume.id), name] },
+            command: ({ name, atomic }) =>
+                ["snapshot", "create", ...atomic ? ["--atomic"] : [], ...volumes.map(volume => snapshots.fullName(volume, name))],
         }),
     },
     {
@@ -101,6 +108,7 @@ export async function openBulkDialog(action, selected, selection) {
     const skipped = selected.filter(volume => !action.appliesTo(volume));
     const spec = await action.dialog(volumes);
     const requests = values => volumes.map(volume => ({ ...spec.request(values, volume), volume }));
+    const joint = values => spec.jointRequest?.(values);
     const title = format(_("$0: $1"), action.text, countText(volumes.length));
     openDialog({
         ...spec,
@@ -113,8 +121,13 @@ export async function openBulkDialog(action, selected, selection) {
                 format(_("Skipped, because the action does not apply: $0"), names(skipped).join(", "))),
             spec.intro?.(),
         ],
-        check: values => (spec.valid?.(values) ?? true) && checkAll(requests(values)),
+        check: values => (spec.valid?.(values) ?? true) && (joint(values) ? dryRun(joint(values)) : checkAll(requests(values))),
         submit: async (values, key) => {
+            if (joint(values)) {
+                await execute(joint(values), key, format(_("$0 (done)"), title));
+                volumes.forEach(volume => selection.delete(volume.id));
+                return null;
+            }
             const { failures, running } = await executeAll(requests(values), each => `${key}:${each.volume.id}`);
             volumes.forEach(volume => selection.delete(volume.id));
             failures.forEach(({ request }) => selection.add(request.volume.id));

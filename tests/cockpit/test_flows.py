@@ -447,6 +447,20 @@ def test_bulk_attach_snapshot_and_delete(host: SimulatedHost, show: Show) -> Non
     page.texts("tbody th", ["a", "b"])
 
 
+def test_snapshots_at_one_instant(host: SimulatedHost, show: Show) -> None:
+    for name in "ab":
+        host.do(create(name))
+    page = show(host).go("volumes")
+    page.click("Select all", css="input")
+    page.click("Create snapshots", css=".bulk button")
+    page.click("Create all at one instant", css="label")
+    page.shows("vastskyctl snapshot create --atomic a b")
+    page.click("Create snapshots")
+    page.shows("0 selected")
+    jobs = host.do(lambda cluster: cluster.ask(requests.ListJobs(), views.JobList)).jobs
+    assert [each.about.count("@") for each in jobs if each.kind == "snapshot"] == [2]
+
+
 async def running_jobs(cluster: LiveCluster) -> int:
     return (await cluster.ask(requests.ShowStatus(), views.ClusterStatus)).jobs_running
 
