@@ -97,14 +97,14 @@ async def settle(bench: Bench, rebuilding: Rebuilding, sequence: Iterator[int]) 
     """Lets the hosts report and the manager decide until nothing changes any more."""
     unchanged = 0
     while unchanged < 3:
-        before = bench.manager._revision
+        before = bench.manager._sender.revision
         for node in bench.nodes:
             state, known = bench.hosts.states[node], bench.manager.records
             report = rebuilding.report(state, known, next(sequence))
             await bench.manager.route(node, peer_requests.SendReport(report=report))
         await bench.reconcile()
-        await asyncio.gather(*bench.manager._pushes.values())
-        unchanged = unchanged + 1 if bench.manager._revision == before else 0
+        await asyncio.gather(*bench.manager._sender.pushes.values())
+        unchanged = unchanged + 1 if bench.manager._sender.revision == before else 0
 
 
 async def rebuild(bench: Bench) -> tuple[int, int]:

@@ -168,7 +168,7 @@ def test_rebalancing_plans_in_bounded_rounds_and_not_for_each_report(
         with Instructions() as planning:
             await bench.manager._reconcile()
         assert any(map(has_marks, bench.manager.records.volumes.values()))
-        await asyncio.gather(*bench.manager._pushes.values())
+        await asyncio.gather(*bench.manager._sender.pushes.values())
         with Instructions() as reporting:
             await news(bench)
         store.close()
@@ -191,7 +191,7 @@ def test_no_desired_state_is_sent_before_all_volumes_are_examined(
             bench.manager.session_changed(node, up=True)
         for _ in range(2):
             await bench.manager._reconcile()
-            assert not bench.manager._pushes
+            assert not bench.manager._sender.pushes
         await bench.settle()
         assert bench.hosts.states.keys() == set(bench.nodes)
         store.close()
@@ -230,7 +230,7 @@ def test_volume_can_be_deleted_before_its_hosts_have_reported(tmp_path: Path) ->
         for node in bench.nodes:
             bench.manager.session_changed(node, up=True)
         await bench.manager._reconcile()
-        await asyncio.gather(*bench.manager._pushes.values())
+        await asyncio.gather(*bench.manager._sender.pushes.values())
         await bench.ask(requests.DeleteVolume(volume="v0"))
         for node in bench.nodes:
             await bench.hosts.report(node)

@@ -44,7 +44,7 @@ def compared() -> Iterator[None]:
         if not overlooked and _overlooked(manager, passed_s[manager], manager._clock.now_s()):
             overlooked.extend(_overlooked(manager, passed_s[manager], rechecked_s[manager]))
         if not overlooked:
-            overlooked.extend(_told_wrongly(manager, told.get(manager._desired, {})))
+            overlooked.extend(_told_wrongly(manager, told.get(manager._sender._desired, {})))
         if not overlooked:
             overlooked.extend(_indexed_wrongly(manager.records))
 
@@ -120,7 +120,7 @@ def _told_wrongly(manager: Manager, told: Mapping[NodeId, NodeDesiredState]) -> 
         for node, state in told.items()
         if node in manager._state.nodes
         and manager._node_status[node].online
-        and node not in manager._unaccepted
+        and node not in manager._sender._unaccepted
         for difference in _differences(_contents(state), _contents(states.get(node)), node)
     ]
 

@@ -191,8 +191,8 @@ class _Watch:
         if abs((skew_s := context.wall_s - context.monotonic_s) - self._skew_s) > 1:
             self._skew_s = skew_s
             self._disturb()
-        if manager._revision != self._revision:
-            self._revision = manager._revision
+        if manager._sender.revision != self._revision:
+            self._revision = manager._sender.revision
             self._busy(self._devices, "the manager keeps sending desired states")
         if context.history.next_s == self._sampled_s:
             return

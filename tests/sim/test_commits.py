@@ -67,13 +67,13 @@ def test_revisions_increase_across_manager_restarts() -> None:
     """Else the nodes would take its first for old, and the manager what they report for current."""
 
     async def body(manager: Manager, store: FullStore) -> None:
-        before = manager._revision
+        before = manager._sender.revision
         ports = World(2)
         ports.add_host(NODE, Role.MANAGER)
         again = ports.ports(NODE)
         after = Manager(NODE, store, again.peers, again.clock, Policy(), OpenIssuer())
         await after._begin()
-        assert after._revision > before + 1_000_000
+        assert after._sender.revision > before + 1_000_000
 
     with_manager(body)
 

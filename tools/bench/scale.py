@@ -319,7 +319,7 @@ class Bench:
         """Until every node has done what it is told, and reported it."""
         for _ in range(_ROUNDS_MOST):
             await self.reconcile()
-            await asyncio.gather(*self.manager._pushes.values())
+            await asyncio.gather(*self.manager._sender.pushes.values())
             behind = [
                 node
                 for node in self.nodes

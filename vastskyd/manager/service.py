@@ -6,13 +6,12 @@ desired states. Nothing is sent before it is durable. Queries are answered durin
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice
 from typing import TypeVar
 
-import msgspec
+from msgspec.structs import replace
 
 from vastskyd.manager.absence_events import (
     UNREACHABLE_EVENT_S,
@@ -23,7 +22,6 @@ from vastskyd.manager.change_queue import ChangeQueue, EndedError
 from vastskyd.manager.commands.dispatch import execute, without_effect
 from vastskyd.manager.commands.join import Issuer, join
 from vastskyd.manager.derived import views
-from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.derived.job_progress import with_obstacle, with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
@@ -45,6 +43,7 @@ from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.manager.state.space.free_spaces import FreeSpaces
 from vastskyd.manager.state.work_history import WorkHistory
+from vastskyd.manager.state_sender import StateSender
 from vastskyd.manager.statistics import Statistics
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
@@ -69,8 +68,6 @@ from vastskyd.ports.store import Store
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.watchdog import Watchdog
 
-log = logging.getLogger(__name__)
-
 T = TypeVar("T")
 
 # Reports and requests wake the manager. These intervals are for rules that depend on time.
@@ -85,7 +82,6 @@ _PAUSE_MAX_S = 0.05
 _SHORT_PASS_S = 0.001
 # A minimum, because a rounded timeout of zero would make the loop spin.
 _IDLE_MIN_S = 0.01
-_PUSH_TIMEOUT_S = 10.0
 _RULE_PAUSE_S = 60.0
 
 
@@ -116,13 +112,7 @@ class Manager:
         self._state = self._store.load()
         self._node_status = NodeStatuses()
         self._shared = SharedStatuses(lambda: self._state.extents)
-        self._desired = DesiredStateBuilder()
-        self._building = asyncio.Lock()
-        # The nodes whose desired state gets a new revision, and those that have yet to accept one.
-        self._outdated: dict[NodeId, None] = {}
-        self._unaccepted: dict[NodeId, None] = {}
-        self._accepted_managers: dict[NodeId, object] = {}
-        self._pushes: dict[NodeId, asyncio.Task[None]] = {}
+        self._sender = StateSender(peers, self._node_status, self._context, self.is_member)
         # The `life` and the sequence number of each node's last report.
         self._last_reports: dict[NodeId, tuple[str, int]] = {}
         self._reported = ReportedAbsences()
@@ -149,14 +139,17 @@ class Manager:
         # Increases whenever a view may have changed. It starts at a new value after a restart.
         self._view_revision = int(clock.now_s() * 1000)
         self._knows_all = False
+        self._await_nodes(was_tracked)
+        self._awaited = set(self._state.nodes)
+        self._passes, self._passes_s = 0, 0.0
+
+    def _await_nodes(self, was_tracked: Callable[[NodeId], bool]) -> None:
         # All hosts restart their services during a change of managers.
         is_steady = not any(each.new_managers for each in self._state.cluster.values())
-        for known in self._state.nodes:
-            inherited = is_steady and was_tracked(known)
-            self._node_status[known] = NodeStatus(since_s=clock.monotonic_s(), inherited=inherited)
-        self._awaited = set(self._state.nodes)
-        self._revision = 0
-        self._passes, self._passes_s = 0, 0.0
+        now_s = self._clock.monotonic_s()
+        for node in self._state.nodes:
+            inherited = is_steady and was_tracked(node)
+            self._node_status[node] = NodeStatus(since_s=now_s, inherited=inherited)
 
     def metrics(self) -> Steps:
         work = (self._passes, self._passes_s, self._store.waited_s)
@@ -170,7 +163,7 @@ class Manager:
     def uninformed_nodes(self) -> list[NodeId]:
         hosts = manager_hosts(self._state)
         online = sorted(node for node in self._state.nodes if self._node_status[node].online)
-        return [node for node in online if self._accepted_managers.get(node) != hosts]
+        return [node for node in online if self._sender.accepted_managers.get(node) != hosts]
 
     async def end_changes(self) -> ClusterState:
         """Refuses further changes, and returns the final records."""
@@ -182,11 +175,9 @@ class Manager:
         context = self._context()
         generation = begin_generation(context, self._node)
         await self._commit(context)
-        self._revision = first_revision(generation)
-        for node, node_status in self._node_status.items():
-            self._node_status[node] = msgspec.structs.replace(
-                node_status, session_revision=self._revision + 1
-            )
+        self._sender.revision = first_revision(generation)
+        for node, status in self._node_status.items():
+            self._node_status[node] = replace(status, session_revision=self._sender.revision + 1)
 
     def set_policy(self, policy: Policy) -> None:
         """Sets the policy. It applies from the next pass on, also to work in progress."""
@@ -208,13 +199,12 @@ class Manager:
                 await self._loop()
         finally:
             await self._changes.end()
-            networks.cancel()
+            tasks = (networks, *self._sender.pushes.values())
+            for task in tasks:
+                task.cancel()
             async with self._pass_done:  # long polls continue on the restarted manager
                 self._pass_done.notify_all()
-            for task in self._pushes.values():
-                task.cancel()
-            pushes = self._pushes.values()
-            await asyncio.gather(*pushes, networks, self._probes.stop(), return_exceptions=True)
+            await asyncio.gather(*tasks, self._probes.stop(), return_exceptions=True)
 
     async def _loop(self) -> None:
         while True:
@@ -250,7 +240,7 @@ class Manager:
             self._pass_done.notify_all()
 
     async def _reconcile(self) -> None:
-        if not self._revision:
+        if not self._sender.revision:
             await self._begin()
         self._end_first_wait()
         self._recheck()
@@ -276,7 +266,7 @@ class Manager:
     def _tells_nodes(self) -> bool:
         """Whether desired states may be sent. After a start, the rules first check all volumes,
         because the order of rebuilds depends on all of them."""
-        return bool(self._state.cluster and self._revision and self._knows_all)
+        return bool(self._state.cluster and self._sender.revision and self._knows_all)
 
     def _begin_pass(self) -> None:
         running = {
@@ -333,7 +323,7 @@ class Manager:
     def _idle_s(self) -> float:
         """Returns how long the manager can sleep if nothing happens."""
         context = self._context()
-        if self._outdated or self._unaccepted or self._store.error:
+        if self._sender.has_work or self._store.error:
             return _TICK_S
         left_s = [self._recheck_s - context.monotonic_s, next_timeout_s(context)]
         if self._awaited:
@@ -384,54 +374,9 @@ class Manager:
             for number in sorted(self._state.events.keys() - known.keys()):
                 log_event(self._state.events[number])
 
-    # --- sending desired states ---------------------------------------------------------
-
     def _push_changes(self) -> None:
-        """Gives the desired states that have changed a new revision, and sends them."""
-        if not self._tells_nodes:
-            return
-        context = self._context()
-        outdated = self._desired.outdated(context, self._pending.take_unsent())
-        for node in sorted(outdated | self._outdated.keys()):
-            if self._node_status[node].online and self.is_member(node):
-                self._revision += 1
-                self._node_status[node] = msgspec.structs.replace(
-                    self._node_status[node], sent_revision=self._revision
-                )
-                self._unaccepted[node] = None
-        self._outdated.clear()
-        for node in self._unaccepted:
-            running = self._pushes.get(node)
-            if running is None or running.done():
-                self._pushes[node] = asyncio.create_task(self._send(node), name=f"tell {node}")
-
-    async def _send(self, node: NodeId) -> None:
-        """Sends the newest desired state until the node has accepted it or cannot be reached."""
-        while node in self._unaccepted:
-            try:
-                if (request := await self._newest_state(node)) is None:
-                    return
-                await self._peers.call(node, request, _PUSH_TIMEOUT_S)
-            except Exception as raised:  # noqa: BLE001  # as_vastsky_error logs it
-                error = as_vastsky_error(f"tell {node}", raised)
-                log.warning("the desired state of %s: %s", node, error.message)
-                return
-            self._accepted_managers[node] = request.desired.managers
-            if request.desired.revision == self._node_status[node].sent_revision:
-                self._unaccepted.pop(node, None)
-
-    async def _newest_state(self, node: NodeId) -> peer_requests.ApplyDesiredState | None:
-        """Returns the node's desired state, or None if none may be sent now. States are computed
-        one at a time, and requests are answered in between."""
-        async with self._building:
-            await asyncio.sleep(0)
-            if not self.is_member(node):
-                self._unaccepted.pop(node, None)
-            if node not in self._unaccepted or node in self._outdated:
-                return None
-            request = self._desired.request(self._context(), node, manager_hosts(self._state))
-            await asyncio.sleep(0)
-        return request
+        if self._tells_nodes:
+            self._sender.push_changes()
 
     # --- node status --------------------------------------------------------------------
 
@@ -444,23 +389,19 @@ class Manager:
             return
         node_status = self._node_status[node]
         if node_status.online != up:
-            node_status = msgspec.structs.replace(
+            node_status = replace(
                 node_status, online=up, reached_by=None, since_s=self._clock.monotonic_s()
             )
         if up and node_status.connected_s is None:
-            node_status = msgspec.structs.replace(node_status, connected_s=node_status.since_s)
+            node_status = replace(node_status, connected_s=node_status.since_s)
             self._awaited.add(node)
-        if up:
-            # The node may have been restarted. It gets its whole desired state under a new
-            # revision, and reports of older ones no longer count.
-            self._outdated[node] = None
-            node_status = msgspec.structs.replace(node_status, session_revision=self._revision + 1)
+        if up:  # reports of older revisions no longer count
+            node_status = replace(node_status, session_revision=self._sender.revision + 1)
         self._node_status[node] = node_status
         self._view_revision += 1
         if node_status.seen:  # else only its first report makes a difference
             self._pending.add_node(self._state, node)
-        self._unaccepted.pop(node, None)
-        self._desired.forget(node)
+        self._sender.session_changed(node, up)
         self._due.set()
 
     def _take_report(self, node: NodeId, request: peer_requests.SendReport, at_s: float) -> None:
@@ -469,7 +410,7 @@ class Manager:
         life, number = self._last_reports.get(node, ("", 0))
         if life == report.life and report.sequence <= number:
             return
-        if not self._revision or report.revision < node_status.session_revision:
+        if not self._sender.revision or report.revision < node_status.session_revision:
             return
         after = node_status.with_report(report, self._shared).with_skew(report, at_s)
         if isinstance(request, peer_requests.PatchReport):
@@ -555,14 +496,14 @@ class Manager:
         while (answer := await self._change(change)) is None:
             await self._clock.sleep(PAUSE_S)
         if isinstance(answer, requests.JobStarted):
-            return msgspec.structs.replace(answer, job=with_progress(self._context(), answer.job))
+            return replace(answer, job=with_progress(self._context(), answer.job))
         return answer
 
     async def _change(self, change: Callable[[PlanningContext], T]) -> T:
         return await self._changes.make(partial(self._make_change, change))
 
     async def _make_change(self, change: Callable[[PlanningContext], T]) -> T:
-        if not self._revision:
+        if not self._sender.revision:
             await self._begin()
         context = self._context()
         answer = change(context)
