@@ -19,7 +19,7 @@ from tests.model.metadata_fixtures import parity_slot
 from tests.peers.level_fixtures import name_in
 from tests.samples import SAMPLES, lost, require_history, sample, since
 from tools.releases.history import RELEASES, run_python
-from tools.releases.samples import cluster, devices, interfaces, streams
+from tools.releases.samples import cluster, devices, interfaces, level_4, streams
 from tools.releases.samples.protocol import kinds
 from tools.releases.samples.state import cluster_backup, dump_etcd, write_directory
 from tools.releases.samples.text import unpack, unpack_directory
@@ -467,6 +467,15 @@ def captured(version: str) -> cluster.Capture:
     """The sample cluster, run by current code. It uses no feature newer than the release, and
     creates its pools as it would beside a host of that release."""
     return capture(RELEASES[version].level)
+
+
+@pytest.mark.long
+def test_policies_survive_a_cluster_backup(tmp_path: Path) -> None:
+    write_directory(capture(4), state := tmp_path / "state")
+    records = backup.parse(io.BytesIO(cluster_backup(state))).state()
+    assert records.the_cluster().policies == (level_4.POLICY,)
+    volume = records.volume("protected")
+    assert (volume.protected, volume.standby, len(volume.applied)) == (True, ("n1", "any"), 4)
 
 
 @since_0_3

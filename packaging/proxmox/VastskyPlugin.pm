@@ -167,6 +167,8 @@ my sub allocate ($class, $storeid, $scfg, $vmid, $name, $kib, @options) {
     die "disk '$storeid:$name' exists already\n" if $name && view($storeid, $name);
     $name ||= $class->find_free_diskname($storeid, $scfg, $vmid);
     push @options, qw(--for-guest --shared --thin), settings($scfg, qw(copies class cache));
+    # Proxmox deletes these disks in normal operation, and they need no backup.
+    push @options, '--label=no-policy' if $name =~ /\Avm-\d+-(?:cloudinit\z|state-|fleece-)/;
     my @command = (qw(volume create), volume($storeid, $name), "${kib}K", "--label=proxmox=$storeid");
     create(sub { $class->free_image($storeid, $scfg, $name) }, $CHANGE_S, @command, @options);
     return $name;

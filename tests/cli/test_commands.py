@@ -202,6 +202,7 @@ DRY_RUNS = [
     ["objects", "set", "add", "media", "1G"], ["objects", "set", "weight", "media", "1", "0"],
     ["objects", "set", "remove", "media", "1"], ["objects", "reclaim", "media"],
     ["backup", "target", "add", "nas", "/mnt", "--password-file", PASSWORD_FILE],
+    ["policy", "create", "prod", "--protect"], ["policy", "delete", "prod"],
     ["backup", "target", "remove", "nas"], ["backup", "create", "data"],
     ["backup", "schedule", "data", "--every", "1d"], ["backup", "verify", "data"],
     ["backup", "restore", "data", "new"], ["backup", "delete", "data@1"],

@@ -14,6 +14,7 @@ from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.keys import id_of_key, make_key
+from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import (
     AttachmentState,
     Encryption,
@@ -284,6 +285,11 @@ _KINDS: dict[type[Record], JobKind] = {
 }
 
 
+POLICY = VolumePolicy(
+    name="prod", labels=("env=prod",), backup_every_s=0, standby=(NodeId("any"),), protected=True
+)
+
+
 class FakeCluster:
     """Records all requests in `asked`.
 
@@ -421,6 +427,9 @@ class FakeCluster:
             requests.SetVolumeCache: requests.Done,
             requests.SetShared: requests.Done,
             requests.SetProtected: requests.Done,
+            requests.CreatePolicy: requests.Done,
+            requests.DeletePolicy: requests.Done,
+            requests.ListPolicies: lambda: views.PolicyList(policies=(POLICY,)),
             requests.SetVolumeTransport: requests.Done,
             requests.DeleteSnapshot: requests.Done,
             requests.RollBackVolume: requests.Done,

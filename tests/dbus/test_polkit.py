@@ -103,6 +103,8 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "LoadKey", "sa{sv}", ["key", {}], "manage-cluster", {}),
     (ROOT, "SetStorageTrust", "ba{sv}", [True, {}], "manage-cluster", {}),
     (ROOT, "SetDefaultCopies", "xa{sv}", [3, {}], "change-cluster", {}),
+    (ROOT, "CreatePolicy", "a{sv}a{sv}", [{"name": Variant("s", "p")}, {}], "change-cluster", {}),
+    (ROOT, "DeletePolicy", "sa{sv}", ["p", {}], "change-cluster", {"name": "p"}),
     (ROOT, "SetDefaultCache", "sa{sv}", ["write-back", {}], "change-cluster", {}),
     (ROOT, "CreateSnapshotGroup", "assa{sv}", [["data"], "monday", {}], "change-volume", {}),
     (ROOT, "Rebalance", "a{sv}", [{}], "change-cluster", {}),

@@ -117,6 +117,10 @@ if ($ARGV[1]) {
 
     transfers();
 
+    qx(vastskyctl policy create disks --label proxmox=s --protect);
+    my @names = map { $plugin->alloc_image('s', $scfg, 105, 'raw', "vm-105-$_", 528) } qw(disk-0 state-a);
+    is_deeply [map { 0 + show($_)->{protected} } @names], [1, 0], 'a policy reaches only real disks';
+
     for my $state (0, 1) {
         ($affected, my $warnings) = ($state, '');
         local $SIG{__WARN__} = sub ($text) { $warnings .= $text };

@@ -75,7 +75,7 @@ def made() -> Iterator[tuple[str, str]]:
     """Yields the kinds and severities in the calls that make problems."""
     manager = TOP / "vastskyd/manager"
     views = (str(each.relative_to(manager)) for each in manager.glob("features/*/views.py"))
-    derived = ("derived/problems.py", "derived/stalls.py")
+    derived = ("derived/problems.py", "derived/stalls.py", "features/policies.py")
     for name in (*views, *derived, "record_store.py", "recovery_mode.py"):
         for node in ast.walk(ast.parse((manager / name).read_text())):
             match node:

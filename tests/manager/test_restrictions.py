@@ -92,6 +92,7 @@ NEED_CONTENTS = """
 """The requests that an incomplete import rules out."""
 
 WITHOUT_VOLUMES = """
+    create_policy delete_policy
     add_backup_target add_store_key add_store_set cancel_job create_share create_store create_token
     create_volume delete_backup delete_store enrol_disk fail_disk fail_node maintain_node rebalance
     replace_node stop_cluster

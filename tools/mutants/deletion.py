@@ -11,6 +11,13 @@ def _mutant(name: str, off: str, file: str, change: tuple[str, str], test: str) 
 
 MUTANTS = (
     mutant(
+        "deletion-policy-fails-silently",
+        "a setting that was refused is shown as applied",
+        "vastskyd/manager/features/policies.py",
+        ("        result = replace(result, error=error.message)\n", ""),
+        "tests/sim/test_policies.py::test_removed_target_and_head_are_reported",
+    ),
+    mutant(
         "deletion-of-a-protected-share",
         "a share's volume is deleted although it was protected while it was detaching",
         "vastskyd/manager/rules/deletion.py",

@@ -15,7 +15,7 @@ _BY_GROUP = {
         **dict.fromkeys(("copy", "cp"), "clone"),
     },
     "snapshot": _CREATED | dict.fromkeys(("revert", "restore"), "rollback"),
-    **dict.fromkeys(("share", "objects"), _CREATED),
+    **dict.fromkeys(("share", "objects", "policy"), _CREATED),
     "user": {"create": "add", "rm": "remove", "delete": "remove", "passwd": "password"},
     **{name: {"create": "add", "rm": "remove", "delete": "remove"} for name in ("key", "set")},
     "backup": {"new": "create", "rm": "delete", "remove": "delete", "check": "verify"},

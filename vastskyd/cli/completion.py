@@ -196,8 +196,10 @@ backup_names = _completer(requests.ListVolumes(with_backups=True, brief=True), _
 backup_target_names = _completer(
     requests.ListBackupTargets(), lambda a: (each.name for each in a.targets)
 )
+policy_names = _completer(requests.ListPolicies(), lambda a: (each.name for each in a.policies))
 node_names = _completer(requests.ListNodes(), lambda a: (each.id for each in a.nodes))
 head_names = _completer(requests.ListNodes(), _heads)
+standby_names = _completer(requests.ListNodes(), lambda a: (*_heads(a), "any"))
 class_names = _completer(
     requests.ListDisks(), lambda a: sorted({each.disk_class for each in a.disks} - {""})
 )

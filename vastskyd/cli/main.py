@@ -28,6 +28,7 @@ _COMMANDS = LazyCommands(
         "share": "share.group:share",
         "objects": "objects.group:objects",
         "backup": "backup.group:backup",
+        "policy": "policy:policy",
         "job": "job:job",
         "events": "events:events",
         "report": "report:report",

@@ -147,6 +147,9 @@ def optional_duration_s(
     return None if value is None else duration_s(ctx, param, value)
 
 
+DURATION: dict[str, Any] = {"metavar": "TIME", "callback": optional_duration_s}
+
+
 def not_empty(ctx: click.Context, param: click.Parameter, value: S) -> S:
     """Click callback that rejects an empty name, which a request would interpret as "all"."""
     if value == "" or (isinstance(value, tuple) and "" in value):

@@ -115,6 +115,15 @@ MANAGER = Interface(
             Action.CHANGE_VOLUME, arguments=("volumes", "snapshot"),
             raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
+        Method(
+            "CreatePolicy", requests.CreatePolicy, "Creates or replaces a policy for new volumes.",
+            Action.CHANGE_CLUSTER, raises=(ConflictError, ExistsError, NotFoundError),
+        ),
+        Method(
+            "DeletePolicy", requests.DeletePolicy, "Deletes a policy. Volumes keep their settings.",
+            Action.CHANGE_CLUSTER, raises=(NotFoundError,),
+        ),
+        Method("ListPolicies", requests.ListPolicies, "Returns the policies, by precedence."),
         *share_methods.MANAGER_METHODS,
         *backup_methods.MANAGER_METHODS,
         *store_methods.MANAGER_METHODS,

@@ -23,6 +23,9 @@ SHORT_ID_DIGITS = 16
 # The directory in /dev/vastsky that has a link for each volume's id.
 BY_ID = "by-id"
 
+# Among standby heads, all suitable heads; unless a node has this name.
+ANY_HEAD = NodeId("any")
+
 _VOLUME_ID = re.compile(rf"[0-9a-f]{{{VOLUME_ID_DIGITS}}}")
 _NODE = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 # With the longest volume name it fits the 127 bytes of a device-mapper name.
@@ -71,10 +74,10 @@ def volume_name(text: str) -> str:
     return text
 
 
-def class_name(text: str) -> str:
+def class_name(text: str, of: str = "class") -> str:
     if not _CLASS_NAME.fullmatch(text):
         raise InvalidError(
-            f"{text!r} is not a class name",
+            f"{text!r} is not a {of} name",
             hint="use 1 to 32 lower-case letters, digits and hyphens; begin with a letter or a"
             " digit",
         )

@@ -101,6 +101,7 @@ def _local(client: "Client") -> views.LocalView:
 
 
 def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
+    lacking = view.volumes_without_backup
     print_properties(
         (
             ("Cluster", f"{view.name} ({view.cluster})"),
@@ -109,6 +110,7 @@ def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
             ("Nodes", f"{view.nodes_online} of {view.nodes} online"),
             ("Disks", f"{view.disks_online} of {view.disks} online"),
             ("Volumes", _volumes(view)),
+            ("No backup", f"{lacking} of {view.volumes} volumes" if lacking else ""),
             ("Tolerance", _tolerance(view)),
             (
                 "Capacity",

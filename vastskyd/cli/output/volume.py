@@ -106,6 +106,7 @@ def show_volume(view: views.VolumeView) -> None:
             ("Scrubbed", _scrubbed(view.scrubbed) if view.copies > 1 else ""),
             ("Snapshots", _schedule(view)),
             *backup_properties(view),
+            ("Policies", "; ".join(map(str, view.policies))),
             ("Space used", _space_used(view)),
             ("Reclaimable", format_size(view.reclaimable_bytes) if view.reclaimable_bytes else ""),
             ("Message", view.message),

@@ -1,11 +1,13 @@
 """Validates the parameters, capabilities and sizes in CSI requests."""
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from functools import partial
 from typing import Any, Final, NamedTuple
 
 from vastskyd.drivers.csi.messages import Message
+from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import class_name
@@ -86,6 +88,13 @@ def _bandwidth(text: str) -> int:
     return rate
 
 
+def _labels(text: str) -> tuple[str, ...]:
+    labels = changed_labels((), tuple(text.replace(",", " ").split()))
+    if any(re.match("csi[-=]|(csi|namespace|claim)(=|$)", each) for each in labels):
+        raise InvalidError("the keys csi, csi-*, namespace and claim are reserved")
+    return labels
+
+
 Table = Mapping[str, tuple[str, Callable[[str], object]]]
 _flag = partial(_choice, {"true": True, "false": False})
 OPTIONS: Final[Table] = {
@@ -96,6 +105,7 @@ OPTIONS: Final[Table] = {
     "encrypt": ("encrypt", _flag),
     "cache": ("cache", partial(_choice, {each.value: each for each in CacheMode})),
     "local-copy": ("local_copy", _flag),
+    "labels": ("labels", _labels),
 }
 """The parameters that set a field of CreateVolume."""
 LIMITS: Final[Table] = {

@@ -63,7 +63,7 @@ class Controller:
         kind = access.kind or "ext4"
         return requests.CreateVolume(
             size_bytes=arguments.size_in(request.capacity_range, arguments.MINIMUM_BYTES[kind]),
-            labels=_labels(request, access, kind, unformatted=kind != BLOCK),
+            labels=options.pop("labels", ()) + _labels(request, access, kind, blank=kind != BLOCK),
             for_guest=kind == BLOCK,
             **options,
         )
@@ -90,7 +90,8 @@ class Controller:
         return requests.CloneVolume(
             volume=source.id,
             size_bytes=arguments.size_in(request.capacity_range, size_bytes, 0),
-            labels=_labels(request, access, catalog.kind_of(source), unformatted=unformatted),
+            labels=options.pop("labels", ())
+            + _labels(request, access, catalog.kind_of(source), blank=unformatted),
             **options,
         )
 
@@ -256,12 +257,12 @@ def _request_label(request: Message, access: Access) -> str:
     return f"{catalog.REQUEST_LABEL}={catalog.digest(repr(wanted))[:12]}"
 
 
-def _labels(request: Message, access: Access, kind: str, *, unformatted: bool) -> tuple[str, ...]:
+def _labels(request: Message, access: Access, kind: str, *, blank: bool) -> tuple[str, ...]:
     labels = [f"{KIND_LABEL}={kind}", _request_label(request, access)]
     for label, key in (("namespace", "pvc/namespace"), ("claim", "pvc/name")):
         if value := request.parameters.get(arguments.KUBERNETES_PREFIX + key):
             labels.append(f"{label}={value}")
-    return (*labels, UNFORMATTED_LABEL) if unformatted else tuple(labels)
+    return (*labels, UNFORMATTED_LABEL) if blank else tuple(labels)
 
 
 def _snapshot_fields(volume: views.VolumeView, snapshot: views.SnapshotView) -> Fields:

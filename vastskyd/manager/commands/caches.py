@@ -29,4 +29,5 @@ def check_cache(context: PlanningContext, volume: Volume) -> None:
             " that is not served",
         )
     heads = () if volume.attachment is None else (volume.attachment.head,)
-    check_cluster(context, Capability.WRITE_BACK, also=(*heads, *volume.standby))
+    named = context.records.nodes.keys() & volume.standby
+    check_cluster(context, Capability.WRITE_BACK, also=(*heads, *named))

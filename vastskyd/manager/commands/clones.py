@@ -57,6 +57,7 @@ _OVERRIDES = ("shared", "disk_class", "local_copy", "cache")
 def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     """Records the clone, and returns the job that ends when it has been copied."""
     clone = add_clone(context, request)
+    context.new_volumes.append(clone.id)
     total_bytes = missing_bytes(context, clone)
     return context.start_job(JobKind.CLONE, clone.id, clone.name, total_bytes=total_bytes)
 

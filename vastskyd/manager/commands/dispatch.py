@@ -88,6 +88,8 @@ def _run(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Re
     for extension in context.extensions:
         extension.check_request(context, request)
     result = command(context, request)
+    for extension in context.extensions:
+        extension.after_request(context, request)
     return JobStarted(job=result) if isinstance(result, Job) else result or Done()
 
 

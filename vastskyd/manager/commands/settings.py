@@ -26,7 +26,7 @@ from vastskyd.model.cluster.records import Role, Severity, Volume
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.volume_settings import values_of
 from vastskyd.model.errors import ConflictError, InvalidError
-from vastskyd.model.ids import NodeId, volume_name
+from vastskyd.model.ids import ANY_HEAD, NodeId, volume_name
 from vastskyd.model.record import Record
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import SECTOR_BYTES
@@ -152,7 +152,9 @@ def set_volume(
 
 def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
     for name in heads:
-        if Role.HEAD not in context.records.node(name).roles:
+        if name == ANY_HEAD and name not in context.records.nodes:
+            check_policies(context, "--standby any")
+        elif Role.HEAD not in context.records.node(name).roles:
             raise ConflictError(f"node {name} does not have the head role", hint=HEAD_ROLE_HINT)
     if len(set(heads)) != len(heads):
         raise InvalidError(
@@ -173,7 +175,8 @@ def _check_standby(context: PlanningContext, volume: Volume) -> None:
 
 
 def check_policies(context: PlanningContext, what: str) -> None:
-    check_cluster(context, Capability.POLICIES, what, all_managers(context))
+    if not context.records.the_cluster().policies:  # else they must apply with a manager down, too
+        check_cluster(context, Capability.POLICIES, what, all_managers(context))
 
 
 def check_guest_sectors(context: PlanningContext, volume: Volume) -> None:

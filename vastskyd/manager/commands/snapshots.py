@@ -239,15 +239,15 @@ def _set_attached(
 
 def set_snapshot_schedule(context: PlanningContext, request: SetSnapshotSchedule) -> None:
     volume = context.records.volume(request.volume)
-    if request.every_s and not EVERY_MIN_S <= request.every_s < float("inf"):
+    schedule = checked_schedule(request.every_s, request.keep)
+    context.records.put(msgspec.structs.replace(volume, schedule=schedule))
+
+
+def checked_schedule(every_s: float, keep: int) -> SnapshotSchedule | None:
+    if every_s and not EVERY_MIN_S <= every_s < float("inf"):
         raise InvalidError(
             "the interval between snapshots is too short", hint="ask for 1m or more, or 0 for none"
         )
-    if not 1 <= request.keep <= SNAPSHOTS_MAX // 2:
-        raise InvalidError(
-            f"{request.keep} snapshots cannot be kept", hint=f"ask for 1 to {SNAPSHOTS_MAX // 2}"
-        )
-    schedule = SnapshotSchedule(every_s=request.every_s, keep=request.keep)
-    context.records.put(
-        msgspec.structs.replace(volume, schedule=schedule if request.every_s else None)
-    )
+    if not 1 <= keep <= (most := SNAPSHOTS_MAX // 2):
+        raise InvalidError(f"{keep} snapshots cannot be kept", hint=f"ask for 1 to {most}")
+    return SnapshotSchedule(every_s=every_s, keep=keep) if every_s else None

@@ -76,6 +76,7 @@ def create_volume(context: PlanningContext, request: CreateVolume) -> Job:
     placed, metadata_bytes = place(context, size_bytes, policy, volume.pool)
     volume = msgspec.structs.replace(volume, home=near if volume.local_copy else None)
     add_volume(context, volume, placed, metadata_bytes)
+    context.new_volumes.append(volume.id)
     total_bytes = sum(extent.length_bytes for each in placed for extent in each.all_extents())
     return context.start_job(JobKind.CREATE, volume.id, volume.name, total_bytes=total_bytes)
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from itertools import islice
 
-from vastskyd.manager.rules.attachment.attach import next_standby
+from vastskyd.manager.rules.attachment.attach import next_standby, takes_any_head
 from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS, candidates
 from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unavailable_without
 from vastskyd.manager.state.absences import is_released, is_restarting
@@ -11,7 +11,8 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.model.cluster.records import Node, Volume
+from vastskyd.model.cluster.records import Node, Role, Volume
+from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.times import format_duration
 
 _EXAMINED_MAX = 1000
@@ -24,14 +25,16 @@ def without_failover(context: PlanningContext) -> Iterator[tuple[Volume, bool]]:
     nodes, indexes = context.records.nodes, context.records.indexes
     wanted = set(indexes.lost_standby).union(*indexes.standby_for.values())
     has_many = len(wanted) > _EXAMINED_MAX
-    for head in nodes.keys() & indexes.standby_for.keys():
+    for head in (heads := [each.id for each in nodes.values() if Role.HEAD in each.roles]):
         is_expected = is_restarting(context, head) or first_report_left_s(context, head)
         if is_expected or (has_many and context.takes_extents(head)):
-            wanted -= indexes.standby_for[head].difference(indexes.attached_on.get(head, ()))
+            for covered in (indexes.standby_for.get(each, ()) for each in (head, ANY_HEAD)):
+                wanted -= wanted.intersection(covered).difference(indexes.attached_on.get(head, ()))
     for volume in map(context.records.volumes.__getitem__, wanted):
         if (on := volume.user_attachment()) is None or next_standby(context, volume):
             continue
-        others = [nodes.get(head) for head in volume.standby if head != on.head]
+        standby = (*heads, ANY_HEAD) if takes_any_head(context, volume) else volume.standby
+        others = [nodes.get(head) for head in standby if head != on.head]
         if others or volume.lost_standby or not lists_own_head(volume):
             yield volume, any(each and each.maintenance for each in others)
 

@@ -124,6 +124,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         problem_count=len(problems),
         worst_problems=worst_of(context, health, problems),
         volumes_single=state.indexes.single,
+        volumes_without_backup=state.indexes.without_backup,
         time_s=context.wall_s,
         managers=cluster.managers,
         key_id=cluster.key_id,

@@ -8,6 +8,7 @@ from vastskyd.manager.features.backups.extension import BACKUPS
 from vastskyd.manager.features.backups.listing import list_backups
 from vastskyd.manager.features.objects.extension import OBJECTS
 from vastskyd.manager.features.objects.queries import query_store
+from vastskyd.manager.features.policies import POLICIES
 from vastskyd.manager.features.reclaim.extension import RECLAIM
 from vastskyd.manager.features.restrictions import RESTRICTED
 from vastskyd.manager.features.shares.extension import SHARES
@@ -16,7 +17,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.record import Record
 from vastskyd.ports.peers import Peers
 
-EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, RESTRICTED)
+EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, POLICIES, RESTRICTED)
 
 JOB_TYPES: Final = dict(job_table.JOB_TYPES) | {
     kind: row for each in EXTENSIONS for kind, row in each.jobs.items()

@@ -22,7 +22,7 @@ _PUBLIC: Final = frozenset({
     requests.ListDisks, requests.ListEvents, requests.ListJobs, requests.ListNodes,
     requests.ListShares, requests.ListStores, requests.ListVolumes, requests.PlanRebalance,
     requests.ShowJob, requests.ShowRecovery, requests.ShowRevision, requests.ShowStatus,
-    requests.ShowLoad, requests.ShowStoreStatistics, ShowStatistics,
+    requests.ShowLoad, requests.ShowStoreStatistics, requests.ListPolicies, ShowStatistics,
 })  # fmt: skip
 
 

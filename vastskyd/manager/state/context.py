@@ -129,6 +129,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     networks_down: Mapping[tuple[NodeId, int], float] = {}
     duplicates: Mapping[NodeId, tuple[str, str]] = {}
     warnings: list[str] = []
+    new_volumes: list[VolumeId] = []  # those that have yet to get the settings of policies
     started: set[str] = set()
     usable_disks: dict[frozenset[DiskId], list[DiskId]] = {}
     most_free: dict[tuple[frozenset[DiskId], int], int] = {}

@@ -87,6 +87,7 @@ class Extension(msgspec.Struct, Generic[C], frozen=True):
 
     check_request: Callable[[C, ChangeRequest], None] = lambda *_: None
     """May refuse any change request, before its command runs."""
+    after_request: Callable[[C, ChangeRequest], None] = lambda *_: None
     check_deletion: Callable[[C, Volume], None] = lambda *_: None
     """May refuse a request that would delete the volume."""
     on_created: Callable[[C, Volume], None] = lambda *_: None

@@ -106,7 +106,7 @@ class Indexes:
         self._index(Disk, disks)
         self._index(Volume, volumes)
         self.named = {volume.name: volume.id for volume in volumes}
-        self.single = self.volume_bytes = self.deletions = 0
+        self.single = self.without_backup = self.volume_bytes = self.deletions = 0
         self.shapes: Counter[tuple[Layout, int]] = Counter()
         for volume in volumes:
             self._count(volume, 1)
@@ -189,6 +189,8 @@ class Indexes:
     def _count(self, volume: Record | None, sign: int) -> None:
         if isinstance(volume, Volume):
             self.single += sign * (volume.copies == 1)
+            if not (volume.origin or volume.deleting or volume.replaces):
+                self.without_backup += sign * (not any(p.last_backup for p in volume.backups))
             self.volume_bytes += sign * volume.usable_bytes
             shape = volume.layout, volume.copies
             self.shapes[shape] += sign

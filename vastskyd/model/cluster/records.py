@@ -13,6 +13,7 @@ from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
+from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy
 from vastskyd.model.cluster.pools import Pool, Replacement, SnapshotSchedule
 from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
 from vastskyd.model.cluster.serving import Serving
@@ -123,6 +124,7 @@ class Cluster(SparseRecord):
         "key_choices": 3,
         "sealing_key": 3,
         "copies": 3,
+        "policies": 4,
         "auto_managers": 4,
         "managers_error": 4,
     }
@@ -156,6 +158,8 @@ class Cluster(SparseRecord):
     """Encrypts the secrets in disk metadata. Empty if storage hosts are trusted."""
     copies: int = 2
     """The number of copies of new volumes."""
+    policies: tuple[VolumePolicy, ...] = ()
+    """In order of precedence."""
 
 
 class Node(SparseRecord):
@@ -411,6 +415,7 @@ VOLUME_FIELDS: Final = {
     "identity": VolumeField(4, Kept.ALWAYS, stored=True),
     "crowded_racks": VolumeField(4, Kept.NEVER),
     "lost_standby": VolumeField(4, Kept.ALWAYS),
+    "applied": VolumeField(4, Kept.ALWAYS),
     "protected": VolumeField(4, Kept.COMPACTED, stored=True, shown=True),
 }
 
@@ -518,6 +523,8 @@ class Volume(SparseRecord):
     lost_standby: bool = False
     """Its last standby head was removed from the cluster, and no others were chosen since."""
     protected: bool = False
+    applied: tuple[tuple[PolicySetting, int], ...] = ()
+    """The settings from policies, each with a checksum that shows whether it was changed since."""
 
     @property
     def repository(self) -> VolumeId:

@@ -13,6 +13,7 @@ import msgspec
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import needs_alignment_check, uses_parity
 from vastskyd.model.cluster.records import CacheMode, Cluster, Layout, Role, Transport, Volume
+from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, NodeReportedState
 
 ALIGNMENT_FAULT: Final = "mishandles misaligned direct I/O"
@@ -278,11 +279,12 @@ class Capability(Enum):
         volumes=lambda volume: volume.identity,
     )
     POLICIES = Row(
-        "protecting a volume",
+        "a protected volume, a policy or `--standby any`",
         "0.6.0",
         Scope.ALL,  # storage hosts record the flag, and an import checks it on the head
         roles=(Role.MANAGER,),
-        volumes=lambda volume: volume.protected,
+        volumes=lambda volume: volume.protected or ANY_HEAD in volume.standby,
+        cluster=lambda cluster: cluster.policies,
     )
     HOST_PROCEDURES = Row("replacing a node, or stopping the cluster,", "0.6.0", Scope.MANAGERS)
     SNAPSHOT_GROUPS = Row(

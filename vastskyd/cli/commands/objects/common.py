@@ -1,15 +1,12 @@
 """Defines the arguments and steps that the commands of `vastskyctl objects` have in common."""
 
-from collections.abc import Callable
 from contextlib import suppress
-from functools import wraps
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, quote, urlsplit
 
 import click
 
-from vastskyd.cli.commands.share.common import standby_heads
-from vastskyd.cli.completion import head_names, store_names
+from vastskyd.cli.completion import store_names
 from vastskyd.cli.job_wait import job_error, start_job, wait_visibly
 from vastskyd.cli.options import not_empty, option
 from vastskyd.cli.output.objects import note_outage
@@ -35,23 +32,6 @@ index_password_option = file_option(
     "--index-password-file",
     "Read the password for --index from FILE. For -, prompt or read standard input.",
 )
-
-
-def head_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Adds the options for the members of OnHeads, which the command receives as `heads`."""
-
-    @option("--head", field=requests.OnHeads.head, metavar="HEAD", callback=not_empty,
-            shell_complete=head_names, default_text="chosen automatically")  # fmt: skip
-    @option("--standby", field=requests.OnHeads.standby, multiple=True, metavar="HEAD",
-            shell_complete=head_names, default_text="up to two, chosen automatically")  # fmt: skip
-    @option("--no-standby", is_flag=True, help="Do not fail over.")
-    @wraps(command)
-    def with_heads(
-        head: str | None, standby: tuple[str, ...], no_standby: bool, **others: object
-    ) -> None:
-        command(heads={"head": head or "", "standby": standby_heads(standby, no_standby)}, **others)
-
-    return with_heads
 
 
 def index_url(url: str | None, password_file: str | None) -> str:

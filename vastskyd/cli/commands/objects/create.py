@@ -10,12 +10,12 @@ from vastskyd.cli.commands.objects.common import (
     LOCATIONS,
     change_store,
     copies_option,
-    head_options,
     index_password_option,
     index_url,
     thin_option,
 )
 from vastskyd.cli.commands.objects.key import add_key, new_key_id, new_secret
+from vastskyd.cli.commands.share.common import head_options
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect

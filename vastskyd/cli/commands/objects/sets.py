@@ -11,10 +11,10 @@ from vastskyd.cli.commands.objects.common import (
     ask_store,
     change_store,
     copies_option,
-    head_options,
     store_argument,
     thin_option,
 )
+from vastskyd.cli.commands.share.common import head_options
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import store_set_ids
 from vastskyd.cli.connect import connect

@@ -1,13 +1,15 @@
 """Defines the arguments and steps that the commands of `vastskyctl share` have in common."""
 
 import re
+from collections.abc import Callable
+from functools import wraps
 from typing import TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.completion import share_names
+from vastskyd.cli.completion import head_names, share_names, standby_names
 from vastskyd.cli.job_wait import report_end, start_job, wait_visibly
-from vastskyd.cli.options import not_empty
+from vastskyd.cli.options import not_empty, option
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.ids import NodeId
@@ -47,6 +49,23 @@ def standby_heads(standby: tuple[str, ...], no_standby: bool) -> tuple[NodeId, .
     if standby and no_standby:
         raise click.UsageError("use either --standby or --no-standby")
     return tuple(map(NodeId, standby)) if standby or no_standby else None
+
+
+def head_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Adds the options for the members of OnHeads, which the command receives as `heads`."""
+
+    @option("--head", field=requests.OnHeads.head, metavar="HEAD", callback=not_empty,
+            shell_complete=head_names, default_text="chosen automatically")  # fmt: skip
+    @option("--standby", field=requests.OnHeads.standby, multiple=True, metavar="HEAD",
+            shell_complete=standby_names, default_text="up to two suitable heads")  # fmt: skip
+    @option("--no-standby", is_flag=True, help="Do not fail over.")
+    @wraps(command)
+    def with_heads(
+        head: str | None, standby: tuple[str, ...], no_standby: bool, **others: object
+    ) -> None:
+        command(heads={"head": head or "", "standby": standby_heads(standby, no_standby)}, **others)
+
+    return with_heads
 
 
 def ask_share(client: "Client", name: str) -> views.ShareView:

@@ -6,13 +6,13 @@ from typing import Any
 
 import click
 
-from vastskyd.cli.commands.share.common import change_share, nfs_networks, standby_heads
+from vastskyd.cli.commands.share.common import change_share, head_options, nfs_networks
 from vastskyd.cli.commands.volume.arguments import name_argument
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
-from vastskyd.cli.completion import class_names, head_names
+from vastskyd.cli.completion import class_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.options import NETWORK, RequestOptions, choice, job_options, not_empty, option
+from vastskyd.cli.options import NETWORK, RequestOptions, choice, job_options, option
 from vastskyd.cli.output.share import show_started
 from vastskyd.cli.output.text import print_json
 from vastskyd.model.api import requests, views
@@ -28,26 +28,19 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
             " `no_root_squash` (do not map root to nobody).")  # fmt: skip
     @option("--smb", field=requests.NewShare.smb, is_flag=True)
     @option("--gateway", field=requests.NewShare.gateway, default="", metavar="ADDRESS")
-    @option("--head", field=requests.NewShare.head, metavar="HEAD", callback=not_empty,
-            shell_complete=head_names, default_text="chosen automatically")  # fmt: skip
-    @option("--standby", field=requests.NewShare.standby, multiple=True, metavar="HEAD",
-            shell_complete=head_names, default_text="up to two, chosen automatically")  # fmt: skip
-    @option("--no-standby", is_flag=True, help="Do not fail over.")
+    @head_options
     @wraps(command)
     def with_settings(
         address: str,
         nfs: tuple[views.NfsAccess, ...],
         smb: bool,
         gateway: str,
-        head: str | None,
-        standby: tuple[str, ...],
-        no_standby: bool,
+        heads: dict[str, object],
         **others: object,
     ) -> None:
         if not (nfs or smb):
             raise click.UsageError("use --nfs NETWORK, --smb or both")
         settings = {"address": address, "nfs": nfs, "smb": smb, "gateway": gateway}
-        heads = {"head": head or "", "standby": standby_heads(standby, no_standby)}
         command(settings=settings | heads, **others)
 
     return with_settings

@@ -13,7 +13,7 @@ from vastskyd.cli.commands.share.common import (
     standby_heads,
 )
 from vastskyd.cli.commands.volume.arguments import ask_volume
-from vastskyd.cli.completion import head_names
+from vastskyd.cli.completion import standby_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
@@ -89,7 +89,7 @@ def show(name: str, watch: bool, as_json: bool) -> None:
 @option("--address", field=requests.SetShare.address, metavar="ADDRESS/BITS", callback=not_empty)
 @option("--gateway", field=requests.SetShare.gateway, metavar="ADDRESS")
 @option("--standby", field=requests.SetShare.standby, multiple=True, metavar="HEAD",
-        shell_complete=head_names)  # fmt: skip
+        shell_complete=standby_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Do not fail over.")
 @job_options
 def set_(

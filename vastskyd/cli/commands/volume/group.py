@@ -19,7 +19,7 @@ from vastskyd.cli.commands.volume.arguments import (
     this_head,
 )
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
-from vastskyd.cli.completion import class_names, head_names, node_names
+from vastskyd.cli.completion import class_names, head_names, node_names, standby_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import (
     check_request,
@@ -225,7 +225,7 @@ class WithSize(click.Command):
 @size_argument
 @layout_options
 @option("--standby", field=requests.CreateVolume.standby, multiple=True, metavar="HEAD",
-        shell_complete=head_names)  # fmt: skip
+        shell_complete=standby_names)  # fmt: skip
 @option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
         default_text="the cluster's")  # fmt: skip
 @option("--cache", field=requests.CreateVolume.cache, type=choice(CacheMode),

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, name_argument
 from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
-from vastskyd.cli.completion import class_names, head_names
+from vastskyd.cli.completion import class_names, standby_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings, send_settings, start_job
 from vastskyd.cli.options import (
@@ -44,7 +44,7 @@ _UNKNOWN = ("the running vastskyd does not understand", "there is no request", "
 @option("--no-class", is_flag=True, help="Allow the volume on any disk.")
 @option("--local-copy/--no-local-copy", field=requests.SetLocalCopy.local_copy, default=None)
 @option("--standby", field=requests.SetStandby.heads, multiple=True, metavar="HEAD",
-        shell_complete=head_names)  # fmt: skip
+        shell_complete=standby_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
 @option("--transport", field=requests.SetVolumeTransport.transport, type=choice(Transport))
 @option("--cache", field=requests.SetVolumeCache.cache, type=choice(CacheMode))

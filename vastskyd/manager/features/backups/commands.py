@@ -68,6 +68,7 @@ from vastskyd.model.cluster.backups import (
     target_name,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity, Volume
 from vastskyd.model.errors import (
     BusyError,
@@ -255,6 +256,14 @@ def set_schedule(context: PlanningContext, request: requests.SetBackupSchedule) 
         put_plan(context, volume.id, plan)
         message = f"volume {volume.name} is {what} to {target}"
         context.event(Severity.INFO, "backup-schedule-set", volume.id, message)
+
+
+def new_plan(context: PlanningContext, policy: VolumePolicy) -> BackupPlan:
+    """Returns the plan of a new volume, which may be empty or incomplete and is not due yet."""
+    request = requests.SetBackupSchedule(volume="", **policy.backup_schedule())
+    schedule = _schedule(context, request, "")
+    schedule = msgspec.structs.replace(schedule, due_s=next_time_s(schedule, context.wall_s))
+    return BackupPlan(target=find_target(context, policy.target).name, schedule=schedule)
 
 
 def _times(schedule: BackupSchedule) -> tuple[float, str, str, str]:

@@ -208,6 +208,8 @@ def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None
         origin = msgspec.structs.replace(origin, every_s=every_s, checked_s=now_s, error="")
     context.records.put(volume := msgspec.structs.replace(volume, restoring=False, origin=origin))
     context.records.delete(task)
+    if origin is None:
+        context.new_volumes.append(volume.id)
     if task.work.update and original:
         adopt_working_copy(context, volume, original.size_bytes)
     message = f"volume {volume.name} is {task.outcome}"

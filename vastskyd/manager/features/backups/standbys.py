@@ -154,6 +154,7 @@ def follow_promotion(context: PlanningContext, job: Job) -> None:
     volume = context.job_volume(job)
     if volume.origin and not volume.restoring and not update_of(context, volume.id):
         context.records.put(msgspec.structs.replace(volume, origin=None))
+        context.new_volumes.append(volume.id)
         contents = f"equals backup {volume.origin.backup}" if volume.origin.backup else ""
         message = f"volume {volume.name} is promoted, and {contents or 'may be incomplete'}"
         if contents and volume.origin.error:

@@ -25,6 +25,7 @@ from vastskyd.manager.features.objects.state import (
     part_of,
     put_settings,
 )
+from vastskyd.manager.rules.attachment.attach import successors, takes_any_head
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
@@ -62,7 +63,7 @@ def create_store(context: PlanningContext, request: requests.CreateStore) -> Job
     index = _new_index(context, request)
     store = _record_store(context, index, request, Mount(create=True, owner=OBJECTS_USER))
     heads = store.index.standby
-    for head in _spread(context, heads, request.locations):
+    for head in _spread(context, store.index, request.locations):
         volume = _new_set_volume(context, store, request)
         standby = tuple(each for each in heads if each != head)
         store = _record_set(context, store, volume, head, standby)
@@ -85,7 +86,7 @@ def adopt_store(context: PlanningContext, request: requests.AdoptStore) -> Job:
     mount = Mount(create=not request.index, owner=OBJECTS_USER)
     store = _record_store(context, index, request, mount)
     heads = store.index.standby
-    firsts = _spread(context, heads, request.locations)
+    firsts = _spread(context, store.index, request.locations)
     if len(sets) < request.locations:
         raise InvalidError(
             f"--locations {request.locations} needs at least {request.locations} sets",
@@ -322,10 +323,11 @@ def _location(context: PlanningContext, head: NodeId) -> str:
     return context.records.nodes[head].rack or head
 
 
-def _spread(context: PlanningContext, heads: tuple[NodeId, ...], locations: int) -> list[NodeId]:
+def _spread(context: PlanningContext, index: Volume, locations: int) -> list[NodeId]:
     """Returns the first heads that are in different locations."""
     firsts: dict[str, NodeId] = {}
-    for head in heads:
+    heads = index.standby
+    for head in successors(context, index, None) if takes_any_head(context, index) else heads:
         firsts.setdefault(_location(context, head), head)
     if len(firsts) < locations:
         raise ConflictError(

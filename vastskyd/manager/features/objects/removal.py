@@ -22,6 +22,7 @@ from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.stores import StoreSet
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
+from vastskyd.model.ids import ANY_HEAD
 
 
 def drain_job(context: PlanningContext, store: Store, old: StoreSet) -> Job:
@@ -91,7 +92,7 @@ def _release(context: PlanningContext, store: Store, volume: Volume) -> str:
     adopted = {each.volume: each for each in store.settings.adopted}
     if (former := adopted.get(volume.id)) is not None:
         name = volume.name if context.records.volume_named(former.name) else former.name
-        standby = tuple(each for each in former.standby if each in context.records.nodes)
+        standby = tuple(n for n in former.standby if n in context.records.nodes or n == ANY_HEAD)
         volume = msgspec.structs.replace(volume, name=name, standby=standby)
     elif adopted and volume.id == store.id and volume.pool is None and not volume.protected:
         delete_detached(context, volume)

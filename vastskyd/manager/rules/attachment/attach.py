@@ -19,7 +19,7 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import VolumeCondition
 from vastskyd.model.times import format_duration
@@ -199,9 +199,14 @@ def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
     old = context.records.nodes.get(volume.attachment.head) if volume.attachment else None
     heads = [*staying_users(volume), *volume.standby]
     plan = old.maintenance if old and (old.lost or context.node_status[old.id].online) else None
-    heads = successors(context, volume, plan.successor) if plan and plan.replacing else heads
+    if (plan and plan.replacing) or takes_any_head(context, volume):
+        heads = successors(context, volume, plan.successor if plan else None)
     others = (head for head in heads if old is None or head != old.id)
     return next((head for head in others if can_take_over(context, volume, head)), None)
+
+
+def takes_any_head(context: PlanningContext, volume: Volume) -> bool:
+    return ANY_HEAD in volume.standby and ANY_HEAD not in context.records.nodes
 
 
 def successors(context: PlanningContext, volume: Volume, first: NodeId | None) -> list[NodeId]:

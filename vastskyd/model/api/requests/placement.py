@@ -1,7 +1,8 @@
-"""Defines the requests that decide on which disks volumes are stored."""
+"""Defines the requests that decide where volumes are stored, and the settings of new ones."""
 
 from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, UserRequest
+from vastskyd.model.cluster.policies import VolumePolicy
 
 
 class SetDiskClass(ChangeRequest):
@@ -36,3 +37,25 @@ class PlanRebalance(UserRequest):
     """Reports what rebalancing would move."""
 
     ANSWER = views.RebalancePlan
+
+
+class CreatePolicy(ChangeRequest):
+    """Creates a policy for new volumes."""
+
+    policy: VolumePolicy
+    """The policy. Only its name is required."""
+    replace: bool = False
+    """Replace the policy with this name, and all its settings."""
+
+
+class DeletePolicy(ChangeRequest):
+    """Deletes a policy."""
+
+    name: str
+    """The policy's name."""
+
+
+class ListPolicies(UserRequest):
+    """Lists the policies."""
+
+    ANSWER = views.PolicyList

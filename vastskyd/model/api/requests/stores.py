@@ -25,8 +25,8 @@ class OnHeads(JobRequest, kw_only=True):
     head: str = ""
     """The node that serves it. API: Empty for the suitable head with the fewest volumes."""
     standby: tuple[NodeId, ...] | None = None
-    """Heads to fail over to, in order of preference. API: Omit it for up to two suitable heads. An
-    empty list disables failover."""
+    """Heads to fail over to, in order of preference; `any` for all suitable heads. API: Omit it for
+    up to two suitable heads. An empty list disables failover."""
 
 
 class NewStore(OnHeads, kw_only=True):

@@ -140,7 +140,7 @@ class CreateVolume(JobRequest):
     without md), `raid5` and `raid6` stripe it with one or two parity legs, and `linear` is a single
     copy without redundancy."""
     standby: tuple[NodeId, ...] = ()
-    """Heads to fail over to if the volume's head becomes unreachable, in order of preference."""
+    """Heads to fail over to, in order of preference; `any` for all suitable heads."""
     transport: Transport | None = None
     """The protocol that heads use to reach remote legs. Only `nbd` supports encryption. API: Omit
     it for the cluster's default."""
@@ -424,7 +424,7 @@ class SetStandby(ChangeRequest):
 
     volume: str
     heads: tuple[NodeId, ...]
-    """Heads to fail over to, in order of preference. Replaces the current list."""
+    """All heads to fail over to, in order of preference; `any` for all suitable heads."""
 
 
 class SetVolume(JobRequest):

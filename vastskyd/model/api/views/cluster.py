@@ -127,6 +127,7 @@ class ClusterStatus(Record):
         "trust_storage_hosts": 3,
         "default_copies": 3,
         "blocking_manager": 4,
+        "volumes_without_backup": 4,
     }
 
     cluster: ClusterId
@@ -203,6 +204,8 @@ class ClusterStatus(Record):
     """The number of copies of new volumes."""
     blocking_manager: str = ""
     """The only manager, if the failure of its host would lose no data but block writes."""
+    volumes_without_backup: int = 0
+    """The number of volumes that have no backup, except standby and deleted ones."""
 
 
 class JobList(Record):

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.api.views.backups import BackupStatus, OriginView, RetainedBackupsView
+from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy
 from vastskyd.model.cluster.records import (
     AttachmentState,
     CacheMode,
@@ -220,6 +221,7 @@ class VolumeView(Record):
         "reclaimable_bytes": 3,
         "identity": 4,
         "protected": 4,
+        "policies": 4,
     }
 
     id: VolumeId
@@ -331,6 +333,8 @@ class VolumeView(Record):
     """The id under which it is backed up. Unlike `id`, it survives compaction and replacement."""
     protected: bool = False
     """Whether deleting, rolling back, replacing and overwriting it are refused."""
+    policies: tuple[PolicySetting, ...] = ()
+    """The settings that come from policies, unless they were changed since."""
 
     def can_be_backed_up(self) -> bool:
         return not (self.origin or self.deleting)
@@ -424,3 +428,10 @@ class VolumesWithLoad(VolumeList, kw_only=True):
 
     load: ClusterLoad
     """The load, also of volumes that are not listed."""
+
+
+class PolicyList(Record):
+    """The policies for new volumes."""
+
+    policies: tuple[VolumePolicy, ...]
+    """The policies, in order of precedence."""
