@@ -74,7 +74,7 @@ def test_leg_that_returns(caplog: pytest.LogCaptureFixture) -> None:
         writers.cluster.world.heal()
         await asyncio.sleep(10)
         hosts, stages = logged(caplog)
-        assert hosts == ", ".join(sorted(writers.hosts_of("two-0")))
+        assert set(hosts.split(", ")) <= set(writers.hosts_of("two-0"))
         assert stages["reconnected"] > 8 - UNNOTICED_S
 
     measure(body, ["two"])

@@ -77,15 +77,15 @@ def _rank(volume: LocalVolume) -> int:
     return _WORST_FIRST.index(volume.state) if volume.state in _WORST_FIRST else len(_WORST_FIRST)
 
 
-def volume_metrics(volumes: Sequence[LocalVolume], counters: Mapping[str, BlockCounters]) -> Steps:
-    """Yields the metric families of these volumes. `counters` is keyed by device path."""
+def volume_metrics(
+    volumes: Sequence[LocalVolume],
+    io: Mapping[str, BlockCounters],
+    pauses_s: Mapping[VolumeId, float],
+) -> Steps:
+    """Yields the metric families of these volumes. `io` is keyed by device path."""
     yield Family(LOCAL_STATE, (((each.name, each.id, each.state), 1) for each in volumes))
-    found = [((each.name, each.id), counters.get(each.device)) for each in volumes]
-    yield from _io_families(VOLUME_IO, found)
-
-
-def pause_metric(volumes: Sequence[LocalVolume], pauses_s: Mapping[VolumeId, float]) -> Family:
-    return Family(LONGEST_PAUSE, (((v.name, v.id), pauses_s.get(v.id, 0.0)) for v in volumes))
+    yield Family(LONGEST_PAUSE, (((v.name, v.id), pauses_s.get(v.id, 0.0)) for v in volumes))
+    yield from _io_families(VOLUME_IO, [((v.name, v.id), io.get(v.device)) for v in volumes])
 
 
 def _io_families(
@@ -112,16 +112,8 @@ def disk_metrics(disks: Sequence[DiskView], counters: Mapping[str, BlockCounters
     yield Family(DISK_FREE, ((ids[disk.id], disk.free_bytes) for disk in disks))
     yield Family(DISK_ZEROED, ((ids[disk.id], disk.zeroed_bytes) for disk in disks))
     read = [(ids[disk.id], disk.smart) for disk in disks if disk.smart is not None]
-    yield Family(
-        TEMPERATURE,
-        ((each, smart.temperature_c) for each, smart in read if smart.temperature_c is not None),
-    )
-    yield Family(
-        WEAR,
-        (
-            (each, smart.wear_percent / 100)
-            for each, smart in read
-            if smart.wear_percent is not None
-        ),
-    )
+    temperatures = ((each, smart.temperature_c) for each, smart in read)
+    yield Family(TEMPERATURE, ((each, c) for each, c in temperatures if c is not None))
+    wear = ((each, smart.wear_percent) for each, smart in read)
+    yield Family(WEAR, ((each, percent / 100) for each, percent in wear if percent is not None))
     yield from _io_families(DISK_IO, [(ids[disk.id], counters.get(disk.device)) for disk in disks])

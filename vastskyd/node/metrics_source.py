@@ -47,13 +47,11 @@ class MetricsSource:
         devices = [volume.device for volume in volumes]
         devices += [disk.device for disk in disks if disk.device]
         counters = await self._counters(devices)
-        async for family in paced(local_metrics.volume_metrics(volumes, counters)):
-            yield family
-        yield local_metrics.pause_metric(volumes, member.local_pauses_s())
-        async for family in paced(local_metrics.disk_metrics(disks, counters)):
-            yield family
-        async for family in paced(gateway_metrics(member.local_gateways())):
-            yield family
+        volume_metrics = local_metrics.volume_metrics(volumes, counters, member.local_pauses_s())
+        disk_metrics = local_metrics.disk_metrics(disks, counters)
+        for steps in (volume_metrics, disk_metrics, gateway_metrics(member.local_gateways())):
+            async for family in paced(steps):
+                yield family
 
     async def _counters(self, devices: Sequence[str]) -> Mapping[str, BlockCounters]:
         """Returns no counters if the kernel does not answer, so that the other metrics are still
