@@ -3,10 +3,12 @@ encrypted, write-back and shared volumes are written.
 
 The cluster recovers, and the data is verified, after every one or two faults; with --rude, after
 three minutes of overlapping faults. At the end, every leg must hold all acknowledged writes, and
-deleting the volumes must leave nothing behind.
+deleting the volumes must leave nothing behind. No write may take more than 30 s, not counting the
+time without a head, a quorum or a needed manager.
 """
 
 import argparse
+import contextlib
 import random
 import signal
 import sys
@@ -19,9 +21,12 @@ from pathlib import Path
 from tools.cluster.checks import CheckError, require
 from tools.cluster.cluster import Cluster, eventually, make_cluster
 from tools.cluster.hosts import MANAGER
+from tools.cluster.pauses import LIMIT_S as WRITE_LIMIT_S
+from tools.cluster.pauses import divide
 from tools.lab.host import LabError
 from tools.lab.lab import Lab
 from tools.soak.faults import Fault, Faults
+from tools.soak.outages import Period, Timeline
 from tools.soak.volumes import KINDS, LIMIT_S, Volumes
 from vastskyd.model.api import views
 
@@ -29,6 +34,7 @@ LOGS = Path("build/chaos")
 DISK_MIB = 384
 COMMAND_LIMIT_S = 120
 WATCH_PAUSE_S = 10.0
+VIEW_PAUSE_S = 3.0
 DIAGNOSTICS = (
     "systemctl status --no-pager vastskyd dbus; journalctl -q --no-pager -u vastskyd -n 60;"
     " ps -eLo pid,lwp,ppid,stat,wchan:30,etime,args; uptime;"
@@ -51,6 +57,8 @@ class Soak:
         self._started_s = time.monotonic()
         self._stop_watching = threading.Event()
         self._unanswered: list[str] = []
+        self._timeline = Timeline()
+        self._periods: dict[str, Period] = {}
         self.counts: Counter[str] = Counter()
 
     def _log(self, text: str) -> None:
@@ -59,8 +67,9 @@ class Soak:
     def run(self, seconds: float, *, rude: bool) -> None:
         free = self._cluster.hosts.free()
         self._volumes.create()
-        watcher = threading.Thread(target=self._watch, daemon=True)
-        watcher.start()
+        watchers = [threading.Thread(target=f, daemon=True) for f in (self._watch, self._view)]
+        for watcher in watchers:
+            watcher.start()
         end_s = time.monotonic() + seconds
         while time.monotonic() < end_s:
             if rude:
@@ -69,9 +78,27 @@ class Soak:
                 self._round()
             self._recover()
         self._stop_watching.set()
-        watcher.join(COMMAND_LIMIT_S)
+        for watcher in watchers:
+            watcher.join(COMMAND_LIMIT_S)
         self._finish(free)
         require(not self._unanswered, f"commands timed out: {self._unanswered}")
+        self._check_long_writes()
+
+    def _check_long_writes(self) -> None:
+        own_s = [0.0]
+        for name, began_s, ended_s in self._volumes.long_writes:
+            parts = divide(began_s, ended_s, self._timeline.outages(name, began_s, ended_s))
+            self._log(f"{name}: the write at {began_s - self._started_s:.1f} s took {parts}")
+            own_s.append(parts.own_s)
+        require(max(own_s) <= WRITE_LIMIT_S, f"a write spent {max(own_s):.1f} s in vastskyd")
+
+    def _view(self) -> None:
+        """Records the in-sync sets, and when hosts serve again."""
+        while not self._stop_watching.wait(VIEW_PAUSE_S):
+            asked_s = time.monotonic()
+            with contextlib.suppress(LabError):  # the manager is down
+                volumes = self._cluster.hosts.look(views.VolumeList, "ListVolumes").volumes
+                self._timeline.add_views(asked_s, time.monotonic(), volumes)
 
     def _watch(self) -> None:
         """Checks that commands end within a limit, whatever has failed."""
@@ -123,11 +150,14 @@ class Soak:
     def _begin(self, fault: Fault) -> None:
         self._log(str(fault))
         self.counts[fault.kind] += 1
+        self._periods[fault.host] = Period(fault.host, fault.is_one_network, time.monotonic())
+        self._timeline.periods.append(self._periods[fault.host])
         fault.begin()
 
     def _heal(self, fault: Fault) -> None:
         self._log(f"  healed {fault}")
         fault.heal()
+        self._periods.pop(fault.host).healed_s = time.monotonic()
 
     def _recover(self) -> None:
         def disks_are_online() -> bool:

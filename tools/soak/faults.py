@@ -19,6 +19,7 @@ class Fault:
     begin: Callable[[], object]
     heal: Callable[[], object] = lambda: None
     detail: str = ""
+    is_one_network: bool = False
 
     def __str__(self) -> str:
         return f"{self.host}: {self.kind} {self.detail}".rstrip()
@@ -95,4 +96,5 @@ class Faults:
                 action(network)
 
         detail = f"on {' and '.join(networks)}"
-        return Fault(host, kind, partial(on_each, cut), partial(on_each, guest.restore), detail)
+        begin, heal = partial(on_each, cut), partial(on_each, guest.restore)
+        return Fault(host, kind, begin, heal, detail, is_one_network=count == 1)

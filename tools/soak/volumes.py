@@ -5,9 +5,10 @@ from typing import NamedTuple
 
 from tools.cluster import writer as blocks
 from tools.cluster.checks import require
-from tools.cluster.cluster import Cluster, Writer
+from tools.cluster.cluster import Cluster, Writer, clock_offset_s
 from tools.cluster.copies import compare_copies
 from tools.cluster.hosts import MANAGER
+from tools.cluster.pauses import LIMIT_S as WRITE_LIMIT_S
 from vastskyd.model.api import views
 
 OTHER_HEAD = "head2"
@@ -42,6 +43,9 @@ class Volumes:
         self.writers: dict[str, Writer] = {}
         self._interrupted: set[str] = set()
         self._cache_losses = 0
+        self._examined = dict.fromkeys(KINDS, 0)
+        self.long_writes: list[tuple[str, float, float]] = []
+        """Each has its volume, and its start and end on this machine's monotonic clock."""
 
     def _ctl(self, words: str) -> str:
         return self._cluster.ctl(words, LIMIT_S).stdout
@@ -66,10 +70,18 @@ class Volumes:
         running -= self._interrupted
         for name in running:
             self.writers[name].check()
+            self._find_long_writes(name)
         self._cluster[host].kill()
         for name in running:
             self.writers[name].lost_power()
         self._interrupted |= running
+
+    def _find_long_writes(self, name: str) -> None:
+        """Call it before the writer's host reboots, which restarts its clock."""
+        writer = self.writers[name]
+        new = writer.writes(clock_offset_s(writer.guest))[self._examined[name] :]
+        self._examined[name] += len(new)
+        self.long_writes += [(name, *each) for each in new if each[1] - each[0] > WRITE_LIMIT_S]
 
     def _notice_cache_loss(self) -> None:
         """A head kills the writer of a write-back volume if all its storage hosts have rebooted."""
@@ -77,6 +89,7 @@ class Volumes:
         if "cached" not in self._interrupted and writer.has_ended:
             result = writer.result(0)
             require(not result.stderr, f"the write-back volume failed: {result.stderr}")
+            self._find_long_writes("cached")
             self._interrupted.add("cached")
             self._cache_losses += 1
 
@@ -88,6 +101,7 @@ class Volumes:
                 writer.check()
             elif writer.guest.is_running and _has_device(writer, name):
                 self._interrupted.remove(name)
+                self._examined[name] = len(writer.writes())
                 writer.begin()
 
     def verify(self) -> None:
@@ -112,6 +126,7 @@ class Volumes:
         """Stops the writers, detaches the volumes, and returns each writer's summary."""
         summaries = {name: writer.end() for name, writer in self.writers.items()}
         for name in self.writers:
+            self._find_long_writes(name)
             self._ctl(f"volume detach {name}")
         return summaries
 

@@ -94,7 +94,7 @@ def _make_cluster(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
     plan = {name: [] if name == HEAD else [Disk(DISK, 384 * MIB)] for name in hosts.heads + STORES}
     lab.up(plan, debs, lambda guest: hosts.prepare(guest, generous=False))
     cluster = Cluster(lab, hosts)
-    cluster.ctl(f"cluster init --data-encryption none {hosts.addresses(MANAGER)}", 90)
+    cluster.ctl(f"cluster init --one-manager --data-encryption none {hosts.addresses(MANAGER)}", 90)
     hosts.join_all()
     cluster.online()
     hosts.each(lambda guest: enrol(guest, DISK), (MANAGER, *STORES))
