@@ -29,7 +29,7 @@ LASTS_S = (1.0, 5.0, 20.0, 60.0, 60.0, 300.0, 900.0, 5000.0)
 FOREIGN = ("ext4 filesystem", "partition table", "")
 DISK_BYTES = 256 * MIB
 
-# The invariants model these accidents, and are checked while they last.
+# All invariants model these accidents. During the others, only some are checked.
 _POWER_CUTS = ("power cut", "several power cuts", "rack lost", "host in maintenance")
 
 _POINTS = (

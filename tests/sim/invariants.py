@@ -1,6 +1,6 @@
 """Checks seven invariants of a simulated cluster against the state of its simulated hardware.
 
-1. Writes proceed whenever a write quorum and free space exist.
+1. Writes proceed whenever they have a head, a quorum, free space and, if they need one, a manager.
 2. No rebuild starts without a fault.
 3. A block never changes between two reads without a write.
 4. A snapshot holds the data of its stated time.
@@ -9,7 +9,7 @@
 7. With parity, no write stays suspended while vastskyd is down.
 
 `Invariants(cluster)` installs all of them. Violations are added to `world.failures`. Power cuts are
-noticed automatically; any other fault has to be declared with `Faults.during`.
+noticed automatically; for 2 to 4, any other fault has to be declared with `Faults.during`.
 """
 
 import asyncio
@@ -18,34 +18,28 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from tests.sim.cluster import LEG_TIMEOUT_S, Grain, Read, SimCluster, Write
+from tests.sim.cluster import Grain, Read, SimCluster
+from tests.sim.necessities import has_erratic_parity_leg, managers, missing_for, needed_legs
 from tests.sim.parity_invariants import watch_parity
 from tests.sim.snapshots import Contents
+from tools.cluster.pauses import LIMIT_S, Outage, divide
 from vastskyd.manager.state.cluster_state import ClusterState, read
 from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
-from vastskyd.model.ids import ExtentId, NodeId, VolumeId
-from vastskyd.model.units import MIB
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
-from vastskyd.simulator.kernel.devicemapper.pool import FakePool, Mode
+from vastskyd.model.cluster.records import LegState, Segment, Volume
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.simulator.loop import EPOCH_S
 
 ANYWHERE = ""
-# Enough to notice a dead host, elect a manager and commit a smaller in-sync set.
-STALL_MAX_S = 30.0
-# A head waits longer for a parity leg, because it would have to be rebuilt in full.
-PARITY_LEG_TIMEOUT_S = 6 * LEG_TIMEOUT_S
 LOOK_EVERY_S = 5.0
+WAITING_LOOK_EVERY_S = 1.0
 # How long after its end a fault may still cost a leg.
 AFTERMATH_S = 60.0
 # How long the cluster may take to notice that a host is off.
 NOTICED_S = 15.0
 # A snapshot's time passes through a report and a commit, which may be slow.
 SNAPSHOT_TIME_ERROR_S = 5.0
-# With this much free on a disk, a pool can grow.
-FREE_MIN_BYTES = 64 * MIB
 
 _COMPLETE = (LegState.IN_SYNC, LegState.JOINING)
 
@@ -105,98 +99,39 @@ class _Invariant:
             f"{type(self).__name__}, at {self._world.now_s():.1f} s: {text}"
         )
 
-    def _working_host(self, state: ClusterState, extent: ExtentId) -> str:
-        """Returns the host of the extent if its disk is there and has power, else nothing."""
-        disk = state.disk_of(extent)
-        if disk is None or not self._world.hosts[disk.node].powered:
-            return ""
-        media = self._world.hosts[disk.node].media
-        is_there = disk.id not in state.disks or any(
-            each.serial == disk.serial and not each.failed for each in media
-        )
-        return disk.node if is_there else ""
-
-
-def managers(state: ClusterState) -> tuple[NodeId, ...]:
-    cluster = state.the_cluster()
-    return cluster.managers or (cluster.manager,)
-
-
-def needed_legs(segment: Segment) -> int:
-    """Returns how many in-sync legs hold all data of a segment."""
-    return segment.parity.data_legs if segment.parity else 1
-
 
 class WritesProceed(_Invariant):
-    """A write completes within STALL_MAX_S if its head owns the volume, a majority of the managers
-    runs, each segment and journal has the in-sync legs it needs, and its pool has space or can get
-    some."""
+    """A write completes within LIMIT_S, not counting the time in which it lacks a head, a quorum,
+    free space or a needed manager. This also holds during faults."""
 
     async def run(self) -> None:
-        since_s: dict[int, float] = {}
+        outages: dict[int, list[Outage]] = {}
+        ignored: set[int] = set()
+        looked_s = 0.0
         while True:
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(WAITING_LOOK_EVERY_S if outages else LOOK_EVERY_S)
             now_s, pending = self._world.now_s(), self._cluster.checker.pending
-            since_s = {
-                tag: since_s.get(tag, now_s)
+            outages = {
+                tag: outages.get(tag, [])
                 for tag, write in pending.items()
-                if now_s - write.began_s > 1.0 and self._can_proceed(write)
+                if now_s - write.began_s > 1.0 and tag not in ignored
             }
-            for tag, began_s in since_s.items():
+            for tag, known in outages.items():
                 write = pending[tag]
-                if now_s - began_s >= STALL_MAX_S + self._parity_wait_s(write):
-                    self._violated(
-                        f"a write to {write.volume} on {write.head} has waited since"
-                        f" {write.began_s:.1f} s, despite a quorum and free space"
-                    )
-                    since_s[tag] = math.inf
+                if has_erratic_parity_leg(self._cluster, write):
+                    ignored.add(tag)
+                elif missing := missing_for(self._cluster, write):
+                    _extend(known, Outage(missing, looked_s, now_s))
+                elif (parts := divide(write.began_s, now_s, known)).own_s > LIMIT_S:
+                    self._violated(f"a write to {write.volume} on {write.head} has waited {parts}")
+                    ignored.add(tag)
+            looked_s = now_s
 
-    def _parity_wait_s(self, write: Write) -> float:
-        volume = self._cluster.state().volume_named(write.volume)
-        return PARITY_LEG_TIMEOUT_S if volume is not None and volume.journals else 0.0
 
-    def _can_proceed(self, write: Write) -> bool:
-        last_look_s = self._world.now_s() - LOOK_EVERY_S
-        changes = (*self._world.cut_s.values(), *self._world.restored_s.values())
-        if self._faults.unknown_since(last_look_s) or any(s >= last_look_s for s in changes):
-            return False
-        state = self._cluster.state()
-        volume = state.volume_named(write.volume)
-        attachment = None if volume is None else volume.attachment
-        if volume is None or attachment is None or attachment.head != write.head:
-            return False
-        running = [name for name in managers(state) if self._world.hosts[name].powered]
-        return (
-            attachment.state is AttachmentState.ATTACHED
-            and 2 * len(running) > len(managers(state))
-            and all(
-                sum(bool(self._working_host(state, extent)) for extent in segment.in_sync())
-                >= needed_legs(segment)
-                for segment in required_segments(volume)
-            )
-            and (not self._has_full_pool(write.head) or self._has_free_space(state, volume))
-        )
-
-    def _has_full_pool(self, head: str) -> bool:
-        return any(
-            isinstance(block, DmBlock)
-            and isinstance(block.table, FakePool)
-            and block.table.mode is not Mode.WRITE
-            for block in self._world.hosts[head].kernel.blocks.values()
-        )
-
-    def _has_free_space(self, state: ClusterState, volume: Volume) -> bool:
-        """Returns whether every working disk has space, and none is still being wiped for this
-        volume, which takes as long as the disk needs."""
-        hosts = self._world.hosts
-        for disk in state.disks.values():
-            used = sum(e.length_bytes for e in state.extents.values() if e.disk == disk.id)
-            free_bytes = disk.area_end_bytes - disk.area_start_bytes - used
-            works = disk.state is DiskState.ONLINE and hosts[disk.node].powered
-            if works and free_bytes < FREE_MIN_BYTES:
-                return False
-        slowest_bytes_s = self._world.hardware.zero_bytes_s
-        return sum(s.length_bytes for s in volume.growing) < slowest_bytes_s * STALL_MAX_S / 2
+def _extend(outages: list[Outage], new: Outage) -> None:
+    if outages and (outages[-1].missing, outages[-1].ended_s) == (new.missing, new.began_s):
+        new = new._replace(began_s=outages.pop().began_s)
+    outages.append(new)
 
 
 class NoRebuildWithoutFault(_Invariant):

@@ -22,7 +22,8 @@ from tests.sim.cluster import (
     kept_apart,
     with_managers,
 )
-from tests.sim.invariants import Invariants, needed_legs
+from tests.sim.invariants import Invariants
+from tests.sim.necessities import needed_legs
 from tests.sim.shapes import varied, varied_for_parity
 from tests.sim.storm import GRAINS, ParityStorm, carry_out, next_request
 from vastskyd.manager.state.context import Policy

@@ -9,8 +9,10 @@ from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, Grain, SimCluster, Write
 from tests.sim.health import faults
-from tests.sim.invariants import STALL_MAX_S, Invariants, managers
+from tests.sim.invariants import Invariants
+from tests.sim.necessities import managers
 from tests.sim.shapes import INSTANT, ROTATING, converged
+from tools.cluster.pauses import LIMIT_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import ExtentState
 from vastskyd.model.cluster.jobs import JobState
@@ -217,7 +219,7 @@ class Scenario:
 
     async def finish_io(self) -> None:
         """Gives I/O that is in flight the time to complete, unless it is blocked for good."""
-        for _ in range(int(STALL_MAX_S * 10)):
+        for _ in range(int(LIMIT_S * 10)):
             await asyncio.sleep(0.1)
             if not (self.checker.pending or self._is_reading):
                 return

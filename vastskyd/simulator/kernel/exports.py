@@ -37,6 +37,12 @@ def _is_slow(block: Block) -> bool:
     return False
 
 
+def _require_no_hung_disk(server: ServerProcess, extent: ExtentId) -> None:
+    """As in the real target: changing one export would pause all while another one drains."""
+    if any(each.closed and each.taken for key, each in server.exports.items() if key != extent):
+        raise BusyError(f"the export server for {server.head} waits for a disk")
+
+
 class FakeExports:
     """Simulates the target of one storage host."""
 
@@ -102,6 +108,7 @@ class FakeExports:
             server = self._host.servers.get(export.head)
             if server is None:
                 raise DeviceError(f"no export server runs for {export.head}")
+            _require_no_hung_disk(server, export.extent)
             try:
                 block = self._kernel.find(device)
             except NotFoundError as error:  # QEMU has one class of errors
@@ -115,7 +122,8 @@ class FakeExports:
                 return
             served.close()
             self._host.network.changed.fire()
-            await self._drained(served)
+            if await self._left(served, DRAIN_TIMEOUT_S):  # QEMU closes the device only then
+                raise UnreachableError(f"the server for {head} does not answer")
             server.exports.pop(extent, None)
 
     async def end_paths(
@@ -125,6 +133,7 @@ class FakeExports:
             served = None if server is None else server.exports.get(extent)
             if server is None or served is None or served.export.epoch != epoch:
                 raise NotFoundError(f"{extent} is not served to {head} at epoch {epoch}")
+            _require_no_hung_disk(server, extent)
             served.close()
             self._host.network.changed.fire()
             if await self._left(served, END_PATHS_S):
@@ -150,12 +159,6 @@ class FakeExports:
         await self._left(served, None)
         if server.exports.get(served.export.extent) is served:
             del server.exports[served.export.extent]
-
-    async def _drained(self, served: Served) -> None:
-        """Waits until the disk has answered. QEMU closes the device only then."""
-        if await self._left(served, DRAIN_TIMEOUT_S):
-            why = f"the server for {served.export.head} does not answer"
-            raise UnreachableError(why)
 
     @staticmethod
     async def _left(served: Served, timeout_s: float | None) -> "set[asyncio.Task[object]]":
