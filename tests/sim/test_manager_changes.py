@@ -276,3 +276,21 @@ async def test_error_names_the_slow_etcd_and_not_the_last_host_tried(cluster: Si
         with pytest.raises(UnreachableError, match=f"on {last}, etcd did not answer") as raised:
             await cluster.members[host].forward(requests.ShowStatus())
         assert raised.value.hint
+
+
+@pytest.mark.parametrize("seed", long_except(range(4), 0))
+@pytest.mark.parametrize("wanted", long_except(["three", "one"], "three"))
+def test_restarting_manager_is_not_removed_while_another_is_down(wanted: str, seed: int) -> None:
+    """It has no session for a moment, but without its vote there would be no majority."""
+
+    async def body(cluster: SimCluster) -> None:
+        dead, leaving = sorted(followers(cluster), reverse=bool(seed % 2))
+        cluster.world.power_cut(dead)
+        await asyncio.sleep(10)
+        others = (dead, "s1") if wanted == "three" else ()
+        job = await cluster.start_job(set_managers(leader(cluster), *others))
+        cluster.world.kill_daemon(leaving, down_s=5)
+        async with asyncio.timeout(200):
+            assert (await cluster.job(job)).state is JobState.DONE
+
+    simulate(body, lambda: SimCluster(seed, THREE_MANAGERS))

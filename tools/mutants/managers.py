@@ -109,4 +109,12 @@ MUTANTS = (
         (' or records.generation.get("manager") != self._generation:', ":"),
         "tests/sim/test_certificates.py::test_step_of_an_earlier_term_does_not_replace_the_shared_ca",
     ),
+    mutant(
+        "managers-needed-vote-is-removed",
+        "a manager that only restarts is removed, and the others have no majority",
+        "vastskyd/manager/manager_changes.py",
+        ("if await self._is_majority_alive([records", "if bool([records"),
+        "tests/sim/test_manager_changes.py"
+        "::test_restarting_manager_is_not_removed_while_another_is_down[three-0]",
+    ),
 )

@@ -171,8 +171,10 @@ class ManagerChanges:
         first = [each for each in unwanted if nodes.get(each) not in connected or not listed[each]]
         followers = [address for address in unwanted if nodes.get(address) != self._node]
         missing = [node for node in wanted if not votes.get(node.id, False)]
-        if first:
-            await self._members.remove(first[0])
+        if first:  # if only its vastskyd restarts, the others may need its vote
+            voters = [nodes.get(each) for each in listed if listed[each] and each != first[0]]
+            if await self._is_majority_alive([records.nodes[each] for each in voters if each]):
+                await self._members.remove(first[0])
         elif missing:
             node = min(missing, key=lambda each: each.id not in votes)
             await self._add(node, is_new=node.id not in votes)
