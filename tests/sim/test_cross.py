@@ -62,6 +62,8 @@ DEFAULT_SAMPLE = {
 # The rest of the sample: slow setups, and further combinations.
 LONG_SAMPLE = {
     "two-hosts/mounted/compact": DONE,
+    "two-hosts/mounted/replace-head": DONE,
+    "three-managers/host-down/stop-cluster": DONE,
     "two-hosts/host-down/replace": DONE,
     "two-hosts-shared/host-down/replace": REFUSED,
     "three-hosts-two-copies/changing-managers/empty-head": None,

@@ -174,7 +174,7 @@ async def test_two_remaining_hosts_get_one_manager(cluster: SimCluster) -> None:
 @simulated(partial(hosts, 3))
 async def test_refusals_name_what_cannot_move(cluster: SimCluster) -> None:
     async with without(cluster, "n3"):
-        with pytest.raises(ConflictError, match="to take the manager role of n1"):
+        with pytest.raises(ConflictError, match="manager role of n1: n3 must be online"):
             await cluster.ask(replace("n1"))
     with pytest.raises(ConflictError, match="n3 is unreachable, in maintenance, or the node"):
         await cluster.ask(replace("n3", "n3"))
@@ -196,6 +196,7 @@ async def test_dry_run_names_heads_and_folders(cluster: SimCluster) -> None:
     await backups.add_target(cluster, "nas", "/nas")
     head = cluster.state().backup_targets["nas"].head
     assert "backup target nas" in (await cluster.ask(replace(head, dry_run=True))).warnings[0]
+    await cluster.ask(requests.RemoveBackupTarget(name="nas"))
     await written(cluster, "v", "n2", standby=("n3",))
     await cluster.do(requests.SetNode(node=NodeId("n1"), roles=("storage",)))
     (warning,) = (await cluster.ask(replace("n3", dry_run=True))).warnings
@@ -258,6 +259,18 @@ async def test_dead_leader_is_replaced(cluster: SimCluster, dies_first: bool) ->
     await is_gone(cluster, old)
     assert cluster.attached_on("v") == "n4"
     assert await managers(cluster) == {"n1", "n2", "n3", "n4"} - {old}
+
+
+@pytest.mark.long
+@simulated(partial(hosts, 4, 3))
+async def test_manager_is_replaced_while_another_is_down(cluster: SimCluster) -> None:
+    async with without(cluster, "n3", "n4"):
+        await written(cluster, "v", "n2")
+    cluster.world.power_cut("n3")
+    await cluster.do(replace("n2", "n4"), LIMIT_S)
+    cluster.power_on("n3")
+    await is_gone(cluster, "n2")
+    assert await managers(cluster) == {"n1", "n3", "n4"}
 
 
 @pytest.mark.long

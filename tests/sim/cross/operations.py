@@ -18,7 +18,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
-from vastskyd.model.cluster.records import CacheMode, Layout, Transport
+from vastskyd.model.cluster.records import CacheMode, Layout, Role, Transport
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
@@ -703,6 +703,60 @@ class EmptyHead(MaintainHead):
         return "no other host" if legs >= self.scenario.setup.hosts else ""
 
 
+class ReplaceHead(Operation):
+    """Replaces the volume's head with a new host. Its programs have stopped."""
+
+    needs_hosts = needs_space = True
+
+    @classmethod
+    def applies(cls, setup: Setup, *, without_other: bool) -> bool:
+        return setup.hosts > 1
+
+    async def prepare(self) -> None:
+        cluster = self.cluster
+        cluster.manager = cluster.state().the_cluster().manager
+        await cluster.join("new", Role.STORAGE, Role.HEAD, disks=1, disk_bytes=cluster.disk_bytes)
+        cluster.heads = cluster.heads[:-1]  # states must not use it
+
+    async def start(self) -> Job:
+        cluster, scenario = self.cluster, self.scenario
+        scenario.pause_writing()
+        await scenario.finish_io()
+        request = requests.ReplaceNode(node=NodeId(scenario.head), successor="new")
+        return await cluster.start_job(request)
+
+    async def completed(self, job: Job | None) -> None:
+        cluster, scenario, old = self.cluster, self.scenario, self.scenario.head
+        assert not cluster.stacks(old)
+        scenario.world.power_cut(old)
+        cluster.heads = tuple("new" if each == old else each for each in cluster.heads)
+        self.expected.managers = tuple("new" if m == old else m for m in self.expected.managers)
+        scenario.resume_writing()
+
+
+class StopCluster(Operation):
+    """Includes rebooting the hosts. The cluster is resumed if one of them is off."""
+
+    async def start(self) -> None:
+        cluster, scenario, world = self.cluster, self.scenario, self.scenario.world
+        scenario.pause_writing()
+        await scenario.finish_io()
+        async with asyncio.timeout(SETTLE_S):
+            job = await cluster.job(await cluster.start_job(requests.StopCluster()))
+        hosts = [name for name, host in world.hosts.items() if host.powered]
+        for name in hosts if job.state is JobState.DONE else ():
+            assert not any(each.startswith("md") for each in cluster.stacks(name))
+            world.power_cut(name)
+        for name in scenario.rng.sample(hosts, len(hosts)):
+            await asyncio.sleep(20)
+            cluster.power_on(name)
+        if job.state is JobState.FAILED or len(hosts) < len(world.hosts):
+            await cluster.ask(requests.ResumeNode(node=NodeId(scenario.head)))
+        scenario.resume_writing()
+        if job.state is JobState.FAILED:
+            raise BusyError(job.message)
+
+
 class ChangeManagers(Operation):
     """Goes from one manager to all hosts, or from three to the head alone."""
 
@@ -761,5 +815,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "maintain-head": MaintainHead,
     "maintain-peer": MaintainPeer,
     "empty-head": EmptyHead,
+    "replace-head": ReplaceHead,
+    "stop-cluster": StopCluster,
     "managers": ChangeManagers,
 }

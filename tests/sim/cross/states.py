@@ -235,6 +235,8 @@ class PoolFull(State):
     def reason(self, operation: Operation) -> str:
         if isinstance(operation, operations.RollBack | operations.Compact | operations.Replace):
             return "in use"  # by the writes that wait
+        if isinstance(operation, operations.ReplaceHead | operations.StopCluster):
+            return "in use|space|full"
         if isinstance(operation, operations.MaintainHead) and self.scenario.setup.shared:
             return "space|room|full"  # the hand-over waits for the writes
         return "space|room|full|can use only" if operation.needs_space else ""

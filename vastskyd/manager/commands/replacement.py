@@ -62,8 +62,10 @@ def _change_managers(context: PlanningContext, node: Node, first: NodeId | None)
         wanted.pop()
         context.warnings.append(f"too few heads remain: the managers will be {', '.join(wanted)}")
     elif len(wanted) < max(3, len(present)):
-        message = f"too few heads with etcd are available to take the manager role of {node.id}"
-        raise ConflictError(message, hint=_JOIN_HINT)
+        message = f"too few heads can take the manager role of {node.id}"
+        unable = list_names(set(ranked) - set(spare))
+        why = unable and f": {unable} must be online, have etcd, and not be in maintenance"
+        raise ConflictError(message + why, hint=_JOIN_HINT)
     set_managers(context, requests.SetManagers(managers=tuple(wanted)))
     return None if others else spare[0]
 
