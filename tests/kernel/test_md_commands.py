@@ -44,7 +44,7 @@ def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
 def mdadm(monkeypatch: pytest.MonkeyPatch, config: str) -> Mdadm:
     made = Mdadm(config)
 
-    async def no_arrays(_: LinuxMd) -> tuple[MdArray, ...]:
+    async def no_arrays(_: LinuxMd, _volumes: object) -> tuple[MdArray, ...]:
         return ()
 
     async def no_member(_self: LinuxMd, _array: str, _member: str) -> None:

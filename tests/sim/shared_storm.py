@@ -49,7 +49,8 @@ class SharedStorm(Storm):
             await asyncio.sleep(rng.uniform(6, 10))
             with contextlib.suppress(TimeoutError, VastskyError):
                 async with asyncio.timeout(rng.uniform(1, 10)):
-                    await self.cluster.do(attach(new, NAMES[0]))
+                    # The job fails if the storm detaches the volume meanwhile.
+                    await self.cluster.job(await self.cluster.start_job(attach(new, NAMES[0])))
             self.world.heal()
 
     def _request(self, rng: random.Random, name: str) -> Record:

@@ -317,8 +317,8 @@ def test_a_transient_observation_stops_nothing(
     """A new device is open while udev probes it, and then closed until it has its link."""
     devices, pending = FakeDm.devices, []
 
-    async def observed(dm: FakeDm) -> tuple[DmDevice, ...]:
-        found = await devices(dm)
+    async def observed(dm: FakeDm, uuids: set[str] | None = None) -> tuple[DmDevice, ...]:
+        found = await devices(dm, uuids)
         volume = next((each for each in found if each.name == "vastsky-volume-v"), None)
         if volume is None or not pending:
             return found

@@ -32,6 +32,35 @@ MUTANTS = (
         ("not watched.aborted or now_s - watched.refused_s >= _VERDICT_S", "False"),
         "tests/sim/test_cluster.py::test_bad_block_fails_only_its_extent",
     ),
+    # --- volumes that a pass skips ---------------------------------------------------------
+    mutant(
+        "rest-timers",
+        "a volume is skipped while the timer of a leg runs",
+        "vastskyd/head/service.py",
+        ("self._monitor.restless, ", ""),
+        "tests/sim/test_pause_targets.py::test_crash_of_a_storage_host[2]",
+    ),
+    mutant(
+        "rest-stuck-io",
+        "a volume is skipped although its I/O waits",
+        "vastskyd/head/observer.py",
+        ("if in_flight or device in", "if device in"),
+        "tests/sim/test_host_work.py::test_a_change_without_an_event_is_found_once_io_waits",
+    ),
+    mutant(
+        "rest-pool-usage",
+        "a pool is skipped although it was written to",
+        "vastskyd/head/observer.py",
+        (" or device in self._pool_parts:", ":"),
+        "tests/sim/test_host_work.py::test_a_pool_is_read_after_writes",
+    ),
+    mutant(
+        "rest-full-check",
+        "a change without an event is never found",
+        "vastskyd/ports/device_changes.py",
+        (" and now_s < self._check_s:", ":"),
+        "tests/sim/test_host_work.py::test_a_change_without_an_event_is_found_by_the_full_check",
+    ),
     # --- disk metadata ---------------------------------------------------------------------
     mutant(
         "disk-late-is-refusal",

@@ -10,19 +10,20 @@ import logging
 import math
 import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from vastskyd.head.planning.actions import Connect
+from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.head.request_timeouts import Connection
 from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
 from vastskyd.model.errors import InvalidError, OlderReleaseError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint
-from vastskyd.ports.host import Clock
+from vastskyd.ports.host import ALL_DEVICES, Clock
 from vastskyd.ports.peers import Peers
-from vastskyd.ports.transport import Initiator, LegPath
+from vastskyd.ports.transport import Initiator
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -50,6 +51,7 @@ class _Attempt:
     """A connection attempt. After a failure, the task ends when the next attempt is due."""
 
     task: asyncio.Task[None]
+    server: NodeId
     failures: int = 0
     message: str = ""
 
@@ -61,8 +63,9 @@ _LegKey = tuple[ExtentId, int]
 class Connections:
     """Tracks each leg's connection.
 
-    `addresses` are this host's, by network, and `port` is its vastskyd's. `changed` is called when
-    a connection attempt succeeds or fails. `silent` are the hosts that answer on no network.
+    `addresses` are this host's, by network, and `port` is its vastskyd's. `changed` is called with
+    an extent when its attempt ends, and with ALL_DEVICES when `silent` changes. Those hosts answer
+    on no network, and are probed instead of being asked for each leg.
     """
 
     def __init__(
@@ -72,7 +75,7 @@ class Connections:
         initiator: Initiator,
         peers: Peers,
         clock: Clock,
-        changed: Callable[[], None],
+        changed: Callable[[str], None],
     ) -> None:
         self._addresses = addresses
         self._port = port
@@ -84,25 +87,22 @@ class Connections:
         self.made: dict[_LegKey, Connection] = {}
         self.silent: set[NodeId] = set()
         self._probes: dict[NodeId, asyncio.Task[None]] = {}
+        self._latest: dict[NodeId, Connect] = {}
         self._lost: set[PathName] = set()
         self._asking: defaultdict[NodeId, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(_ASKED_AT_ONCE)
         )
 
-    @property
-    def busy(self) -> bool:
-        """Whether a connection attempt is running or scheduled."""
-        return bool(self._attempts)
-
     def first_attempts(self) -> frozenset[_LegKey]:
         """Returns the legs that are being connected, and have had no failure so far."""
         return frozenset(key for key, attempt in self._attempts.items() if not attempt.failures)
 
-    def lost_caches(self, paths: Iterable[LegPath]) -> frozenset[PathName]:
+    def lost_caches(self, observed: ObservedDevices) -> frozenset[PathName]:
         """Returns those of the host's connections whose unflushed writes may be lost. After a
         restart, the next attempt to connect finds them again."""
         if self._lost:
-            self._lost &= {path.name for path in paths}
+            names = {path.name for path in observed.paths}
+            self._lost = {n for n in self._lost if n in names or not observed.covers(n.extent)}
         return frozenset(self._lost)
 
     async def stop(self) -> None:
@@ -111,41 +111,44 @@ class Connections:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def keep(self, extents: Collection[_LegKey]) -> None:
-        """Stops the attempts to connect any other extents or epochs."""
-        for key in [key for key in self._attempts if key not in extents]:
-            self._attempts.pop(key).task.cancel()
-        self.made = {key: made for key, made in self.made.items() if key in extents}
+    def forget(self, keys: Iterable[_LegKey]) -> None:
+        for key in keys:
+            self.made.pop(key, None)
+            if key in self._attempts:
+                self._attempts.pop(key).task.cancel()
 
     def begin(self, action: Connect, timeout_s: int) -> None:
         """Starts an attempt with this request timeout, unless one is running."""
-        key = (action.extent, action.epoch)
-        before = self._attempts.get(key)
-        if before is not None and not before.task.done():
+        key, server = (action.extent, action.epoch), action.server
+        before, self._latest[server] = self._attempts.get(key), action
+        if server in self.silent or (before is not None and not before.task.done()):
             return
         connect = self._connect(key, action, timeout_s)
         task = asyncio.create_task(connect, name=f"connect {action.extent}")
-        attempt = self._attempts[key] = _Attempt(task)
+        attempt = self._attempts[key] = _Attempt(task, server)
         if before is not None:
             attempt.failures, attempt.message = before.failures, before.message
-        if action.server not in self._probes or self._probes[action.server].done():
-            self._probes[action.server] = asyncio.create_task(self._probe(key, action))
+        if server not in self._probes or self._probes[server].done():
+            self._probes[server] = asyncio.create_task(self._probe(server))
 
-    async def _probe(self, key: _LegKey, action: Connect) -> None:
+    async def _probe(self, server: NodeId) -> None:
+        """Probes the host until it answers, or none of its legs needs a connection."""
         await self._clock.sleep(_PROBE_AFTER_S)
-        addresses = tuple(endpoint.address for endpoint in action.endpoints)
-        port, is_silent = action.port or self._port, False
         try:
-            is_silent = key in self._attempts and await self._peers.is_silent(
-                addresses, port, _PROBE_S
-            )
+            while any(attempt.server == server for attempt in self._attempts.values()):
+                action = self._latest[server]
+                addresses = tuple(endpoint.address for endpoint in action.endpoints)
+                if not await self._peers.is_silent(addresses, action.port or self._port, _PROBE_S):
+                    break
+                self._set_silent(self.silent | {server})
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
-            log.warning("%s", as_vastsky_error(f"probe {action.server}", raised).message)
-        if not is_silent:
-            self.silent.discard(action.server)
-        elif action.server not in self.silent:
-            self.silent.add(action.server)
-            self._changed()
+            log.warning("%s", as_vastsky_error(f"probe {server}", raised).message)
+        self._set_silent(self.silent - {server})
+
+    def _set_silent(self, hosts: set[NodeId]) -> None:
+        if hosts != self.silent:
+            self.silent = hosts
+            self._changed(ALL_DEVICES)
 
     def _until_retry_s(self, failures: int) -> float:
         """Returns the time until the next attempt.
@@ -175,7 +178,7 @@ class Connections:
             if attempt is not None and attempt.failures:
                 log.info("leg %s: connected after %d tries", action.extent, attempt.failures + 1)
         finally:
-            self._changed()
+            self._changed(action.extent)
 
     async def _is_connected(self, action: Connect) -> bool:
         """Returns whether the leg has been connected since the action was planned."""
@@ -183,12 +186,12 @@ class Connections:
             path.alive
             and (path.name.extent, path.name.epoch) == (action.extent, action.epoch)
             and path.name.turn >= action.turn
-            for path in await self._initiator.paths()
+            for path in await self._initiator.paths({action.extent})
         )
 
     async def _connect_once(self, action: Connect, timeout_s: int) -> None:
         address, cache = await self._end_paths(action)
-        self.silent.discard(action.server)
+        self._set_silent(self.silent - {action.server})
         if lost := {path for path in action.cached if path.cache != cache}:
             log.warning("leg %s: its disk may have lost unflushed writes", action.extent)
             self._lost |= lost
@@ -217,6 +220,8 @@ class Connections:
         addresses = tuple(endpoint.address for endpoint in action.endpoints)
         port = action.port or self._port
         async with self._asking[action.server]:
+            if action.server in self.silent:
+                raise UnreachableError(f"{action.server} answers on no network")
             for request in requests:
                 try:
                     answer, address = await self._peers.reach(

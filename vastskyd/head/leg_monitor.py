@@ -1,8 +1,9 @@
 """Decides when a leg without a working path counts as failed."""
 
 import math
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 import msgspec
 
@@ -23,11 +24,12 @@ from vastskyd.head.request_timeouts import (
     timeout_of_others_s,
     tolerated_s,
 )
+from vastskyd.model.changes import without
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.ids import ExtentId, NodeId
-from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec
+from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.ports.md import MemberState
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
 
@@ -117,11 +119,9 @@ class LegMonitor:
         self._made: Mapping[tuple[ExtentId, int], Connection] = {}
         self._others_s: dict[ExtentId, float] = {}
         self._lost: dict[ExtentId, Loss] = {}
-
-    @property
-    def calm(self) -> bool:
-        """Whether all legs have a working path."""
-        return all(watched.since_s is None for watched in self._watched.values())
+        self._history: dict[str, _Watched] = {}  # by UUID, also of the legs that a pass skips
+        self.restless: dict[ExtentId, _Watched] = {}
+        """The legs that the next pass must examine, because a timer runs or I/O may wait."""
 
     def _timeout_s(self, extent: ExtentId) -> float:
         """Returns how long a leg may have no path."""
@@ -145,7 +145,7 @@ class LegMonitor:
         """Returns the next time at which a leg's timeout expires."""
         ends = (
             end_s
-            for watched in self._watched.values()
+            for watched in self.restless.values()
             if watched.since_s is not None and not watched.broken
             for end_s in (watched.expires_s, watched.steady_s or 0.0)
         )
@@ -165,20 +165,17 @@ class LegMonitor:
         latest connection of each extent and epoch, and `silent` hosts answer on no network."""
         self._made = made
         paths = {kernel_name(path.device): path for path in observed.paths}
-        self._watched = {
-            key: watched
-            for key, watched in self._watched.items()
-            if key[0] in observed.legs and observed.legs[key[0]].name.epoch == key[1]
-        }
+        self._watched = {}
         failures: dict[ExtentId, LegFailure] = {}
         cut: list[str] = []
         revive: list[LegName] = []
-        alone, last = _without_copies(desired), _last_of_their_set(desired, observed)
-        unassembled = _unassembled(desired, observed)
-        self._with_parity = _with_parity(desired)
-        self._in_maintenance = _in_maintenance(desired) - alone - last
+        alone, last = _legs(desired, _is_only_copy), _last_of_their_set(desired, observed)
+        unassembled = _legs(desired, partial(_is_unassembled, observed))
+        self._with_parity = _legs(desired, _has_parity)
+        self._in_maintenance = _legs(desired, lambda _, __, leg: leg.in_maintenance) - alone - last
         for extent, leg in observed.legs.items():
-            watched = self._watched.setdefault((extent, leg.name.epoch), _Watched())
+            watched = self._history.get(leg.name.dm_uuid()) or _Watched()
+            self._watched[extent, leg.name.epoch] = watched
             if (lost := _lost_cache(watched, leg, observed, lost_caches)) is not None:
                 failures[extent] = lost
                 continue
@@ -214,7 +211,20 @@ class LegMonitor:
                     if wanted.condemned:
                         was_lost = wanted.extent in failures and failures[wanted.extent].cache_lost
                         failures[wanted.extent] = LegFailure(True, "its disk is lost", was_lost)
+        self._remember(observed, last | unassembled, now_s)
         return Watching(failures, tuple(cut), tuple(revive))
+
+    def _remember(
+        self, observed: ObservedDevices, needed: Container[ExtentId], now_s: float
+    ) -> None:
+        self._history, self.restless = without(self._history, observed.scope), {}
+        for extent, leg in observed.legs.items():
+            watched = self._history[leg.name.dm_uuid()] = self._watched[extent, leg.name.epoch]
+            is_timed = watched.steady_s is not None or watched.expires_s > now_s
+            is_proving = watched.refused_s is not None and watched.whole_s is not None
+            waits = leg.queues_io and not observed.works(leg)
+            if is_timed or is_proving or waits or (watched.broken and extent in needed):
+                self.restless[extent] = watched
 
     def _compare(
         self,
@@ -224,7 +234,7 @@ class LegMonitor:
         now_s: float,
     ) -> None:
         """Notes when legs have lost their connections, and how well the other legs do."""
-        before, self._lost, self._others_s = self._lost, {}, {}
+        before, self._lost, self._others_s = self._lost, without(self._lost, observed.scope), {}
         steady = {key[0] for key, watched in self._watched.items() if watched.since_s is None}
         hosts = longest_by_host(self._made.values())
         for spec in desired.volumes:
@@ -404,44 +414,22 @@ def _dispensable(
                     yield leg
 
 
-def _unassembled(desired: HeadDesiredState, observed: ObservedDevices) -> frozenset[ExtentId]:
-    """Returns the legs of the segments that have neither an array nor a mirror."""
-    return frozenset(
-        leg.extent
-        for spec in desired.volumes
-        for segment in spec.active_segments()
-        if observed.array(spec.id, segment) is None
-        and (spec.id, segment.index) not in observed.mirrors
-        for leg in segment.legs
-    )
+def _legs(
+    desired: HeadDesiredState, select: Callable[[VolumeSpec, SegmentSpec, LegSpec], bool]
+) -> frozenset[ExtentId]:
+    segments = ((spec, segment) for spec in desired.volumes for segment in spec.active_segments())
+    return frozenset(leg.extent for of in segments for leg in of[1].legs if select(*of, leg))
 
 
-def _with_parity(desired: HeadDesiredState) -> frozenset[ExtentId]:
-    return frozenset(
-        leg.extent
-        for spec in desired.volumes
-        for segment in spec.segments
-        if segment.parity is not None
-        for leg in segment.legs
-        if leg.state in (LegState.IN_SYNC, LegState.JOINING)
-    )
+def _is_unassembled(
+    seen: ObservedDevices, spec: VolumeSpec, segment: SegmentSpec, _: LegSpec
+) -> bool:
+    return seen.array(spec.id, segment) is None and (spec.id, segment.index) not in seen.mirrors
 
 
-def _in_maintenance(desired: HeadDesiredState) -> frozenset[ExtentId]:
-    return frozenset(
-        leg.extent
-        for spec in desired.volumes
-        for segment in spec.active_segments()
-        for leg in segment.legs
-        if leg.in_maintenance
-    )
+def _has_parity(_: VolumeSpec, segment: SegmentSpec, leg: LegSpec) -> bool:
+    return segment.parity is not None and leg.state in (LegState.IN_SYNC, LegState.JOINING)
 
 
-def _without_copies(desired: HeadDesiredState) -> frozenset[ExtentId]:
-    return frozenset(
-        leg.extent
-        for spec in desired.volumes
-        for segment in spec.active_segments()
-        if not LAYOUTS[spec.layout_of(segment)].redundant
-        for leg in segment.legs
-    )
+def _is_only_copy(spec: VolumeSpec, segment: SegmentSpec, _: LegSpec) -> bool:
+    return not LAYOUTS[spec.layout_of(segment)].redundant

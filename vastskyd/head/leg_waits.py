@@ -51,16 +51,15 @@ class LegWaits:
 
     def __init__(self) -> None:
         self._progress: dict[tuple[VolumeId, int], dict[NodeId, _Progress]] = {}
-        self._expiry_s: dict[tuple[VolumeId, int], float] = {}
+        self.expiry_s: dict[VolumeId, float] = {}
+        """When the next limit of each waiting volume expires. Clear it before a pass."""
 
-    def keep(self, attachments: Collection[tuple[VolumeId, int]]) -> None:
-        """Forgets all other volumes and epochs."""
-        self._progress = {key: each for key, each in self._progress.items() if key in attachments}
-        self._expiry_s = {key: each for key, each in self._expiry_s.items() if key in attachments}
+    def forget(self, spec: VolumeSpec) -> None:
+        self._progress.pop((spec.id, spec.epoch), None)
 
     def next_s(self, now_s: float) -> float:
         """Returns when the next limit expires."""
-        return min((each for each in self._expiry_s.values() if each > now_s), default=math.inf)
+        return min((each for each in self.expiry_s.values() if each > now_s), default=math.inf)
 
     def awaited(
         self,
@@ -78,7 +77,6 @@ class LegWaits:
         missing = [leg for leg in legs if stages[leg.extent] != _WORKING and not leg.omitted]
         if not missing:
             self._progress.pop(key, None)
-            self._expiry_s.pop(key, None)
             return frozenset()
         hosts = self._progress.setdefault(key, {})
         for leg in legs:
@@ -93,7 +91,8 @@ class LegWaits:
             expiry_s = hosts[leg.node].at_s + (slow_s if is_slow else leg_timeout_s)
             if expiry_s > now_s:
                 expiries[extent] = expiry_s
-        self._expiry_s[key] = min(expiries.values(), default=math.inf)
+        if expiries:
+            self.expiry_s[spec.id] = min(expiries.values())
         return frozenset(expiries)
 
 

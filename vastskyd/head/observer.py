@@ -1,10 +1,14 @@
 """Reads the volumes' devices from the host's kernel."""
 
 import asyncio
+import math
+from collections.abc import Collection
 from contextlib import suppress
 
 import msgspec
+from msgspec.structs import replace
 
+from vastskyd.head.planning.leg_paths import leg_keys
 from vastskyd.head.planning.observed import (
     ObservedCopy,
     ObservedDevices,
@@ -17,6 +21,7 @@ from vastskyd.head.planning.observed import (
     kernel_name,
 )
 from vastskyd.head.planning.pool_fill import FillMeter
+from vastskyd.model.changes import by_id, changed_keys
 from vastskyd.model.cluster.parity import split_array_number
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.device_names import (
@@ -42,8 +47,10 @@ from vastskyd.model.errors import LateError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
+from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import ALIGNMENT_CHECK
 from vastskyd.model.units import GIB
+from vastskyd.ports.device_changes import DeviceChanges
 from vastskyd.ports.devicemapper import (
     CopyStatus,
     DmDevice,
@@ -51,7 +58,7 @@ from vastskyd.ports.devicemapper import (
     MultipathStatus,
     PathCondition,
 )
-from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.host import ALL_DEVICES, Clock, Kernel
 from vastskyd.ports.md import MdArray, MemberState
 from vastskyd.ports.thin_pools import STATUS_WAIT_S, PoolStatus
 from vastskyd.ports.transport import LegPath
@@ -62,6 +69,7 @@ LOCAL = -1
 _POOL_PARTS = 128
 # While a connection is dead, a pool's commit may be waiting for this very pass.
 _URGENT_STATUS_WAIT_S = 0.1
+_POLL_S = 5.0
 
 
 class _Shown(msgspec.Struct, frozen=True):
@@ -74,16 +82,23 @@ class _Shown(msgspec.Struct, frozen=True):
     copies: dict[ChangeName, CopyStatus]
     arrays: tuple[MdArray, ...]
     pools: dict[PoolName, PoolStatus]
+    scope: Collection[str] | None
 
 
 class Observer:
-    """Reads the devices repeatedly. While nothing changes, it returns the same object."""
+    """Reads the devices that may have changed. If none has, it returns the same object again."""
 
     def __init__(self, kernel: Kernel, clock: Clock) -> None:
         self._kernel = kernel
         self._clock = clock
         self._fill = FillMeter()
         self._combine = Memo(_combine)
+        self._observed = ObservedDevices()
+        self._desired = HeadDesiredState()
+        self._pool_parts: set[str] = set()
+        self.specs: dict[VolumeId, VolumeSpec] = {}
+        self.changes = DeviceChanges(kernel, clock)
+        self._poll_s = 0.0
         self._is_tested = False
         self.kernel_lacks: tuple[str, ...] = ()
 
@@ -92,22 +107,69 @@ class Observer:
         with suppress(VastskyError):
             if not (self._is_tested or await self._kernel.dm.checks_alignment()):
                 self.kernel_lacks = (ALIGNMENT_CHECK,)
-                self._combine = Memo(_combine)  # a new observation causes a new report
             self._is_tested = True
 
+    def follow(self, desired: HeadDesiredState) -> list[VolumeSpec]:
+        """Marks what differs from the last desired state. Returns the replaced specs."""
+        before, self._desired = self._desired, desired
+        old, self.specs = self.specs, by_id(desired.volumes)
+        changed = list(changed_keys(old, self.specs))
+        self._narrow(changed)
+        self.changes.marked.update(
+            changed, (use.volume for use in {*before.uses} ^ {*desired.uses})
+        )
+        if replace(before, volumes=desired.volumes, uses=desired.uses) != desired:
+            self.changes.marked.add(ALL_DEVICES)
+        return [old[volume] for volume in changed if volume in old]
+
+    def desired_for(self, observed: ObservedDevices) -> HeadDesiredState:
+        """Returns the part of the desired state that the observation covers."""
+        volumes = self._narrow(self.specs if observed.scope is None else observed.scope)
+        uses = tuple(use for use in self._desired.uses if observed.covers(use.volume))
+        return replace(self._desired, volumes=volumes, uses=uses)
+
+    def _narrow(self, keys: Collection[str]) -> tuple[VolumeSpec, ...]:
+        """Returns the specs among `keys`, and relates each to its extents."""
+        specs = tuple(self.specs[volume] for volume in sorted(self.specs.keys() & keys))
+        for spec in specs:
+            self.changes.relate(spec.id, *(extent for extent, _ in leg_keys([spec])))
+        return specs
+
     async def look(self) -> ObservedDevices:
-        shown = await _read(self._kernel)
-        pools = self._fill.look(shown.pools, self._clock.monotonic_s())
-        return self._combine(msgspec.structs.replace(shown, pools=pools))
+        await self._poll()
+        scope = await self.changes.take()
+        if scope is None or scope:
+            shown = await _read(self._kernel, await self.changes.devices(scope), scope)
+            for path in shown.paths:
+                self.changes.own(path.device, path.name.owner)
+            for array in shown.arrays:
+                self.changes.own(array.device, parse_array_uuid(array.uuid)[0])
+            self._pool_parts -= {each.device for each in shown.devices}
+            self._pool_parts |= {each.device for each in shown.devices if PoolName.parse(each.uuid)}
+            pools = self._fill.look(shown.pools, self._clock.monotonic_s(), scope)
+            self._observed = self._combine(replace(shown, pools=pools))
+        return self._observed
+
+    def next_s(self, now_s: float) -> float:
+        return self._poll_s if self._poll_s > now_s else math.inf
+
+    async def _poll(self) -> None:
+        """Marks the devices whose I/O may be stuck, and the pools that were written to."""
+        if self._clock.monotonic_s() >= self._poll_s:
+            self._poll_s = self._clock.monotonic_s() + _POLL_S
+            for device, (_, in_flight) in (await self._kernel.device_activity()).items():
+                if in_flight or device in self._pool_parts:
+                    self.changes.marked.add(device)
 
 
 async def observe(kernel: Kernel) -> ObservedDevices:
     """Returns all devices of volumes on this host. Never waits for queued I/O."""
-    return _combine(await _read(kernel))
+    return _combine(await _read(kernel, await kernel.dm.devices(), None))
 
 
-async def _read(kernel: Kernel) -> _Shown:
-    devices = await kernel.dm.devices()
+async def _read(
+    kernel: Kernel, devices: tuple[DmDevice, ...], scope: Collection[str] | None
+) -> _Shown:
     legs: dict[str, MultipathStatus] = {}
     mirrors: dict[MirrorName, MirrorStatus] = {}
     copies: dict[ChangeName, CopyStatus] = {}
@@ -124,14 +186,16 @@ async def _read(kernel: Kernel) -> _Shown:
                 copies[change] = await kernel.dm.copy_status(change)
             elif (pool := PoolName.parse(device.uuid)) is not None:
                 parts.setdefault(pool, []).append(device)
-    arrays = await kernel.md.arrays()
+    volumes = {leg.volume for each in devices if (leg := LegName.parse(each.uuid))}
+    arrays = await kernel.md.arrays(None if scope is None else volumes)
     # After the legs: a path that failed because its connection died must not appear alive, or its
     # server would seem to return I/O errors.
-    paths = await kernel.initiator.paths()
+    found = await kernel.initiator.paths(scope)
+    paths = tuple(path for path in found if scope is None or path.name.owner in scope)
     wait_s = STATUS_WAIT_S if all(path.alive for path in paths) else _URGENT_STATUS_WAIT_S
     queries = (_pool_status(kernel, name, parts[name], wait_s) for name in parts)
     pools = dict(zip(parts, await asyncio.gather(*queries), strict=True))
-    return _Shown(devices, paths, legs, mirrors, copies, arrays, pools)
+    return _Shown(devices, paths, legs, mirrors, copies, arrays, pools, scope)
 
 
 async def _pool_status(
@@ -156,7 +220,7 @@ def _rounded(status: PoolStatus) -> PoolStatus:
     Otherwise it would change with every write, and make the head and the manager examine the volume
     again.
     """
-    return msgspec.structs.replace(
+    return replace(
         status,
         used_bytes=_rounded_up(status.used_bytes, status.size_bytes),
         map_used_bytes=_rounded_up(status.map_used_bytes, status.map_size_bytes),
@@ -230,6 +294,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
         snapshot_devices,
         uses=_uses(shown),
         ciphers=_ciphers(shown.devices),
+        scope=shown.scope,
     )
 
 

@@ -7,6 +7,7 @@ far as the segment's other legs have needed it: a single slow disk is dropped in
 
 import math
 from collections.abc import Iterable, Mapping
+from operator import attrgetter
 
 import msgspec
 
@@ -68,8 +69,8 @@ def tolerated_s(segment: SegmentSpec, leg_timeout_s: float) -> int:
 
 
 def longest_by_host(connections: Iterable[Connection]) -> dict[NodeId, int]:
-    by_timeout = sorted(connections, key=lambda each: each.timeout_s)
-    return {each.server: each.timeout_s for each in by_timeout}
+    by_timeout = sorted(connections, key=attrgetter("timeout_s"))
+    return dict(map(attrgetter("server", "timeout_s"), by_timeout))
 
 
 def other_legs(segment: SegmentSpec, extent: ExtentId) -> tuple[list[LegSpec], int]:

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ExtentId
@@ -20,14 +21,10 @@ class ResyncCounters:
         self._dm = dm
         self._legs: dict[ExtentId, tuple[str, int]] = {}
 
-    @property
-    def counting(self) -> bool:
-        return bool(self._legs)
-
     async def begin(self, extent: ExtentId, device: str) -> None:
         self._legs[extent] = (device, await self._dm.written_bytes(device))
 
-    def forget(self, desired: HeadDesiredState) -> None:
+    def forget(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
         """Drops legs that are in sync, or have left this head."""
         filling = {
             leg.extent
@@ -36,7 +33,9 @@ class ResyncCounters:
             for leg in segment.legs
             if leg.state is not LegState.IN_SYNC
         }
-        self._legs = {extent: leg for extent, leg in self._legs.items() if extent in filling}
+        self._legs = {
+            e: leg for e, leg in self._legs.items() if e in filling or not observed.covers(e)
+        }
 
     async def add_counts(self, status: VolumeStatus) -> VolumeStatus:
         if not self._legs:

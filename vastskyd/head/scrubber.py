@@ -22,6 +22,7 @@ from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.head.planning.refused_writes import is_current, reaches
 from vastskyd.head.pool_scrub import MappedSpace, Scope
+from vastskyd.model.changes import without
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
@@ -73,16 +74,16 @@ class Scrubber:
         self._changed = changed
         self._scrubs: dict[_Key, _Scrub] = {}
         self._spaces: dict[_Run, MappedSpace] = {}
-        self._ending: dict[str, asyncio.Task[None]] = {}
+        self.ending: dict[str, asyncio.Task[None]] = {}
         # Arrays that were checked for a bad block log, which an older vastskyd may have given them.
-        self._checked_for_logs: set[str] = set()
+        self._checked_for_logs: dict[VolumeId, set[str]] = {}
         # Copies are compared in memory, so only one segment is compared at a time.
         self._comparing = asyncio.Semaphore(1)
         self._rate_kib_s = 0
 
     @property
     def busy(self) -> bool:
-        return bool(self._ending) or any(
+        return bool(self.ending) or any(
             scrub.status.state is ScrubState.RUNNING for scrub in self._scrubs.values()
         )
 
@@ -93,7 +94,7 @@ class Scrubber:
         start.
         """
         tasks = {scrub.task for scrub in self._scrubs.values() if scrub.task is not None}
-        tasks |= set(self._ending.values())
+        tasks |= set(self.ending.values())
         for _ in range(2):
             for task in tasks:
                 task.cancel()
@@ -106,7 +107,7 @@ class Scrubber:
         Holds writes that have to wait for the manager, and releases writes that an earlier vastskyd
         held.
         """
-        self._ending = {what: task for what, task in self._ending.items() if not task.done()}
+        self.ending = {what: task for what, task in self.ending.items() if not task.done()}
         # A head cannot see how busy the disks are, so it takes the lower rate.
         self._rate_kib_s = max(1, min(desired.sync_rate_min_kib_s, desired.sync_rate_max_kib_s))
         orders = {
@@ -124,12 +125,10 @@ class Scrubber:
         for key, (volume, segment) in orders.items():
             layout = SEGMENT_LAYOUTS[volume.layout_of(segment)]
             found = layout.comparable(volume, segment, observed)
-            if key not in self._scrubs and found is not None and found.array not in self._ending:
+            if key not in self._scrubs and found is not None and found.array not in self.ending:
                 self._begin(volume, segment, found)
         self._hold(desired, observed)
-        self._end_bad_block_logs(
-            {array.device for array in observed.arrays.values() if array.running}
-        )
+        self._end_bad_block_logs(observed)
 
     def _hold(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
         waiting = refused_writes.waiting(desired, observed)
@@ -149,11 +148,15 @@ class Scrubber:
             ):
                 self._end(array.device, partial(self._md.release_writes, array.device))
 
-    def _end_bad_block_logs(self, arrays: set[str]) -> None:
-        self._checked_for_logs &= arrays
-        for array in arrays - self._checked_for_logs - self._ending.keys():
-            self._checked_for_logs.add(array)
-            self._end(array, partial(self._md.end_bad_block_logs, array))
+    def _end_bad_block_logs(self, observed: ObservedDevices) -> None:
+        before = self._checked_for_logs
+        self._checked_for_logs = without(before, observed.scope)
+        for (volume, _), array in observed.arrays.items():
+            device, is_checked = array.device, array.device in before.get(volume, ())
+            if array.running and (is_checked or device not in self.ending):
+                self._checked_for_logs.setdefault(volume, set()).add(device)
+                if not is_checked:
+                    self._end(device, partial(self._md.end_bad_block_logs, device))
 
     def add_progress(self, status: VolumeStatus) -> VolumeStatus:
         if not any(volume == status.id for volume, _ in self._scrubs):
@@ -193,15 +196,16 @@ class Scrubber:
         self._end(array, ended)
 
     def _end(self, array: str, act: Callable[[], Awaitable[None]]) -> None:
-        if array not in self._ending:
-            self._ending[array] = asyncio.create_task(self._tried(array, act), name=f"end {array}")
+        if array not in self.ending:
+            self.ending[array] = asyncio.create_task(self._tried(array, act), name=f"end {array}")
 
     async def _tried(self, what: str, act: Callable[[], Awaitable[None]]) -> None:
         try:
             await act()
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"scrub of {what}", raised)
-            self._checked_for_logs.discard(what)
+            for arrays in self._checked_for_logs.values():
+                arrays.discard(what)
             log.warning("%s: %s", what, error.message)
         self._changed()
 

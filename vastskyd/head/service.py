@@ -5,6 +5,7 @@ import logging
 from collections.abc import Awaitable, Callable, Container, Mapping
 from contextlib import suppress
 from functools import partial
+from operator import attrgetter
 
 import msgspec
 
@@ -31,10 +32,11 @@ from vastskyd.head.planning.actions import (
 )
 from vastskyd.head.planning.assembly import Plan, plan_leg_repairs, plan_volume
 from vastskyd.head.planning.encryption import MapCrypt
-from vastskyd.head.planning.leg_paths import free_releases, legs_changed, new_paths
+from vastskyd.head.planning.leg_paths import free_releases, leg_keys, legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
+from vastskyd.head.planning.rest import not_at_rest
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
@@ -47,6 +49,7 @@ from vastskyd.head.uses import Uses
 from vastskyd.head.volume_server import VolumeServer
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
+from vastskyd.model.changes import without
 from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.device_names import LegName
@@ -57,7 +60,7 @@ from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.protocol.peer_requests import OpenUse, UseOpened
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import HeadReportedState, VolumeStatus
-from vastskyd.ports.host import Clock, DesiredStateMemory, Kernel
+from vastskyd.ports.host import ALL_DEVICES, Clock, DesiredStateMemory, Kernel
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume
@@ -83,14 +86,6 @@ class _Act(msgspec.Struct, frozen=True):
     revision: int
     legs: frozenset[LegName]
     exposes: bool
-
-
-class _Settled(msgspec.Struct, frozen=True):
-    """The report of a pass after which nothing remains to be done or waited for."""
-
-    desired: HeadDesiredState
-    observed: ObservedDevices
-    report: HeadReportedState
 
 
 class HeadRole:
@@ -120,14 +115,14 @@ class HeadRole:
         self.pauses = Pauses()
         self._resyncs = ResyncCounters(kernel.dm)
         self._scrubber = Scrubber(kernel.md, kernel.pools, clock, changed)
-        self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._unsettle)
+        self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._wake)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
         self._groups = SnapshotGroups(kernel.pools)
-        self._connections = Connections(addresses, port, kernel.initiator, peers, clock, changed)
+        self._connections = Connections(addresses, port, kernel.initiator, peers, clock, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
-        self._uses = Uses(node, addresses, kernel, peers, clock, self._unsettle)
-        self._exports = UseExports(kernel.use_servers, clock, self._unsettle)
+        self._uses = Uses(node, addresses, kernel, peers, clock, changed)
+        self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._background: dict[str, asyncio.Task[None]] = {}
         self._waits = LegWaits()
@@ -137,23 +132,23 @@ class HeadRole:
         self._problems: dict[VolumeId, VastskyError] = {}
         self._plan: dict[VolumeId, Memo[..., Plan]] = {}
         self._desired: HeadDesiredState | None = None
-        self._settled: _Settled | None = None
+        self._observed: ObservedDevices | None = None
+        self._statuses: dict[VolumeId, VolumeStatus] = {}
         self._copies = False
         self._is_first_look = True
 
     def set_leg_timeouts(self, leg_timeout_s: float, parity_timeout_s: float) -> None:
         self._monitor.leg_timeout_s = leg_timeout_s
         self._monitor.parity_timeout_s = parity_timeout_s
-        self._changed()
+        self._wake(ALL_DEVICES)
 
     def set_allowed_units(self, units: tuple[str, ...]) -> None:
         self._server.allowed_units = units
-        self._unsettle()
+        self._wake(ALL_DEVICES)
 
-    def _unsettle(self) -> None:
-        """Requests a full pass, after a change that neither the devices nor the desired state
-        show."""
-        self._settled = None
+    def _wake(self, key: str) -> None:
+        """Requests a pass, after a change that neither the devices nor the desired state show."""
+        self._observer.changes.marked.add(key)
         self._changed()
 
     async def stop(self) -> None:
@@ -177,24 +172,19 @@ class HeadRole:
     def disks_changed(self) -> None:
         """Does nothing: a head gets its legs from the desired state."""
 
-    @property
-    def busy(self) -> bool:
-        others = (self._connections, self._scrubber, self._uses)
-        return bool(self._acts or self._background or any(each.busy for each in others))
-
     def rest_s(self, most_s: float) -> float:
         """Returns the seconds until the next pass, unless `changed` is called earlier."""
         if self._acts or self._background or self._scrubber.busy or self._uses.busy or self._copies:
             most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
-        timers = (self._waits, self._monitor, self._server)
+        timers = (self._waits, self._monitor, self._server, self._observer)
         left_s = min(each.next_s(now_s) for each in timers) - now_s
         return min(most_s, max(_REST_MIN_S, left_s))
 
     async def converge(
         self, desired: HeadDesiredState | None, revision: int
     ) -> tuple[HeadReportedState, int]:
-        """Observes the devices and starts the next actions of every volume in the background, so
+        """Examines the volumes that are not at rest, and starts their actions in the background, so
         that a hanging kernel call delays neither other volumes nor the report. Until a desired
         state was received, it only reconnects and drops legs, by the state before its restart.
 
@@ -202,7 +192,9 @@ class HeadRole:
         `revision` if none is running. The manager relies on that revision.
         """
         await self._observer.test_kernel()
+        changes = self._observer.changes
         if desired is None:
+            changes.marked.add(ALL_DEVICES)
             if self._remembered is not None and self._remembered.volumes:
                 await self._repair_legs(self._remembered)
             if self._server.has_unguided_addresses():
@@ -212,43 +204,20 @@ class HeadRole:
             self._memory.write(desired)
             self._remembered = desired
         busy = self._begin_pass(desired)
-        observed = await self._observer.look()
-        self._copies = (
-            any(array.sync_total_bytes for array in observed.arrays.values())
-            or any(mirror.copying for mirror in observed.mirrors.values())
-            or bool(copy_progress(observed))
-        )
-        await self._throttle.adjust(desired, observed, self._clock.monotonic_s())
         await self._server.check_host()
-        await self._exports.adopt(desired, observed)
-        settled, self._settled = self._settled, None
-        if (
-            settled is not None
-            and settled.desired is desired
-            and settled.observed is observed
-            and settled.report.lacks_parity is not self._kernel.md.supports_parity()
-            and self._rests
-        ):
-            self._settled = settled
-            return settled.report, revision
-        plans = await self._act_on(desired, observed, busy, revision)
-        statuses = {}
-        for volume, plan in plans.items():
-            if plan.status is not None:
-                statuses[volume] = self._scrubber.add_progress(
-                    await self._resyncs.add_counts(plan.status)
-                )
+        observed = await self._observer.look()
+        if not changes.is_routine or observed is not self._observed:
+            await self._examine(self._observer.desired_for(observed), observed, busy, revision)
+            self._observed = observed
+        changes.finish()
         decided = min([revision, *(act.revision for act in busy.values())])
-        report = self._report(desired, statuses)
-        foreign = observed.stale_devices or not plans.keys() >= set(observed.volume_ids())
-        if self._rests and not foreign and all(plan.is_done for plan in plans.values()):
-            self._settled = _Settled(desired, observed, report)
-        return report, decided
+        return self._report(), decided
 
     def _begin_pass(self, desired: HeadDesiredState) -> dict[VolumeId, _Act]:
         """Forgets finished work, and returns the actions that are still running."""
-        if desired is not self._desired or self._acts or self._background:
-            self._forget(desired)
+        if desired is not self._desired:
+            for old in self._observer.follow(desired):
+                self._forget(old, self._observer.specs.get(old.id))
             self._desired = desired
         if self._is_first_look:
             # Left by an earlier vastskyd that was killed. Incomplete arrays with legs are observed.
@@ -272,7 +241,7 @@ class HeadRole:
     def _watch_legs(
         self, desired: HeadDesiredState, observed: ObservedDevices
     ) -> Mapping[ExtentId, LegFailure]:
-        lost = self._connections.lost_caches(observed.paths)
+        lost = self._connections.lost_caches(observed)
         made, silent = self._connections.made, self._connections.silent
         seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost, made, silent)
         self.pauses.look(desired, observed, seen.failures, self._clock.monotonic_s())
@@ -284,14 +253,22 @@ class HeadRole:
             self._start(leg.dm_name(), partial(self._suspend, leg))
         return seen.failures
 
-    async def _act_on(
+    async def _examine(
         self,
         desired: HeadDesiredState,
         observed: ObservedDevices,
         busy: Container[VolumeId],
         revision: int,
-    ) -> Mapping[VolumeId, Plan]:
-        """Plans every volume and starts its next actions. Returns the plans."""
+    ) -> None:
+        """Plans the observed volumes, starts their next actions, and updates their statuses."""
+        self._copies = (
+            any(array.sync_total_bytes for array in observed.arrays.values())
+            or any(mirror.copying for mirror in observed.mirrors.values())
+            or bool(copy_progress(observed))
+        )
+        await self._throttle.adjust(desired, observed, self._clock.monotonic_s())
+        await self._exports.adopt(desired, observed)
+        self._resyncs.forget(desired, observed)
         failures = self._watch_legs(desired, observed)
         self._follow_uses(desired, observed, busy)
         plans = self._plans(desired, observed, failures)
@@ -303,7 +280,16 @@ class HeadRole:
         self._clear_orphans(desired, observed, failures, revision)
         await self._syncs.apply(desired, observed)
         self._scrubber.look(desired, observed)
-        return plans
+        self._statuses = without(self._statuses, observed.scope)
+        for spec in desired.volumes:
+            if (status := plans[spec.id].status) is not None:
+                status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
+                status = self._exports.with_revoked(spec, status)
+                self._statuses[spec.id] = self._server.with_report(spec, status)
+        marked = self._observer.changes.marked
+        marked.update(not_at_rest(desired, observed, plans, self._connections.silent), self._acts)
+        marked.update(self._monitor.restless, self._waits.expiry_s)
+        marked.update(self._scrubber.ending, self._server.stalls)
 
     def _follow_uses(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[VolumeId]
@@ -316,38 +302,20 @@ class HeadRole:
             and (base := base_for_uses(spec, observed)) is not None
         }
         self._exports.look(desired, observed, self._bases)
-        self._uses.look(desired, observed, self._bases)
+        self._observer.changes.marked |= self._uses.look(desired, observed, self._bases)
 
     async def open_use(self, user: NodeId, request: OpenUse) -> UseOpened:
         return await self._exports.open(user, request)
 
-    def _report(
-        self, desired: HeadDesiredState, statuses: Mapping[VolumeId, VolumeStatus]
-    ) -> HeadReportedState:
-        specs = {spec.id: spec for spec in desired.volumes}
+    def _report(self) -> HeadReportedState:
         return HeadReportedState(
-            volumes=tuple(
-                self._server.with_report(
-                    specs[v], self._exports.with_revoked(specs[v], statuses[v])
-                )
-                for v in sorted(statuses)
-            ),
+            volumes=tuple(sorted(self._statuses.values(), key=attrgetter("id"))),
             missing_packages=self._server.missing_packages,
             allowed_units=self._server.allowed_units,
             networks=self._server.networks,
             lacks_parity=not self._kernel.md.supports_parity(),
-            uses=self._uses.statuses,
+            uses=tuple(sorted(self._uses.statuses.values(), key=attrgetter("volume"))),
             kernel_lacks=self._observer.kernel_lacks,
-        )
-
-    @property
-    def _rests(self) -> bool:
-        """Whether no timer is pending that could cause an action or a new report."""
-        return (
-            not self.busy
-            and not self._resyncs.counting
-            and self._monitor.calm
-            and self._server.rests
         )
 
     async def introduce(self, inventory: HostInventory) -> HostInventory:
@@ -369,20 +337,11 @@ class HeadRole:
         pool, device = tracked_device(volumes, view)
         return await self._changes.page(pool, device, view, request)
 
-    def _forget(self, desired: HeadDesiredState) -> None:
-        """Drops the state of volumes that have left this head."""
-        attached = {spec.id for spec in desired.volumes if spec.attached}
-        wanted = {(spec.id, spec.epoch) for spec in desired.volumes}
-        self._users = {v: users for v, users in self._users.items() if v not in attached}
-        self._waits.keep(wanted)
-        extents = {
-            (leg.extent, spec.epoch)
-            for spec in desired.volumes
-            for segment in spec.active_segments()
-            for leg in segment.all_legs()
-        }
-        self._resyncs.forget(desired)
-        self._connections.keep(extents)
+    def _forget(self, old: VolumeSpec, new: VolumeSpec | None) -> None:
+        """Drops the state of an attachment that has ended, and of legs that have left it."""
+        if new is None or new.epoch != old.epoch:
+            self._waits.forget(old)
+        self._connections.forget(sorted(leg_keys([old]) - leg_keys([new] if new else [])))
 
     def _plans(
         self,
@@ -393,8 +352,10 @@ class HeadRole:
         now_s, timeout_s = self._clock.monotonic_s(), self._monitor.leg_timeout_s
         connecting = self._connections.first_attempts()
         plans = {}
-        known, self._plan = self._plan, {}
+        known, self._plan, self._waits.expiry_s = self._plan, {}, {}
         for spec in desired.volumes:
+            if spec.attached:
+                self._users.pop(spec.id, None)
             users = self._users.get(spec.id, ())
             awaited = self._waits.awaited(spec, observed, connecting, now_s, timeout_s)
             plan_spec = self._plan[spec.id] = known.get(spec.id) or Memo(plan_volume)
@@ -475,7 +436,7 @@ class HeadRole:
                     await action.run(self._kernel)
                     acted = True
                 if isinstance(action, CreateArray | AssembleArray | StartParity):
-                    self._syncs.forget()  # the array may have the name of an earlier one
+                    self._syncs.forget(volume)  # the array may have the name of an earlier one
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"volume {volume}", raised)
             before = self._problems.get(volume)
@@ -490,6 +451,7 @@ class HeadRole:
 
     def _cut(self, device: str) -> None:
         """Disconnects in the background, since the kernel may wait for the dead connection."""
+        self._observer.changes.marked.add(device)
         self._start(device, lambda: self._kernel.initiator.disconnect(device))
 
     async def _suspend(self, leg: LegName) -> None:
@@ -519,7 +481,7 @@ class HeadRole:
         """Removes volumes and connections that are not in the desired state: they were fenced, or
         left by a crash.
         """
-        wanted = {spec.id for spec in desired.volumes}
+        wanted = self._observer.specs
         for volume in observed.volume_ids():
             if volume not in wanted:
                 if volume not in self._acts:
@@ -529,13 +491,9 @@ class HeadRole:
                         volume,
                     )
                 self._begin(volume, plan_teardown(volume, observed, failures, force=True), revision)
-        keep = frozenset(
-            (leg.extent, spec.epoch)
-            for spec in desired.volumes
-            for segment in spec.active_segments()
-            for leg in segment.all_legs()
-            if spec.attached or self._users.get(spec.id) or leg.extent in observed.legs
-        )
+        specs = (spec for spec in desired.volumes if spec.attached or self._users.get(spec.id))
+        mapped = (key for key in leg_keys(desired.volumes) if key[0] in observed.legs)
+        keep = frozenset((*leg_keys(specs), *mapped))
         for action in plan_orphan_paths(observed, keep):
             self._cut(action.device)
         for volume, actions in plan_stale_devices(observed).items():

@@ -1,9 +1,9 @@
 """Sets the sync rates and bitmap delays of a head's md arrays."""
 
-import msgspec
-
 from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.model.changes import without
 from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.md import Md
 
@@ -14,33 +14,23 @@ _JOURNAL_RATES_KIB_S = (200_000, 200_000)
 _BITMAP_DELAY_S, _SYNC_BITMAP_DELAY_S = 60, 5
 
 
-class _Settings(msgspec.Struct, frozen=True):
-    min_kib_s: int
-    max_kib_s: int
-    bitmap_delay_s: int
-
-
 class SyncSettings:
     def __init__(self, md: Md) -> None:
         self._md = md
-        self._set: dict[str, _Settings] = {}
+        self._set: dict[VolumeId, dict[str, tuple[int, int, int]]] = {}
 
-    def forget(self) -> None:
-        self._set.clear()
+    def forget(self, volume: VolumeId) -> None:
+        self._set.pop(volume, None)
 
     async def apply(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
         usual = (desired.sync_rate_min_kib_s, desired.sync_rate_max_kib_s)
-        arrays = {
-            array.device: _Settings(
-                *(_JOURNAL_RATES_KIB_S if is_journal(number) else usual),
-                _BITMAP_DELAY_S if array.sync_action == "idle" else _SYNC_BITMAP_DELAY_S,
-            )
-            for (_, number), array in observed.arrays.items()
-            if array.running
-        }
-        self._set = {device: each for device, each in self._set.items() if device in arrays}
-        for device, settings in sorted(arrays.items()):
-            if self._set.get(device) != settings:
-                await self._md.set_sync_rate(device, settings.min_kib_s, settings.max_kib_s)
-                await self._md.set_bitmap_delay(device, settings.bitmap_delay_s)
-                self._set[device] = settings
+        before, self._set = self._set, without(self._set, observed.scope)
+        for (volume, number), array in observed.arrays.items():
+            if not array.running:
+                continue
+            rates = _JOURNAL_RATES_KIB_S if is_journal(number) else usual
+            delay_s = _BITMAP_DELAY_S if array.sync_action == "idle" else _SYNC_BITMAP_DELAY_S
+            if before.get(volume, {}).get(array.device) != (*rates, delay_s):
+                await self._md.set_sync_rate(array.device, *rates)
+                await self._md.set_bitmap_delay(array.device, delay_s)
+            self._set.setdefault(volume, {})[array.device] = (*rates, delay_s)

@@ -43,9 +43,9 @@ class _Grant(msgspec.Struct, frozen=True):
 
 
 class UseExports:
-    """Controls the servers. `changed` is called when one has stopped."""
+    """Controls the servers. `changed` is called with the volume of one that has stopped."""
 
-    def __init__(self, servers: UseServers, clock: Clock, changed: Callable[[], None]) -> None:
+    def __init__(self, servers: UseServers, clock: Clock, changed: Callable[[str], None]) -> None:
         self._servers = servers
         self._clock = clock
         self._changed = changed
@@ -81,6 +81,9 @@ class UseExports:
         none starts after those of a fenced volume were killed."""
         before = self._grants
         self._grants = {
+            n: each for n, each in before.items() if not observed.covers(each.base.volume)
+        }
+        self._grants |= {
             use_server_name(spec.id, user.node): _Grant(
                 user, bases[spec.id], spec.encryption, has_cached_paths(spec, observed)
             )
@@ -91,7 +94,8 @@ class UseExports:
         }
         for name in sorted(self._running - self._stops.keys()):
             new, old = self._grants.get(name), before.get(name)
-            if new is None or not (old is None or new.covers(old.user.number, old.base.epoch)):
+            stays = new is not None and (old is None or new.covers(old.user.number, old.base.epoch))
+            if not stays and observed.covers(use_server_volume(name)):
                 if name in self._starts:
                     self._starts[name].cancel()
                 self._stops[name] = _task(name, self._stop(name))
@@ -150,7 +154,7 @@ class UseExports:
             else:
                 self._running.discard(name)
         del self._stops[name]
-        self._changed()
+        self._changed(use_server_volume(name))
 
 
 def _task(name: str, work: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]":

@@ -21,6 +21,7 @@ from vastskyd.head.planning.uses import (
     plan_removal,
     plan_use,
 )
+from vastskyd.model.changes import without
 from vastskyd.model.device_names import PathName, UseName
 from vastskyd.model.errors import BusyError, InvalidError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId
@@ -79,7 +80,7 @@ class Uses:
         self._clock = clock
         self._changed = changed
         self._work: dict[UseName, _Work] = {}
-        self.statuses: tuple[UseStatus, ...] = ()
+        self.statuses: dict[VolumeId, UseStatus] = {}
 
     async def stop(self) -> None:
         """Stops the background tasks. The devices stay."""
@@ -114,18 +115,23 @@ class Uses:
         desired: HeadDesiredState,
         observed: ObservedDevices,
         bases: Mapping[VolumeId, ObservedVolume],
-    ) -> None:
-        """Starts the next actions of every use, and updates `statuses`."""
+    ) -> set[VolumeId]:
+        """Starts the next actions of the uses. Returns the volumes that are not at rest."""
         wanted = {UseName(spec.volume, spec.number): spec for spec in desired.uses}
-        revoked = [name for name in {**observed.uses, **self._work} if name not in wanted]
+        names = (name for name in {**observed.uses, **self._work} if observed.covers(name.volume))
+        revoked = [name for name in names if name not in wanted]
         for name in revoked:
             self._remove(observed.uses.get(name) or ObservedUse(name))
         waiting = {name.volume for name in revoked if name in self._work}
-        self.statuses = tuple(
-            self._follow(spec, observed.uses.get(name) or ObservedUse(name), bases.get(spec.volume))
-            for name, spec in wanted.items()
-            if spec.volume not in waiting  # an earlier use still has the device's name
-        )
+        self.statuses = without(self.statuses, observed.scope)
+        for name, spec in wanted.items():
+            if spec.volume not in waiting:  # else an earlier use still has the device's name
+                seen = observed.uses.get(name) or ObservedUse(name)
+                status = self._follow(spec, seen, bases.get(spec.volume))
+                self.statuses[spec.volume] = status
+                if status.condition is not UseCondition.ACTIVE or self._work[name].tasks():
+                    waiting.add(spec.volume)
+        return waiting
 
     def _remove(self, seen: ObservedUse) -> None:
         work = self._work.setdefault(seen.name, _Work())

@@ -4,6 +4,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Mapping
+from functools import partial
 
 import msgspec
 
@@ -11,6 +12,7 @@ from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.head.planning.serving import ServiceGoal, service_goal, waits_for_a_leg
 from vastskyd.head.volume_services import VolumeServices, retry_delay_s
+from vastskyd.model.changes import by_id, without
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.serving import Share
 from vastskyd.model.ids import VolumeId
@@ -21,7 +23,7 @@ from vastskyd.model.state.reported_state import (
     VolumeCondition,
     VolumeStatus,
 )
-from vastskyd.ports.host import Clock
+from vastskyd.ports.host import ALL_DEVICES, Clock
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume, VolumeTarget
 
@@ -40,11 +42,15 @@ class _Stall(msgspec.Struct, frozen=True):
 
 
 class VolumeServer:
-    """Gives each served volume its goal. `changed` is called when something that it reports has
+    """Gives each served volume its goal. `changed` is called with a volume whose report has
     changed. An address is withdrawn when writes have waited for `dead_after_s`."""
 
     def __init__(
-        self, target: VolumeTarget, clock: Clock, dead_after_s: float, changed: Callable[[], None]
+        self,
+        target: VolumeTarget,
+        clock: Clock,
+        dead_after_s: float,
+        changed: Callable[[str], None],
     ) -> None:
         self._target = target
         self._clock = clock
@@ -53,7 +59,7 @@ class VolumeServer:
         self._specs: dict[VolumeId, VolumeSpec] = {}
         self._found: dict[VolumeId, ServedVolume] = {}
         self._services: dict[VolumeId, VolumeServices] = {}
-        self._stalls: dict[VolumeId, _Stall] = {}
+        self.stalls: dict[VolumeId, _Stall] = {}
         self._listing: asyncio.Task[None] | None = None
         self._listing_problem = ""
         self._is_listed = False
@@ -79,11 +85,11 @@ class VolumeServer:
         if not self._has_listed():
             return
         self._found = {}
-        self._specs = {spec.id: spec for spec in desired.volumes}
+        self._specs = without(self._specs, observed.scope) | by_id(desired.volumes)
         self._services = {v: each for v, each in self._services.items() if not each.finished}
         served = [spec.id for spec in desired.volumes if spec.serving is not None]
-        stalls, self._stalls = self._stalls, {}
-        for volume in dict.fromkeys((*self._services, *served)):
+        stalls, self.stalls = self.stalls, {}
+        for volume in filter(observed.covers, dict.fromkeys((*self._services, *served))):
             goal = service_goal(self._specs.get(volume), observed, self.allowed_units)
             if goal is None:
                 continue
@@ -103,10 +109,10 @@ class VolumeServer:
         """Withdraws addresses without a desired state. The head then drops no leg, so any lost leg
         holds the writes. Only a desired state brings an address back."""
         now_s = self._clock.monotonic_s()
-        stalls, self._stalls = self._stalls, {}
+        stalls, self.stalls = self.stalls, {}
         for volume, served in self._found.items():
             if served.serving.address and waits_for_a_leg(volume, observed):
-                stall = self._stalls[volume] = stalls.get(volume) or _Stall(now_s, now_s)
+                stall = self.stalls[volume] = stalls.get(volume) or _Stall(now_s, now_s)
                 if now_s >= self._withdrawal_s(stall):
                     self._services[volume].set_goal(ServiceGoal(served, withdrawn=True))
 
@@ -127,13 +133,14 @@ class VolumeServer:
             except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
                 self._listing_problem = as_vastsky_error("list the served volumes", raised).message
                 failures += 1
-            self._changed()
+            self._changed(ALL_DEVICES)
             if not self._is_listed:
                 await self._clock.sleep(retry_delay_s(failures))
 
     def _add(self, volume: VolumeId, present: ServedVolume | None) -> None:
+        changed = partial(self._changed, volume)
         self._services[volume] = VolumeServices(
-            volume, present, self._target, self._clock, self._claimed, self._changed
+            volume, present, self._target, self._clock, self._claimed, changed
         )
 
     def _claimed(self, volume: VolumeId) -> frozenset[str]:
@@ -150,20 +157,15 @@ class VolumeServer:
         now_s = self._clock.monotonic_s()
         old = old or _Stall(now_s)
         stall = _Stall(old.since_s, min(old.held_since_s, now_s) if is_held else math.inf)
-        self._stalls[volume] = stall
+        self.stalls[volume] = stall
         return msgspec.structs.replace(goal, withdrawn=now_s >= self._withdrawal_s(stall))
 
     def _withdrawal_s(self, stall: _Stall) -> float:
         return max(stall.since_s + self._dead_after_s, stall.held_since_s + _HELD_MIN_S)
 
-    @property
-    def rests(self) -> bool:
-        """Whether the goals can change only with the desired state or the devices."""
-        return not self._stalls
-
     def next_s(self, now_s: float) -> float:
         """Returns when the next address is due to be withdrawn, or infinity."""
-        times_s = map(self._withdrawal_s, self._stalls.values())
+        times_s = map(self._withdrawal_s, self.stalls.values())
         return min((each_s for each_s in times_s if each_s > now_s), default=math.inf)
 
     # --- removing devices ---------------------------------------------------------------
@@ -211,9 +213,7 @@ class VolumeServer:
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.warning("%s", as_vastsky_error("find the installed servers", raised).message)
             return
-        if (missing, networks) != (self.missing_packages, self.networks):
-            self.missing_packages, self.networks = missing, networks
-            self._changed()
+        self.missing_packages, self.networks = missing, networks
 
     def share(self, volume: VolumeId) -> Share | None:
         """Returns the settings that the volume's file servers were given, if it has any."""

@@ -345,6 +345,11 @@ class PathName(msgspec.Struct, frozen=True):
     def is_cached(self) -> bool:
         return self.cache not in ("", NO_CACHE)
 
+    @property
+    def owner(self) -> str:
+        """The id of the extent, or of the volume if the connection belongs to a use."""
+        return self.extent.partition(".")[0]
+
 
 def volume_dm_name(name: str) -> str:
     """Returns the device-mapper name. The udev rule makes /dev/vastsky/NAME from it."""

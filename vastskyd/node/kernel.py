@@ -1,10 +1,13 @@
 """Combines the parts of this host's kernel interface. Implements ports.Kernel."""
 
+import re
+from collections.abc import Mapping
 from pathlib import Path
 
 from vastskyd.kernel import subprocesses
 from vastskyd.kernel.block_counters import LinuxBlockStatistics
 from vastskyd.kernel.call_client import Calls
+from vastskyd.kernel.devicemapper import ioctl
 from vastskyd.kernel.devicemapper.crypt import LinuxCrypt
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.thin_pools import LinuxThinPools
@@ -20,6 +23,9 @@ from vastskyd.transports.served.target import ServedVolumes
 
 _NOBODY = NodeId("")
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+_DISKSTATS = Path("/proc/diskstats")
+# The name, writes and requests in flight: Documentation/admin-guide/iostats.rst in the kernel.
+_ACTIVITY = re.compile(r" (dm-\d+)(?: \d+){4} (\d+)(?: \d+){3} (\d+)")
 _RUNTIME = Path("/run/vastsky")
 _CREDENTIALS = Path("/run/credentials")
 
@@ -40,17 +46,30 @@ class HostKernel:
         self.pools = LinuxThinPools(self.dm)
         self.crypt = LinuxCrypt(self.dm, keys)
         self.md = LinuxMd(calls)
-        self.initiator = HostInitiator(calls, tls_dir, node)
+        self.initiator = HostInitiator(calls, tls_dir, node, self._note)
         self.volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
         self.use_servers = QemuUseServers(runtime_dir, _CREDENTIALS, subprocesses.run)
         self.statistics = LinuxBlockStatistics(calls)
         self._events = KernelEvents(self.initiator)
+        self._activity: set[tuple[str, str, str]] = set()
+
+    def _note(self, device: str) -> None:
+        self._events.note(device)
 
     def boot_id(self) -> str:
         return _BOOT_ID.read_text(encoding="ascii").strip()
 
     async def wait_change(self, timeout_s: float) -> bool:
         return await self._events.wait(timeout_s)
+
+    async def device_events(self) -> Mapping[str, object]:
+        return {**await self.dm.ask("list events", ioctl.event_numbers), **self._events.counts()}
+
+    async def device_activity(self) -> Mapping[str, tuple[int, int]]:
+        text = await self.dm.ask(f"read {_DISKSTATS}", _DISKSTATS.read_text)
+        before, self._activity = self._activity, set(_ACTIVITY.findall(text))
+        changed = self._activity - before
+        return {f"/dev/{name}": (int(writes), int(busy)) for name, writes, busy in changed}
 
     def disks_changed(self) -> bool:
         return self._events.disks_changed()

@@ -1,19 +1,22 @@
 """Waits for any kernel event that concerns volumes or disks.
 
 These are device-mapper events (a path failed), lost connections, changes of md's attributes,
-and block devices that appear or disappear. After an event all devices have to be inspected again.
+and block devices that appear or disappear. They are counted for each device.
 """
 
 import asyncio
 import errno
 import os
 import select
+from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import ioctl
 from vastskyd.kernel.md import attributes
+from vastskyd.ports.host import ALL_DEVICES
 from vastskyd.ports.transport import Initiator
 from vastskyd.udev.uevents import Uevents
 
@@ -31,7 +34,8 @@ class KernelEvents:
         self._handlers: dict[int, Callable[[], bool]] = {}
         self._uevents: Uevents | None = None
         self._control: int | None = None
-        self._md: dict[str, int] = {}
+        self._md: dict[str, list[int]] = {}
+        self._counts: Counter[str] = Counter()
         self._initiator_fd: int | None = None
         self._error: Exception | None = None
 
@@ -40,7 +44,6 @@ class KernelEvents:
         source fails, raises its error; the next call opens all sources again."""
         self._open()
         self._watch_initiator()
-        self._watch_md()
         try:
             async with asyncio.timeout(timeout_s):
                 await self._changed.wait()
@@ -53,6 +56,18 @@ class KernelEvents:
             raise error
         return True
 
+    def note(self, device: str) -> None:
+        self._counts[device] += 1
+        self._changed.set()
+
+    def counts(self) -> dict[str, int]:
+        """Returns the number of events of each device, including those that are still queued."""
+        if self._epoll is None or self._error is not None:
+            self._counts[ALL_DEVICES] += 1
+        else:
+            self._handle_events()
+        return dict(self._counts)
+
     def disks_changed(self) -> bool:
         """Returns whether a disk may have changed since the last call."""
         if self._uevents is None:
@@ -64,8 +79,8 @@ class KernelEvents:
         if self._epoll is None:
             return
         asyncio.get_running_loop().remove_reader(self._epoll.fileno())
-        for path in list(self._md):
-            self._unwatch_md(path)
+        for array in list(self._md):
+            self._unwatch_md(array)
         if self._uevents is not None:
             self._uevents.close()
         if self._control is not None:
@@ -83,7 +98,8 @@ class KernelEvents:
         self._epoll = select.epoll()
         asyncio.get_running_loop().add_reader(self._epoll.fileno(), self._handle_events)
         for fd in self._uevents.filenos():
-            self._watch(fd, select.EPOLLIN, self._uevents.take)
+            self._watch(fd, select.EPOLLIN, partial(self._handle_uevents, self._uevents))
+        self._watch_md(ALL_DEVICES)
         try:
             self._control = ioctl.open_events()
         except OSError as error:
@@ -104,28 +120,27 @@ class KernelEvents:
             self._initiator_fd = fd
             self._watch(fd, select.EPOLLIN, self._handle_initiator)
 
-    def _watch_md(self) -> None:
-        wanted = {
-            str(attributes.directory(name) / attribute)
-            for name in sysfs.names(sysfs.BLOCK)
-            if name.startswith("md")
-            for attribute in _MD_ATTRIBUTES
-        }
-        for path in self._md.keys() - wanted:
-            self._unwatch_md(path)
-        for path in wanted - self._md.keys():
-            try:
-                fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-            except OSError:
-                continue  # the array is being started or stopped
-            self._md[path] = fd
-            _reread(fd)
-            self._watch(fd, select.EPOLLPRI, partial(_reread, fd))
+    def _watch_md(self, device: str) -> bool:
+        """Counts an event. Opens an array's attributes again, since its members may be others."""
+        self._counts[device] += 1
+        names = [device.removeprefix("/dev/")]
+        if device == ALL_DEVICES:
+            names = [*self._md, *sysfs.names(sysfs.BLOCK)]
+        for array in (name for name in names if name.startswith("md")):
+            self._unwatch_md(array)
+            states = (f"dev-{member}/state" for member in attributes.members(array))
+            for attribute in (*_MD_ATTRIBUTES, *states):
+                with suppress(OSError):  # the array is being started or stopped
+                    fd = os.open(attributes.directory(array) / attribute, os.O_RDONLY)
+                    self._md.setdefault(array, []).append(fd)
+                    os.read(fd, 4096)  # an unread attribute counts as changed
+                    self._watch(fd, select.EPOLLPRI, partial(self._watch_md, f"/dev/{array}"))
+        return True
 
-    def _unwatch_md(self, path: str) -> None:
-        fd = self._md.pop(path)
-        del self._handlers[fd]
-        os.close(fd)  # also removes it from the epoll
+    def _unwatch_md(self, array: str) -> None:
+        for fd in self._md.pop(array, ()):
+            self._handlers.pop(fd, None)
+            os.close(fd)  # also removes it from the epoll
 
     def _handle_events(self) -> None:
         assert self._epoll is not None  # noqa: S101  # _open came first
@@ -140,6 +155,12 @@ class KernelEvents:
             self._error = error
             self._changed.set()
 
+    def _handle_uevents(self, uevents: Uevents) -> bool:
+        received = uevents.take()
+        while uevents.devices:
+            self._watch_md(uevents.devices.pop())
+        return received
+
     def _handle_dm(self) -> bool:
         assert self._control is not None  # noqa: S101
         ioctl.arm(self._control)
@@ -148,12 +169,3 @@ class KernelEvents:
     def _handle_initiator(self) -> bool:
         self._initiator.take_events()
         return True
-
-
-def _reread(fd: int) -> bool:
-    """Reads a sysfs attribute from the start, which acknowledges its change."""
-    try:
-        os.pread(fd, 4096, 0)
-    except OSError:
-        return True  # the array was stopped
-    return True

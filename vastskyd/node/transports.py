@@ -4,7 +4,7 @@ A volume's legs may use different transports, for example while it changes its t
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Container, Mapping
 from pathlib import Path
 
 from vastskyd.kernel.call_client import Calls
@@ -16,7 +16,6 @@ from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.transport import (
     REQUEST_TIMEOUT_S,
     Export,
-    ExportServer,
     ExtentTarget,
     Initiator,
     LegPath,
@@ -36,24 +35,24 @@ log = logging.getLogger(__name__)
 
 class HostInitiator:
     """The head's side of all transports. `tls_dir` contains this host's certificates, and `node` is
-    its name."""
+    its name. `died` is as in LinuxNbd."""
 
-    def __init__(self, calls: Calls, tls_dir: Path, node: NodeId) -> None:
-        self._nbd = LinuxNbd(calls, tls_dir)
+    def __init__(
+        self, calls: Calls, tls_dir: Path, node: NodeId, died: Callable[[str], None]
+    ) -> None:
+        nbd = LinuxNbd(calls, tls_dir, died)
+        self.event_fd, self.take_events, self.close = nbd.event_fd, nbd.take_events, nbd.close
         self._all: Mapping[Transport, Initiator] = {
-            Transport.NBD: self._nbd,
+            Transport.NBD: nbd,
             Transport.ISCSI: OpenIscsi(calls),
             Transport.NVME: NvmeOverTcp(calls, node),
         }
 
-    def close(self) -> None:
-        self._nbd.close()
-
     def transports(self) -> tuple[Transport, ...]:
         return tuple([found for each in self._all.values() for found in each.transports()])
 
-    async def paths(self) -> tuple[LegPath, ...]:
-        return tuple([path for each in self._all.values() for path in await each.paths()])
+    async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
+        return tuple([path for each in self._all.values() for path in await each.paths(owners)])
 
     async def connect(
         self,
@@ -74,12 +73,6 @@ class HostInitiator:
         transport = next((by[each] for each in by if device.startswith(each)), Transport.ISCSI)
         await self._all[transport].disconnect(device)
 
-    def event_fd(self) -> int | None:
-        return self._nbd.event_fd()
-
-    def take_events(self) -> None:
-        self._nbd.take_events()
-
 
 async def end_kernel_targets(calls: Calls, run: Runner) -> None:
     """Removes the kernel's iSCSI and NVMe targets for legs. Otherwise they would stay up at
@@ -95,7 +88,8 @@ class HostTarget:
     """A storage host's side of all transports. Only NBD has servers."""
 
     def __init__(self, nbd: Target, others: Mapping[Transport, ExtentTarget]) -> None:
-        self._nbd = nbd
+        self.servers, self.running, self.ended = nbd.servers, nbd.running, nbd.ended
+        self.ensure_server, self.stop_server = nbd.ensure_server, nbd.stop_server
         self._all: Mapping[Transport, ExtentTarget] = {Transport.NBD: nbd, **others}
 
     async def exports(self) -> tuple[Export, ...]:
@@ -124,21 +118,6 @@ class HostTarget:
         served = {export.extent: export.transport for export in await self.exports()}
         transport = served.get(extent, Transport.NBD)
         await self._all[transport].end_paths(head, extent, epoch, write_back=write_back)
-
-    async def servers(self) -> tuple[NodeId, ...]:
-        return await self._nbd.servers()
-
-    async def running(self) -> tuple[ExportServer, ...]:
-        return await self._nbd.running()
-
-    async def ensure_server(self, server: ExportServer) -> None:
-        await self._nbd.ensure_server(server)
-
-    async def stop_server(self, head: NodeId) -> None:
-        await self._nbd.stop_server(head)
-
-    async def ended(self) -> NodeId:
-        return await self._nbd.ended()
 
 
 def make_target(calls: Calls, runtime_dir: Path, credentials_dir: Path, run: Runner) -> HostTarget:

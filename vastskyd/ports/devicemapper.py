@@ -1,5 +1,6 @@
 """Defines the port for device-mapper."""
 
+from collections.abc import Collection
 from enum import StrEnum
 from typing import Protocol
 
@@ -97,8 +98,8 @@ class CopyStatus(msgspec.Struct, frozen=True):
 
 
 class DeviceMapper(Protocol):
-    async def devices(self) -> tuple[DmDevice, ...]:
-        """Returns all devices whose UUID begins with VASTSKY-."""
+    async def devices(self, uuids: Collection[str] | None = None) -> tuple[DmDevice, ...]:
+        """Returns all devices whose UUID begins with VASTSKY-, or only those with `uuids`."""
 
     async def ensure_linear(
         self, name: str, uuid: str, targets: tuple[LinearTarget, ...], *, public: bool

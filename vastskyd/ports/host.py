@@ -1,5 +1,6 @@
 """Defines the ports for the host's kernel, IP addresses and clock."""
 
+from collections.abc import Mapping
 from typing import Protocol
 
 from vastskyd.model.state.desired_state import HeadDesiredState
@@ -11,6 +12,8 @@ from vastskyd.ports.thin_pools import ThinPools
 from vastskyd.ports.transport import Initiator
 from vastskyd.ports.use_servers import UseServers
 from vastskyd.ports.volume_target import VolumeTarget
+
+ALL_DEVICES = "*"
 
 
 class Kernel(Protocol):
@@ -46,6 +49,14 @@ class Kernel(Protocol):
         """Waits until a device changes: a device-mapper event, a dead connection, a change in md's
         sysfs or a block uevent. Returns False after `timeout_s` without one. Changes since the last
         call count as well."""
+
+    async def device_events(self) -> Mapping[str, object]:
+        """Returns a value that changes with each event of a device, by its path. Each device-mapper
+        device has another by its UUID. That of ALL_DEVICES changes when events were lost."""
+
+    async def device_activity(self) -> Mapping[str, tuple[int, int]]:
+        """Returns the completed writes and the requests in flight of the device-mapper devices for
+        which these have changed since the last call, by path."""
 
     def disks_changed(self) -> bool:
         """Returns whether, since the last call, a disk was added, removed or changed, or may have

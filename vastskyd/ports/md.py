@@ -1,10 +1,12 @@
 """Defines the port for md, the kernel's software RAID."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from enum import StrEnum
 from typing import Protocol
 
 import msgspec
+
+from vastskyd.model.ids import VolumeId
 
 
 class MemberState(StrEnum):
@@ -80,9 +82,9 @@ class Superblock(msgspec.Struct, frozen=True):
 
 
 class Md(Protocol):
-    async def arrays(self) -> tuple[MdArray, ...]:
-        """Returns the arrays that have a leg as a member. It reads only sysfs, so it never waits
-        for a leg that queues I/O."""
+    async def arrays(self, volumes: Collection[VolumeId] | None = None) -> tuple[MdArray, ...]:
+        """Returns the arrays that have a leg as a member, or only those of `volumes`. It never
+        waits for a leg that queues I/O."""
 
     async def create(
         self, uuid: str, name: str, legs: tuple[str, ...], copies: int, size_bytes: int

@@ -4,7 +4,7 @@ A transport has two sides: the target offers extents on a storage host, and the 
 to them on a head. Only they know the wire protocol.
 """
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Container
 from typing import Protocol
 
 import msgspec
@@ -37,8 +37,9 @@ class Initiator(Protocol):
     def transports(self) -> tuple[Transport, ...]:
         """Returns the transports whose programs are installed on this host."""
 
-    async def paths(self) -> tuple[LegPath, ...]:
-        """Returns the connections that vastskyd has made on this host, by any of its processes."""
+    async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
+        """Returns the connections that vastskyd has made on this host, by any of its processes.
+        With `owners`, it may omit those of others (PathName.owner)."""
 
     async def connect(
         self,

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from vastskyd.model.changes import by_id
 from vastskyd.model.cluster.flushes import FlushProfile, classify
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.disk_selection import is_in_use, match
@@ -17,8 +18,9 @@ from vastskyd.model.errors import (
     NotFoundError,
     VastskyError,
 )
-from vastskyd.model.ids import ClusterId, DiskId
-from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, DiskDescription
+from vastskyd.model.ids import ClusterId, DiskId, ExtentId
+from vastskyd.model.memo import Memo
+from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, DiskDescription, ExtentRecord
 from vastskyd.model.ondisk.disk_metadata_codec import encode, unstored_settings
 from vastskyd.model.ondisk.disk_metadata_slots import (
     Current,
@@ -76,6 +78,10 @@ class EnrolledDisk:
     unstored: tuple[str, ...] = ()
     timed: bool = False
     writing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    _records: Memo[..., dict[ExtentId, ExtentRecord]] = field(default_factory=lambda: Memo(by_id))
+
+    def record(self, extent: ExtentId) -> ExtentRecord | None:
+        return self._records(self.description.extents).get(extent)
 
     @property
     def path(self) -> str:

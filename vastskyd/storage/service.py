@@ -5,9 +5,11 @@ import hashlib
 import logging
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from operator import attrgetter
 
 import msgspec
 
+from vastskyd.model.changes import by_id, changed_keys, without
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import (
     export_key,
@@ -30,14 +32,15 @@ from vastskyd.model.protocol.host_inventory import (
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus, StorageReportedState
 from vastskyd.model.units import SECTOR_BYTES
+from vastskyd.ports.device_changes import DeviceChanges
 from vastskyd.ports.devicemapper import DmDevice, LinearTarget
 from vastskyd.ports.disks import Disks, Smart
-from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.host import ALL_DEVICES, Clock, Kernel
 from vastskyd.ports.transport import Export, ExportServer, Target
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
-from vastskyd.storage.extent_metadata import find, with_specs
+from vastskyd.storage.extent_metadata import with_specs
 from vastskyd.storage.extents import (
     dm_name,
     extent_status,
@@ -71,14 +74,6 @@ class _Observed(msgspec.Struct, frozen=True):
     exports: tuple[Export, ...]
     servers: tuple[NodeId, ...]
     devices: tuple[DmDevice, ...]
-
-
-class _Converged(msgspec.Struct, frozen=True):
-    """The input and the report of a pass that had nothing to change."""
-
-    desired: StorageDesiredState
-    observed: _Observed
-    report: StorageReportedState
 
 
 class StorageRole:
@@ -116,7 +111,12 @@ class StorageRole:
         self._started_s = clock.monotonic_s()
         self._scanned_s = float("-inf")
         self._scan_due = True
-        self._converged: _Converged | None = None
+        # The input of a pass that had nothing to change. Each scan of the disks resets it.
+        self._converged: tuple[StorageDesiredState, _Observed] | None = None
+        self._last_report = StorageReportedState()
+        self._changes = DeviceChanges(kernel, clock)
+        self._devices: dict[str, DmDevice] = {}
+        self._specs: dict[str, ExtentSpec] = {}
         self._retry = False
         self._is_clear = False  # nothing is exported, and nothing should be
         self._test_reads: dict[DiskId, asyncio.Task[None]] = {}
@@ -137,6 +137,7 @@ class StorageRole:
     def disks_changed(self) -> None:
         """Makes the next pass scan the disks."""
         self._scan_due = True
+        self._changes.marked.add(ALL_DEVICES)
 
     def set_smart_interval(self, interval_s: float) -> None:
         self._smart.interval_s = interval_s
@@ -199,15 +200,15 @@ class StorageRole:
         self._zeroing.update(desired)
         if self._is_clear and _is_empty(desired):  # as on most heads without disks
             return self._with_disks(desired, StorageReportedState())
-        last = self._converged
+        # Fencing must not rely on an earlier reading of an extent's devices.
+        specs, self._specs = self._specs, by_id(desired.extents)
+        self._changes.marked.update(changed_keys(specs, self._specs))
         before = await self._look()
-        if last is not None and self._converged is last and self._is_same(last, desired, before):
-            report = self._with_disks(desired, last.report)
-            self._converged = _Converged(desired, before, report)
-            return report
+        if self._converged == (desired, before) and not self._is_busy(desired):
+            return self._with_disks(desired, self._last_report)
         self._converged = None
         self._retry = False
-        self._wiper.keep({spec.id for spec in desired.extents})
+        self._wiper.keep(self._specs)
         left = before
         if await self._remove_stale_exports(desired, before):
             left = await self._look()
@@ -219,18 +220,18 @@ class StorageRole:
             enrolled = self._enrolled.get(disk_id)
             if enrolled is not None:
                 await self._converge_disk(disk_id, enrolled, extents, mapped)
-        await self._unmap_unknown(desired, before.devices)
+        await self._unmap_unknown(before.devices)
         await self._export(desired, left)
         for disk in desired.disks:
             with self._retried(f"metadata of disk {disk.path}"):
                 await self._enrolled.update(disk)
         after = await self._observe()
-        report = self._report(desired, after)
+        self._last_report = self._report(desired, after)
         is_served = bool(after.exports or after.servers)
         self._is_clear = _is_empty(desired) and not (is_served or self._retry)
         if before == after and not self._is_busy(desired):
-            self._converged = _Converged(desired, after, report)
-        return report
+            self._converged = (desired, after)
+        return self._last_report
 
     @contextmanager
     def _retried(self, what: str) -> Iterator[None]:
@@ -250,11 +251,6 @@ class StorageRole:
             or any(disk.enrol for disk in desired.disks)
         )
 
-    def _is_same(self, last: _Converged, desired: StorageDesiredState, observed: _Observed) -> bool:
-        """Returns whether the last pass had nothing to change and nothing is different now. This
-        saves idle hosts most of the work; each scan of the disks is followed by a full pass."""
-        return last.desired is desired and last.observed == observed and not self._is_busy(desired)
-
     async def _look(self) -> _Observed:
         """Observes the host. Stops export servers that do not answer, because they cannot be told
         to remove an export. `_export` starts them again."""
@@ -267,11 +263,16 @@ class StorageRole:
         return await self._observe()
 
     async def _observe(self) -> _Observed:
-        return _Observed(
-            await self._exports.exports(),
-            await self._exports.servers(),
-            await self._kernel.dm.devices(),
-        )
+        exports, servers = await self._exports.exports(), await self._exports.servers()
+        return _Observed(exports, servers, await self._mapped())
+
+    async def _mapped(self) -> tuple[DmDevice, ...]:
+        """Returns all device-mapper devices, but reads only those that may have changed."""
+        scope = await self._changes.take()
+        found = {device.uuid: device for device in await self._changes.devices(scope)}
+        self._devices = without(self._devices, scope) | found
+        self._changes.finish()
+        return tuple(sorted(self._devices.values(), key=attrgetter("uuid")))
 
     async def _measure_next(self, desired: StorageDesiredState) -> None:
         """Measures a disk that an earlier release enrolled; only one, to keep the pass short."""
@@ -375,9 +376,8 @@ class StorageRole:
         written (QEMU, block/io.c, bdrv_co_flush).
         """
         await self.end_paths(head, extent, epoch, write_back=write_back)
-        name = extent_dm_name(extent)
-        found = [each.device for each in await self._kernel.dm.devices() if each.name == name]
-        if found and (sequence := await self._disks.flush_extent(found[0])):
+        found = await self._kernel.dm.devices({extent_dm_uuid(extent)})
+        if found and (sequence := await self._disks.flush_extent(found[0].device)):
             return hashlib.sha256(f"{self._kernel.boot_id()} {sequence}".encode()).hexdigest()[:16]
         if write_back:
             await self.end_paths(head, extent, epoch)
@@ -395,11 +395,10 @@ class StorageRole:
     ) -> bool:
         """Fences old heads: removes all exports that do not match the desired state. This precedes
         any write of an epoch and any new export. Returns whether there were any."""
-        wanted = {extent.id: extent for extent in desired.extents}
         stale = [
             export
             for export in observed.exports
-            if (spec := wanted.get(export.extent)) is None or not is_wanted(export, spec)
+            if (spec := self._specs.get(export.extent)) is None or not is_wanted(export, spec)
         ]
         for export in stale:
             await self._exports.remove(export.head, export.extent)
@@ -414,7 +413,7 @@ class StorageRole:
         if await self._ensure_servers(desired, observed.servers):
             exports = await self._exports.exports()
         exported = {(export.head, export.extent) for export in exports}
-        mapped = await self._kernel.dm.devices()
+        mapped = await self._mapped()
         devices = {device.name: device.device for device in mapped}
         in_use = local_legs(mapped)
         await self._caches.converge(desired.extents, in_use)
@@ -469,9 +468,7 @@ class StorageRole:
 
     def _record(self, spec: ExtentSpec) -> ExtentRecord | None:
         enrolled = self._enrolled.get(spec.disk)
-        if enrolled is None:
-            return None
-        return find(enrolled.description, spec.id)
+        return None if enrolled is None else enrolled.record(spec.id)
 
     async def _converge_disk(
         self,
@@ -502,7 +499,7 @@ class StorageRole:
     ) -> None:
         for spec in extents:
             name = extent_dm_name(spec.id)
-            record = find(enrolled.description, spec.id)
+            record = enrolled.record(spec.id)
             if record is not None and record.state is ExtentRecordState.READY:
                 target = LinearTarget(enrolled.path, record.offset_bytes, record.length_bytes)
                 # After a disk was unplugged and plugged in, its extents still use the old device.
@@ -522,14 +519,11 @@ class StorageRole:
             with suppress(NotFoundError):
                 await self._exports.end_paths(spec.head, spec.id, spec.epoch)
 
-    async def _unmap_unknown(
-        self, desired: StorageDesiredState, devices: tuple[DmDevice, ...]
-    ) -> None:
+    async def _unmap_unknown(self, devices: tuple[DmDevice, ...]) -> None:
         """Removes the devices of extents that are not wanted here. Their data stays."""
-        known = {spec.id for spec in desired.extents}
         for device in devices:
             extent = parse_extent_uuid(device.uuid)
-            if extent is not None and extent not in known:
+            if extent is not None and extent not in self._specs:
                 with self._retried(f"extent {extent}"):
                     await self._kernel.dm.remove(device.name)
 

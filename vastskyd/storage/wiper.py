@@ -5,6 +5,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
+from operator import attrgetter, methodcaller
 
 import msgspec
 
@@ -85,7 +86,8 @@ class Wiper:
     @property
     def busy(self) -> bool:
         """Returns whether a wipe is running, or has failed and will be retried."""
-        return bool(self._failed) or any(not wipe.task.done() for wipe in self._running.values())
+        tasks = map(attrgetter("task"), self._running.values())
+        return bool(self._failed) or not all(map(methodcaller("done"), tasks))
 
     def failed(self, extent: ExtentId) -> str:
         """Returns the error of the extent's last wipe; empty if there was none."""
@@ -107,7 +109,7 @@ class Wiper:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def keep(self, extents: Collection[ExtentId]) -> None:
+    def keep(self, extents: Collection[str]) -> None:
         """Forgets the results of all other extents."""
         for extent in self._running.keys() - set(extents):
             if self._running[extent].task.done():

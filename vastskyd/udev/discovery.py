@@ -42,7 +42,6 @@ _UNREADABLE = "unreadable"
 _PATH_OF_ANOTHER = "a path of multipathd"
 
 _CLASS = Path("/sys/class/block")
-_DISKSTATS = Path("/proc/diskstats")
 _WAITING = 11  # index of the requests in flight
 
 _KINDS = {
@@ -83,8 +82,8 @@ class LinuxDisks:
         return tuple(self._last.values())
 
     async def activity(self) -> dict[str, Activity]:
-        text = await self._calls.call(_DISKSTATS.read_text, CALL_TIMEOUT_S, f"read {_DISKSTATS}")
-        return parse_diskstats(text)
+        act = partial(_activity, tuple(self._last))
+        return await self._calls.call(act, CALL_TIMEOUT_S, "read the counters of the disks")
 
     async def drive_activity(self, kernel_name: str) -> Activity:
         what = f"read the counters of {kernel_name}"
@@ -304,12 +303,16 @@ def parse_diskstats(text: str) -> dict[str, Activity]:
     return found
 
 
-def _drive_activity(kernel_name: str) -> Activity:
+def _activity(names: tuple[str, ...]) -> dict[str, Activity]:
     # The attribute has the fields of a line of /proc/diskstats, from the fourth on.
-    counters = sysfs.attribute(sysfs.whole(_CLASS / kernel_name) / "stat")
-    if counters is None:
-        raise NotFoundError(f"there is no disk {kernel_name}")
-    return parse_diskstats(f"0 0 {kernel_name} {counters}")[kernel_name]
+    lines = (f"0 0 {name} {sysfs.attribute(_CLASS / name / 'stat')}" for name in names)
+    return parse_diskstats("\n".join(lines))
+
+
+def _drive_activity(kernel_name: str) -> Activity:
+    for found in _activity((sysfs.whole(_CLASS / kernel_name).name,)).values():
+        return found
+    raise NotFoundError(f"there is no disk {kernel_name}")
 
 
 def describe_signatures(wipefs_json: str) -> str:

@@ -9,6 +9,8 @@ from contextlib import suppress
 
 import pyudev
 
+from vastskyd.ports.host import ALL_DEVICES
+
 log = logging.getLogger(__name__)
 
 _BUFFER_BYTES = 8 * 1024 * 1024
@@ -24,6 +26,8 @@ class Uevents:
     earlier events are unknown."""
 
     def __init__(self, buffer_bytes: int = _BUFFER_BYTES) -> None:
+        self.devices: set[str] = set()
+        """Collects the paths of the devices with events, or ALL_DEVICES."""
         context = pyudev.Context()
         self._monitors = {
             source: _start_monitor(context, source, buffer_bytes) for source in ("kernel", "udev")
@@ -48,6 +52,7 @@ class Uevents:
                 device = monitor.poll(timeout=0)
                 if device is None:
                     return count > 0
+                self.devices.add(f"/dev/{device.sys_name}")
                 self.disks_changed |= concerns_disks(source, device.sys_name, device.properties)
             except UnicodeDecodeError:  # not one of vastskyd's devices
                 self.disks_changed = True
@@ -56,6 +61,7 @@ class Uevents:
                     raise
                 log.warning("some uevents were lost; rescanning all block devices")
                 self.disks_changed = True
+                self.devices.add(ALL_DEVICES)
         return True
 
 

@@ -79,12 +79,6 @@ class Plan(msgspec.Struct, frozen=True):
     status: VolumeStatus | None
     releases: tuple[StopQueueing, ...] = ()
 
-    @property
-    def is_done(self) -> bool:
-        return not self.actions and (
-            self.status is None or self.status.condition is VolumeCondition.ACTIVE
-        )
-
     def explained(self, error: VastskyError) -> "Plan":
         plan = self._with(message=error.message, error_code=error.code, hint=error.hint)
         if isinstance(error, ThinDeviceError):

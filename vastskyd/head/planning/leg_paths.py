@@ -20,6 +20,7 @@ from vastskyd.head.planning.actions import (
 )
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name
 from vastskyd.model.device_names import LegName
+from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
 from vastskyd.ports.transport import LegPath
 
@@ -76,6 +77,12 @@ def has_other_mode(leg: LegSpec, path: LegPath) -> bool:
     """Returns whether the leg needs a new connection to get its cache mode. A storage host that has
     declined write-back is not asked again."""
     return not path.name.cache if leg.wants_write_back else path.name.is_cached
+
+
+def leg_keys(specs: Iterable[VolumeSpec]) -> set[tuple[ExtentId, int]]:
+    """Returns the extent and epoch of each leg."""
+    segments = ((segment, spec.epoch) for spec in specs for segment in spec.active_segments())
+    return {(leg.extent, epoch) for segment, epoch in segments for leg in segment.all_legs()}
 
 
 def legs_changed(actions: Iterable[Action]) -> frozenset[LegName]:

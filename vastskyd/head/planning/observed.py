@@ -1,6 +1,6 @@
 """Describes the devices that a head has for its volumes."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
@@ -131,7 +131,7 @@ class ObservedCopy(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, eq=False)
 class ObservedDevices:
-    """All devices of volumes on this host.
+    """The devices of volumes on this host: all, or those of the volumes and extents in `scope`.
 
     Compared by identity, since a deep comparison is slow.
     """
@@ -155,6 +155,10 @@ class ObservedDevices:
     uses: Mapping[UseName, ObservedUse] = field(default_factory=dict)
     ciphers: Mapping[VolumeId, Mapping[int | None, ObservedVolume]] = field(default_factory=dict)
     """The devices below dm-crypt: a volume's by None, and its snapshots' by thin device id."""
+    scope: Collection[str] | None = None
+
+    def covers(self, key: str) -> bool:
+        return self.scope is None or key in self.scope
 
     def volume_ids(self) -> tuple[VolumeId, ...]:
         """Returns all volumes that have any device here, in a fixed order."""

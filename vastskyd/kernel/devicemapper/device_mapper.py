@@ -8,7 +8,7 @@ import contextlib
 import errno
 import mmap
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -49,9 +49,6 @@ UMOUNT_TIMEOUT_S = 20.0
 _PROBE = "vastskyd-alignment-probe"
 _STAT_WRITTEN = 6  # sectors written: Documentation/block/stat.rst
 
-# There is no control node, or no module for it.
-_NO_DEVICE_MAPPER = (errno.ENOENT, errno.ENODEV)
-
 
 class LinuxDeviceMapper:
     def __init__(self, calls: Calls) -> None:
@@ -59,8 +56,8 @@ class LinuxDeviceMapper:
         # One change at a time per device: two callers would load tables over each other.
         self._locks: dict[str, asyncio.Lock] = {}
 
-    async def devices(self) -> tuple[DmDevice, ...]:
-        return await self.ask("list devices", _devices)
+    async def devices(self, uuids: Collection[str] | None = None) -> tuple[DmDevice, ...]:
+        return await self.ask("list devices", partial(_devices, uuids))
 
     async def ensure_linear(
         self, name: str, uuid: str, targets: tuple[LinearTarget, ...], *, public: bool
@@ -329,16 +326,11 @@ def _remove(name: str) -> None:
     legs.forget(name)
 
 
-def _devices() -> tuple[DmDevice, ...]:
-    """Lists vastskyd's devices with as few ioctls as possible, since it is called very often."""
-    try:
-        listed = ioctl.list_devices(UUID_PREFIX)
-    except OSError as error:
-        if error.errno in _NO_DEVICE_MAPPER:
-            return ()
-        raise
-    found = (_device(name, minor) for name, minor in listed)
-    ours = (device for device in found if device is not None)
+def _devices(uuids: Collection[str] | None) -> tuple[DmDevice, ...]:
+    found = (
+        _device(*each) for each in ioctl.list_devices([UUID_PREFIX] if uuids is None else uuids)
+    )
+    ours = (each for each in found if each is not None and (uuids is None or each.uuid in uuids))
     return tuple(sorted(ours, key=lambda device: device.device))
 
 

@@ -6,15 +6,22 @@ kernel/call_client.py.
 
 import errno
 import os
+import re
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from enum import IntEnum, IntFlag
 from functools import cache
 
 import msgspec
 
 from vastskyd.kernel.ioctl import ioctl
-from vastskyd.model.device_names import GUEST_SUFFIX, SnapshotDeviceName, UseName, VolumeDeviceName
+from vastskyd.model.device_names import (
+    GUEST_SUFFIX,
+    UUID_PREFIX,
+    SnapshotDeviceName,
+    UseName,
+    VolumeDeviceName,
+)
 
 CONTROL = "/dev/mapper/control"
 
@@ -23,11 +30,13 @@ _HEADER = struct.Struct("=3I I I I i I I I Q 128s 129s 7s")
 _TARGET = struct.Struct("=Q Q i I 16s")
 _MESSAGE = struct.Struct("=Q")
 _LISTED = struct.Struct("=Q I")
+# After a listed device's name: its event number, a word of flags, and its UUID.
+_EVENTS = re.compile(rf"(?s)({UUID_PREFIX}(?<=(.{{4}}).{{4}}{UUID_PREFIX})[^\0]*)")
 _NAME_BYTES = 128
 _ANSWER_BYTES = 16 * 1024
 # The table of a thin clone's extent has up to 65,538 targets of about 64 bytes.
 _ANSWER_MAX_BYTES = 16 * 1024 * 1024
-# A device takes some 60 bytes, and a host may have 8,000 extents.
+# A device takes some 130 bytes, and a host may have 8,000 extents.
 _LIST_MAX_BYTES = 16 * 1024 * 1024
 
 
@@ -53,6 +62,7 @@ class Flag(IntFlag):
     BUFFER_FULL = 1 << 8
     SKIP_LOCKFS = 1 << 10
     NOFLUSH = 1 << 11
+    UUID = 1 << 14  # a list of devices includes their UUIDs
     SECURE_DATA = 1 << 15  # the kernel wipes its copy of the message
 
 
@@ -243,15 +253,28 @@ def call(
         buffer_bytes = _larger_buffer(buffer_bytes, _ANSWER_MAX_BYTES, f"the status of {name}")
 
 
-def list_devices(uuid_prefix: str) -> tuple[tuple[str, int], ...]:
-    """Returns the name and the minor number of each device. Older kernels ignore the prefix, and
-    list devices with other UUIDs as well."""
+def list_devices(uuid_prefixes: Iterable[str]) -> set[tuple[str, int]]:
+    """Returns the name and the minor number of each device with one of these prefixes."""
+    return {device for prefix in uuid_prefixes for device in decode_list(_list(prefix))}
+
+
+def event_numbers() -> dict[str, str]:
+    """Returns the raw event number of each of vastskyd's devices, by its UUID."""
+    return dict(_EVENTS.findall(_list(UUID_PREFIX)[_HEADER.size :].decode("latin-1")))
+
+
+def _list(uuid_prefix: str) -> bytes:
+    """Returns the kernel's list, or an empty one if there is no control node or no module."""
     buffer_bytes = _ANSWER_BYTES
     while True:
-        buffer = encode("", uuid=uuid_prefix, buffer_bytes=buffer_bytes)
-        ioctl(_control(), request_number(Command.LIST_DEVICES), buffer)
+        buffer = encode("", uuid=uuid_prefix, flags=Flag.UUID, buffer_bytes=buffer_bytes)
+        try:
+            ioctl(_control(), request_number(Command.LIST_DEVICES), buffer)
+        except OSError as error:
+            if error.errno not in (errno.ENOENT, errno.ENODEV):
+                raise
         if not decode(bytes(buffer[:512])).flags & Flag.BUFFER_FULL:
-            return tuple(decode_list(bytes(buffer)))
+            return bytes(buffer)
         buffer_bytes = _larger_buffer(buffer_bytes, _LIST_MAX_BYTES, "the list of devices")
 
 

@@ -78,20 +78,8 @@ def read_leg(table: tuple[Target, ...]) -> LegTable | None:
     """Returns the leg's table, None if the device has an error table or none."""
     if len(table) != 1 or table[0].kind != _MULTIPATH:
         return None
-    words = table[0].parameters.split()
-    features, rest = _counted(words)
-    _handler, rest = _counted(rest)
-    paths: list[str] = []
-    groups, rest = _groups(rest)
-    for _ in range(groups):
-        # selector, its arguments, then: number of paths, arguments each has
-        _arguments, rest = _counted(rest[1:])
-        count, each = int(rest[0]), int(rest[1])
-        rest = rest[2:]
-        for _ in range(count):
-            paths.append(rest[0])
-            rest = rest[1 + each :]
-    return LegTable(tuple(paths), _HOLD in features)
+    features, paths = _read_multipath(table[0], words_per_path=1)
+    return LegTable(tuple(number for (number,) in paths), _HOLD in features)
 
 
 def read_leg_status(status: tuple[Target, ...]) -> tuple[tuple[str, PathCondition], ...]:
@@ -99,22 +87,27 @@ def read_leg_status(status: tuple[Target, ...]) -> tuple[tuple[str, PathConditio
     multipath_status)."""
     if len(status) != 1 or status[0].kind != _MULTIPATH:
         return ()
-    words = status[0].parameters.split()
-    _features, rest = _counted(words)
+    _, paths = _read_multipath(status[0], words_per_path=3)  # number, letter, count of failures
+    return tuple(
+        (number, PathCondition.ACTIVE if letter == "A" else PathCondition.FAILED)
+        for number, letter, _ in paths
+    )
+
+
+def _read_multipath(target: Target, words_per_path: int) -> tuple[list[str], list[list[str]]]:
+    """Returns the features of a table or status, and the words of each path."""
+    features, rest = _counted(target.parameters.split())
     _handler, rest = _counted(rest)
     groups, rest = _groups(rest)
-    paths: list[tuple[str, PathCondition]] = []
+    paths = []
     for _ in range(groups):
-        # group's state letter, the selector's own status, then: paths, arguments each has
+        # selector or state letter, the selector's words, then: number of paths, arguments each has
         _arguments, rest = _counted(rest[1:])
-        count, each = int(rest[0]), int(rest[1])
-        rest = rest[2:]
+        count, each, rest = int(rest[0]), int(rest[1]), rest[2:]
         for _ in range(count):
-            number, letter = rest[0], rest[1]
-            condition = PathCondition.ACTIVE if letter == "A" else PathCondition.FAILED
-            paths.append((number, condition))
-            rest = rest[3 + each :]  # number, letter, count of failures
-    return tuple(paths)
+            paths.append(rest[:words_per_path])
+            rest = rest[words_per_path + each :]
+    return features, paths
 
 
 def _counted(words: list[str]) -> tuple[list[str], list[str]]:

@@ -12,7 +12,7 @@ import logging
 import mmap
 import os
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -34,7 +34,9 @@ from vastskyd.kernel.md import (
     windows,
 )
 from vastskyd.kernel.md import superblock as md_superblock
+from vastskyd.model.device_names import parse_array_uuid
 from vastskyd.model.errors import BusyError, DeviceError, LateError
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState, ParityGeometry, Superblock
 
@@ -76,8 +78,10 @@ class LinuxMd:
         self._failing = weakref.WeakValueDictionary[str, asyncio.Lock]()
         self._has_parity = False
 
-    async def arrays(self) -> tuple[MdArray, ...]:
-        return await self._calls.call(attributes.arrays, CALL_TIMEOUT_S, "list md arrays")
+    async def arrays(self, volumes: Collection[VolumeId] | None = None) -> tuple[MdArray, ...]:
+        return await self._calls.call(
+            partial(attributes.arrays, volumes), CALL_TIMEOUT_S, "list arrays"
+        )
 
     async def create(
         self, uuid: str, name: str, legs: tuple[str, ...], copies: int, size_bytes: int
@@ -200,7 +204,7 @@ class LinuxMd:
         except LateError:
             raise
         except DeviceError:
-            await self._discard(f"/dev/{array}")
+            await self.stop(f"/dev/{array}")
             raise
         finally:
             self._starting.remove(array)
@@ -471,10 +475,11 @@ class LinuxMd:
         async with self._numbering:
             for name in await self._calls.call(mdadm.unmade, CALL_TIMEOUT_S, "list md arrays"):
                 if name not in self._starting:
-                    await self._discard(f"/dev/{name}")
+                    await self.stop(f"/dev/{name}")
 
     async def _with_uuid(self, uuid: str) -> MdArray | None:
-        return next((one for one in await self.arrays() if one.uuid == uuid and one.running), None)
+        found = await self.arrays([parse_array_uuid(uuid)[0]])
+        return next((one for one in found if one.uuid == uuid and one.running), None)
 
     async def _array(self, array: str) -> MdArray | None:
         return await self._calls.call(
@@ -499,13 +504,9 @@ class LinuxMd:
                     command = ["mdadm", action, name, mdadm.config(), *options, *legs]
                     await subprocesses.run(command, MDADM_TIMEOUT_S)
             except BaseException:
-                await self._discard(device)
+                await self.stop(device)
                 raise
         return device
-
-    async def _discard(self, device: str) -> None:
-        """Stops an array that mdadm left incomplete."""
-        await self.stop(device)
 
     async def _write(self, device: str, attribute: Path, value: str, verb: str) -> None:
         act = partial(sysfs.write_attribute, attribute, value)

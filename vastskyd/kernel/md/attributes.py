@@ -12,6 +12,7 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.kernel import sysfs
+from vastskyd.kernel.devicemapper import ioctl
 from vastskyd.kernel.md import bitmap, windows
 from vastskyd.kernel.sysfs import first_number
 from vastskyd.model import device_names
@@ -38,9 +39,14 @@ def member_directory(array: str, member: str) -> Path:
     return directory(array) / f"dev-{member}"
 
 
-def arrays() -> tuple[MdArray, ...]:
-    """Returns the arrays that have a leg as a member."""
-    found = (array(name) for name in sysfs.names(sysfs.BLOCK) if name.startswith("md"))
+def arrays(volumes: Iterable[str] | None = None) -> tuple[MdArray, ...]:
+    """Returns the arrays that have a leg as a member, or only a leg of these volumes."""
+    if volumes is None:
+        names = set(sysfs.names(sysfs.BLOCK))
+    else:
+        legs = ioctl.list_devices(f"{device_names.UUID_PREFIX}LEG-{each}" for each in volumes)
+        names = {array_of(f"dm-{minor}") or "" for _, minor in legs}
+    found = (array(name) for name in sorted(names) if name.startswith("md"))
     return tuple(one for one in found if one is not None)
 
 

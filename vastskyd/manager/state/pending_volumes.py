@@ -14,11 +14,11 @@ from vastskyd.manager.state.node_status import (
     is_exported_as_assumed,
     is_in_full_use,
 )
+from vastskyd.model.changes import changed_keys
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.disks import Disk, Extent
 from vastskyd.model.cluster.records import Cluster, Node, Volume
 from vastskyd.model.ids import NodeId, VolumeId
-from vastskyd.model.protocol.patches import changed_keys
 from vastskyd.model.record import Record
 from vastskyd.model.state.reported_state import ExtentCondition
 

@@ -1,16 +1,14 @@
 """Applies patches of a node's desired state, and computes patches of its reports."""
 
-from collections.abc import Iterator, Mapping
-from typing import TypeVar
+from operator import attrgetter
 
 from msgspec.structs import replace
 
+from vastskyd.model.changes import by_id, changed_keys, without
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState, PatchDesiredState, PatchReport
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.model.state.reported_state import NodeReportedState
-
-K = TypeVar("K")
 
 
 def desired_after(old: NodeDesiredState | None, request: ApplyDesiredState) -> NodeDesiredState:
@@ -20,12 +18,11 @@ def desired_after(old: NodeDesiredState | None, request: ApplyDesiredState) -> N
         return new
     if old is None or old.revision != request.base:
         raise ConflictError(f"the host lacks revision {request.base}")
-    covered = {*request.extents, *request.volumes}
-    extents = [*(e for e in old.storage.extents if e.id not in covered), *new.storage.extents]
-    extents.sort(key=lambda each: (each.in_pool, each.disk, each.id))
-    volumes = [*(v for v in old.head.volumes if v.id not in covered), *new.head.volumes]
-    volumes.sort(key=lambda each: each.id)
-    heads = {each.head for each in extents}
+    extents = [*without(by_id(old.storage.extents), request.extents).values(), *new.storage.extents]
+    extents.sort(key=attrgetter("in_pool", "disk", "id"))
+    volumes = [*without(by_id(old.head.volumes), request.volumes).values(), *new.head.volumes]
+    volumes.sort(key=attrgetter("id"))
+    heads = set(map(attrgetter("head"), extents))
     known = {each.head: each for each in (*old.storage.servers, *new.storage.servers)}
     servers = tuple(known[head] for head in sorted(known) if head in heads)
     storage = replace(new.storage, extents=tuple(extents), servers=servers)
@@ -33,16 +30,10 @@ def desired_after(old: NodeDesiredState | None, request: ApplyDesiredState) -> N
 
 
 def report_patch(old: NodeReportedState, new: NodeReportedState) -> PatchReport:
-    stored = {each.id: each for each in new.storage.extents}
-    attached = {each.id: each for each in new.head.volumes}
-    extents = tuple(changed_keys({each.id: each for each in old.storage.extents}, stored))
-    volumes = tuple(changed_keys({each.id: each for each in old.head.volumes}, attached))
+    stored, attached = by_id(new.storage.extents), by_id(new.head.volumes)
+    extents = tuple(changed_keys(by_id(old.storage.extents), stored))
+    volumes = tuple(changed_keys(by_id(old.head.volumes), attached))
     storage = replace(new.storage, extents=tuple(stored[e] for e in extents if e in stored))
     head = replace(new.head, volumes=tuple(attached[v] for v in volumes if v in attached))
     report = replace(new, storage=storage, head=head)
     return PatchReport(report=report, base=old.sequence, extents=extents, volumes=volumes)
-
-
-def changed_keys(before: Mapping[K, object], after: Mapping[K, object]) -> Iterator[K]:
-    yield from (key for key, value in after.items() if before.get(key) != value)
-    yield from (key for key in before if key not in after)

@@ -5,7 +5,8 @@ Tests can use its volumes like a program on the host.
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from copy import copy
 
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.device_names import snapshot_dm_name, volume_dm_name
@@ -13,6 +14,7 @@ from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.simulator.backup_targets import FakeRun
 from vastskyd.simulator.faults import Door
+from vastskyd.simulator.kernel.array import FakeArray
 from vastskyd.simulator.kernel.blocks import Bio, Block, KernelState, Op, PowerLostError
 from vastskyd.simulator.kernel.contents import Contents
 from vastskyd.simulator.kernel.devicemapper.cipher import UNWRITTEN
@@ -23,7 +25,7 @@ from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
 from vastskyd.simulator.kernel.export_server import Network, ServerProcess
 from vastskyd.simulator.kernel.exports import FakeExports
-from vastskyd.simulator.kernel.nbd import FakeNbd
+from vastskyd.simulator.kernel.nbd import FakeNbd, NbdBlock
 from vastskyd.simulator.kernel.parity_md import FakeParityMd
 from vastskyd.simulator.kernel.smart import FakeSmart
 from vastskyd.simulator.kernel.statistics import FakeBlockStatistics
@@ -31,6 +33,7 @@ from vastskyd.simulator.kernel.use_servers import FakeUseServers
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 
 UDEV_S = 0.7
+_TARGET_EVENTS = ("failed", "mode", "_was_low")
 
 
 class FakeHost:
@@ -248,6 +251,7 @@ class FakeKernel:
         self._door = door
         self._seen = self._state.changes
         self._seen_disks = self._state.disk_changes
+        self._activity: Mapping[str, tuple[int, int]] = {}
         self.disks = FakeDisks(host.kernel, door)
         self.smart = FakeSmart(host.kernel, door)
         self.exports = FakeExports(host, door)
@@ -272,6 +276,30 @@ class FakeKernel:
         told = self._seen != self._state.changes
         self._seen = self._state.changes
         return told
+
+    async def device_events(self) -> Mapping[str, object]:
+        """Returns only the parts of the state for which Linux raises an event."""
+        await self._door.point("dm.devices")
+        events: dict[str, object] = {}
+        for each in self._state.blocks.values():
+            if isinstance(each, DmBlock):
+                target = [copy(getattr(each.table, name, None)) for name in _TARGET_EVENTS]
+                events[each.uuid] = (each.name, each.uevents, each.dm_name, each.named, target)
+            elif isinstance(each, FakeArray):
+                events[each.path] = (
+                    each.sync_action,
+                    each.broken,
+                    [m.state for m in each.devices()],
+                )
+            elif isinstance(each, NbdBlock):
+                events[each.path] = (each.path_name, each.alive)
+        return events
+
+    async def device_activity(self) -> Mapping[str, tuple[int, int]]:
+        blocks = (each for each in self._state.blocks.values() if isinstance(each, DmBlock))
+        before, now = self._activity, {b.path: (b.io.writes, b.io.in_flight) for b in blocks}
+        self._activity = now
+        return {path: now[path] for path in now if before.get(path) != now[path]}
 
     def disks_changed(self) -> bool:
         self._door.check()

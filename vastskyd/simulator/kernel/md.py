@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Collection, Coroutine
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 from vastskyd.kernel.md.arrays import MDADM_TIMEOUT_S
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
+from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState, Superblock
 from vastskyd.simulator.faults import Door
@@ -72,9 +73,10 @@ class FakeMd:
             raise DeviceError(f"{device}: md refuses that for an array with a journal")
         return array
 
-    async def arrays(self) -> tuple[MdArray, ...]:
+    async def arrays(self, volumes: Collection[VolumeId] | None = None) -> tuple[MdArray, ...]:
         async with self._door.step("md.arrays"):
-            return tuple(_describe(array) for array in self._all() if _is_ours(array))
+            found = (each for each in self._all() if volumes is None or each.uuid[:24] in volumes)
+            return tuple(_describe(array) for array in found if _is_ours(array))
 
     async def create(
         self, uuid: str, name: str, legs: tuple[str, ...], copies: int, size_bytes: int

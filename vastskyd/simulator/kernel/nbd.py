@@ -9,6 +9,7 @@ has already read are still executed, late and in any order.
 
 import asyncio
 import math
+from collections.abc import Container
 
 import msgspec
 
@@ -186,10 +187,11 @@ class FakeNbd:
     def transports(self) -> tuple[Transport, ...]:
         return tuple(Transport)
 
-    async def paths(self) -> tuple[LegPath, ...]:
+    async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
         async with self._door.step("nbd.devices"):
             blocks = self._kernel.blocks.values()
-            return tuple([block.shown() for block in blocks if isinstance(block, NbdBlock)])
+            found = [block.shown() for block in blocks if isinstance(block, NbdBlock)]
+            return tuple([each for each in found if owners is None or each.name.owner in owners])
 
     async def connect(
         self,

@@ -8,6 +8,7 @@ session that was once seen disconnected counts as dead until it is removed.
 
 import os
 import shutil
+from collections.abc import Container
 from functools import partial
 from pathlib import Path
 
@@ -80,7 +81,7 @@ class OpenIscsi:
         is_there = shutil.which("iscsiadm", path=subprocesses.ENVIRONMENT["PATH"]) is not None
         return (Transport.ISCSI,) if is_there else ()
 
-    async def paths(self) -> tuple[LegPath, ...]:
+    async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
         return tuple(
             LegPath(each.device, each.path, self._is_alive(each), Transport.ISCSI)
             for each in self._sessions()

@@ -9,10 +9,12 @@ reading a block.
 import asyncio
 import errno
 import os
+import re
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Container, Iterable
 from functools import partial
+from itertools import compress
 from pathlib import Path
 from typing import TypeVar
 
@@ -21,11 +23,13 @@ import msgspec
 from vastskyd.kernel import direct_io, flushes, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.queries import QUERY_TIMEOUT_S, Queries
+from vastskyd.model.changes import without
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.device_names import PathName, UseName
 from vastskyd.model.errors import DeviceError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
+from vastskyd.ports.host import ALL_DEVICES
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
 from vastskyd.transports.nbd import netlink, tls
 from vastskyd.transports.nbd.backend_identifier import format_path, parse_path
@@ -55,12 +59,16 @@ PROBE_WAIT_S = REQUEST_TIMEOUT_S + 2.0
 _GONE_TRIES = 40
 _GONE_RETRY_S = 0.05
 
+_INDEX = re.compile(r"\bnbd(\d+)\b")
 _SECTOR_MIN_BYTES = 512
 _SECTOR_MAX_BYTES = 4096
 
 
 class LinuxNbd:
-    def __init__(self, calls: Calls, tls_dir: Path) -> None:
+    """`died` is called with each device whose connection has died, or with ALL_DEVICES."""
+
+    def __init__(self, calls: Calls, tls_dir: Path, died: Callable[[str], None]) -> None:
+        self._died = died
         self._calls = calls
         self._tls_dir = tls_dir
         self._family: Family | None = None
@@ -68,6 +76,7 @@ class LinuxNbd:
         # Devices by index. A device may be connected again, with another backend identifier.
         self._dead: set[int] = set()
         self._alive: dict[int, str] = {}
+        self._owners: dict[int, str] = {}
         self._probes = Queries()
 
     def close(self) -> None:
@@ -78,27 +87,31 @@ class LinuxNbd:
     def transports(self) -> tuple[Transport, ...]:
         return (Transport.NBD,)
 
-    async def paths(self) -> tuple[LegPath, ...]:
+    async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
         self.take_events()
-        found = _connected()
+        known = self._owners
+        asked = (
+            None if owners is None else compress(known, map(owners.__contains__, known.values()))
+        )
+        others = without(known, asked)
+        found = _connected(others)
+        self._owners = others | {index: path.owner for index, _, path in found}
         # A new connection may reuse the index of an earlier one, and show up before `connect` has
         # returned.
-        self._dead &= {index for index, _ in found}
+        self._dead.intersection_update(self._owners)
         probes = [
             self._probes.run((index, name), partial(self._probe, index, name), PROBE_WAIT_S)
-            for index, name in found
+            for index, name, _ in found
             if index not in self._dead and self._alive.get(index) != name
         ]
         await asyncio.gather(*probes)
         self.take_events()
         devices = []
-        for index, name in found:
-            path = parse_path(name)
-            if path is not None:
-                is_use = UseName.of_path(path) is not None
-                size_bytes = sysfs.size_bytes(f"{sysfs.BLOCK}/nbd{index}") if is_use else 0
-                alive = index not in self._dead
-                devices.append(LegPath(f"/dev/nbd{index}", path, alive, size_bytes=size_bytes))
+        for index, _, path in found:
+            is_use = UseName.of_path(path) is not None
+            size_bytes = sysfs.size_bytes(f"{sysfs.BLOCK}/nbd{index}") if is_use else 0
+            alive = index not in self._dead
+            devices.append(LegPath(f"/dev/nbd{index}", path, alive, size_bytes=size_bytes))
         return tuple(devices)
 
     async def connect(
@@ -111,7 +124,7 @@ class LinuxNbd:
         source_address: str,
         timeout_s: int = REQUEST_TIMEOUT_S,
     ) -> str:
-        for device in await self.paths():
+        for device in await self.paths({path.owner}):
             if device.name == path and device.alive:
                 return device.device
         to = _To(
@@ -121,7 +134,7 @@ class LinuxNbd:
         what = f"connect {format_path(path)} to {endpoint.address}:{endpoint.port}"
         index = await self._calls.call(partial(_translate_errors, what, act), CALL_TIMEOUT_S, what)
         self._dead.discard(index)
-        self._alive[index] = format_path(path)
+        self._alive[index], self._owners[index] = format_path(path), path.owner
         return f"/dev/nbd{index}"
 
     async def disconnect(self, device: str) -> None:
@@ -160,6 +173,7 @@ class LinuxNbd:
             except BlockingIOError:
                 return
             except OSError as error:
+                self._died(ALL_DEVICES)
                 if error.errno != errno.ENOBUFS:
                     self._multicast.close()
                     self._multicast = None  # the next call reopens it
@@ -169,6 +183,7 @@ class LinuxNbd:
             for index in netlink.dead_links(datagram):
                 self._dead.add(index)
                 self._alive.pop(index, None)
+                self._died(f"/dev/nbd{index}")
 
     def _ready(self) -> Family:
         if self.event_fd() is None or self._family is None:
@@ -195,6 +210,7 @@ class LinuxNbd:
             self._alive[index] = name
         else:
             self._dead.add(index)
+            self._died(f"/dev/nbd{index}")
 
 
 def _is_readable(index: int) -> bool:
@@ -288,15 +304,11 @@ def _hand_over(
     )
 
 
-def _connected() -> tuple[tuple[int, str], ...]:
-    """Returns the index and backend identifier of each device that vastskyd connected."""
-    found = []
-    for name in sysfs.names(sysfs.BLOCK):
-        if name.startswith("nbd") and name[3:].isdigit():
-            backend = _backend(int(name[3:]))
-            if backend is not None and parse_path(backend) is not None:
-                found.append((int(name[3:]), backend))
-    return tuple(found)
+def _connected(skipped: Iterable[int]) -> list[tuple[int, str, PathName]]:
+    """Returns the index, backend identifier and name of each device that vastskyd connected."""
+    indexes = set(map(int, _INDEX.findall(" ".join(sysfs.names(sysfs.BLOCK))))).difference(skipped)
+    backends = ((index, _backend(index)) for index in sorted(indexes))
+    return [(index, text, path) for index, text in backends if text and (path := parse_path(text))]
 
 
 def _backend(index: int) -> str | None:

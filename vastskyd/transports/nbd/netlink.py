@@ -10,6 +10,7 @@ import socket
 import struct
 import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from enum import IntEnum
 
 import msgspec
@@ -49,6 +50,8 @@ _SOCKET_FD = 1
 _DESTROY_ON_DISCONNECT = 1
 
 _RECEIVE_BYTES = 64 * 1024
+# The default buffer holds about 250 events, and a failed host causes one for each leg.
+_SO_RCVBUFFORCE, _EVENT_BUFFER_BYTES = 33, 8 * 1024 * 1024
 TIMEOUT_S = 10.0
 
 
@@ -231,6 +234,8 @@ def listen(nbd: Family) -> socket.socket:
     """Returns a non-blocking socket that receives the driver's multicast."""
     netlink = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_GENERIC)
     netlink.setblocking(False)
+    with suppress(PermissionError):
+        netlink.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _EVENT_BUFFER_BYTES)
     netlink.bind((0, 0))
     netlink.setsockopt(_SOL_NETLINK, _NETLINK_ADD_MEMBERSHIP, nbd.groups[GROUP])
     return netlink

@@ -231,11 +231,6 @@ def major_version(answer: object) -> int:
     return 0
 
 
-def is_shutting_down(answer: object, export: Export) -> bool:
-    """Returns whether query-block-exports shows that the export is being removed."""
-    items = answer if isinstance(answer, list) else []
-    return any(
-        item.get("id") == export_id(export) and item.get("shutting-down") is True
-        for item in items
-        if isinstance(item, dict)
-    )
+def draining_exports(head: NodeId, answer: list[Any]) -> tuple[Export, ...]:
+    """Returns the exports that query-block-exports shows as being removed."""
+    return read_exports(head, [item for item in answer if item.get("shutting-down") is True])

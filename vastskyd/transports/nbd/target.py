@@ -22,6 +22,7 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.ids import ExtentId, NodeId, node_id
+from vastskyd.model.memo import Memo
 from vastskyd.ports.transport import Export, ExportServer, Runner
 from vastskyd.transports.nbd import io_threads, qmp_commands
 from vastskyd.transports.nbd.process_exit import ExitWatcher
@@ -73,6 +74,7 @@ class QemuExports:
         self._start_attempts: Counter[NodeId] = Counter()
         # The servers that are known to have no device open without an export.
         self._tidy: set[NodeId] = set()
+        self._decoders: dict[NodeId, Memo[..., tuple[Export, ...]]] = {}
 
     # --- queries --------------------------------------------------------------------------
 
@@ -107,9 +109,8 @@ class QemuExports:
     async def _exports_of(self, head: NodeId) -> tuple[Export, ...]:
         async with self._server(head) as qmp:
             answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
-            found = qmp_commands.read_exports(head, answer)
-            is_draining = any(qmp_commands.is_shutting_down(answer, each) for each in found)
-            if head not in self._tidy and not is_draining:
+            found = self._decoders.setdefault(head, Memo(qmp_commands.read_exports))(head, answer)
+            if head not in self._tidy and not qmp_commands.draining_exports(head, answer):
                 await _close_unexported(qmp, found)
                 self._tidy.add(head)
         return found
@@ -315,11 +316,8 @@ async def _require_no_hung_disk(qmp: Qmp, changed: Export) -> None:
     (block/graph-lock.c, bdrv_graph_wrlock). Only fencing cannot be postponed.
     """
     answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
-    draining = [
-        export.extent
-        for export in qmp_commands.read_exports(changed.head, answer)
-        if export.extent != changed.extent and qmp_commands.is_shutting_down(answer, export)
-    ]
+    exports = qmp_commands.draining_exports(changed.head, answer)
+    draining = [export.extent for export in exports if export.extent != changed.extent]
     if draining and await _has_graph_lock(qmp):
         raise BusyError(
             f"the export server for {changed.head} waits for the disk of extent {draining[0]}",
@@ -391,7 +389,7 @@ async def _cut(qmp: Qmp, head: NodeId, extent: ExtentId, within_s: float) -> Non
                 if not ours:
                     return
                 for export in ours:
-                    if not qmp_commands.is_shutting_down(answer, export):
+                    if export not in qmp_commands.draining_exports(head, answer):
                         await qmp.execute(
                             "block-export-del",
                             QMP_TIMEOUT_S,

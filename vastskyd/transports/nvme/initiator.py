@@ -10,6 +10,7 @@ import contextlib
 import errno
 import os
 import re
+from collections.abc import Container
 from functools import partial
 from pathlib import Path
 
@@ -103,7 +104,7 @@ class NvmeOverTcp:
                 found = await self._calls.call(act, _OPTIONS_TIMEOUT_S, what, exclusive_key=what)
                 self._options = found or ""
 
-    async def paths(self) -> tuple[LegPath, ...]:
+    async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
         await self._read_options()
         return tuple(
             LegPath(each.device, each.path, each.is_live and bool(each.disk), Transport.NVME)

@@ -5,7 +5,7 @@ in the device until its table or its queueing changes.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
 from vastskyd.model.device_names import (
@@ -101,6 +101,7 @@ class DmBlock(Block):
         self.uuid = uuid
         self.is_ours = uuid.startswith(UUID_PREFIX)
         self.table: Table = ErrorTable()
+        self.uevents = 0
         # For each program with a write in flight, the event that kills it.
         self.programs: dict[str, Callable[[], object]] = {}
         self._table_changed = Signal()
@@ -207,6 +208,7 @@ class DmBlock(Block):
         return f"held by {self.name} ({self.dm_name})"
 
     def woken(self) -> None:
+        self.uevents += 1
         self._table_changed.fire()
         self.kernel.notify()
 
@@ -325,15 +327,10 @@ class FakeDm:
         block.load(table, size_bytes)
         return block.path
 
-    async def devices(self) -> tuple[DmDevice, ...]:
+    async def devices(self, uuids: Collection[str] | None = None) -> tuple[DmDevice, ...]:
         async with self._door.step("dm.devices"):
-            return tuple(
-                [
-                    block.shown()
-                    for block in self._kernel.blocks.values()
-                    if isinstance(block, DmBlock) and block.is_ours
-                ]
-            )
+            ours = [b for b in self._kernel.blocks.values() if isinstance(b, DmBlock) and b.is_ours]
+            return tuple([block.shown() for block in ours if uuids is None or block.uuid in uuids])
 
     async def ensure_linear(
         self, name: str, uuid: str, targets: tuple[LinearTarget, ...], *, public: bool

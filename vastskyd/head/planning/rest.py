@@ -1,0 +1,40 @@
+"""Decides which volumes can change without an event, so that every pass must examine them."""
+
+from collections.abc import Container, Iterator, Mapping
+
+from vastskyd.head.planning.actions import Connect
+from vastskyd.head.planning.assembly import Plan
+from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.model.cluster.pools import PoolCondition
+from vastskyd.model.cluster.records import Transport
+from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.state.desired_state import HeadDesiredState
+from vastskyd.model.state.reported_state import VolumeCondition
+
+
+def not_at_rest(
+    desired: HeadDesiredState,
+    observed: ObservedDevices,
+    plans: Mapping[VolumeId, Plan],
+    silent: Container[NodeId],
+) -> Iterator[str]:
+    """Yields their ids, or those of their extents. Connections to `silent` hosts can wait."""
+    for spec in desired.volumes:
+        actions, status = plans[spec.id].actions, plans[spec.id].status
+        acts = not all(isinstance(each, Connect) and each.server in silent for each in actions)
+        is_active = status is None or status.condition is VolumeCondition.ACTIVE
+        if acts or not is_active or any(each.scrub or each.change for each in spec.segments):
+            yield spec.id
+    yield from (volume for volume in observed.volume_ids() if volume not in plans)
+    yield from (each.volume for each in observed.stale_devices)
+    yield from (volume for (volume, _), each in observed.mirrors.items() if each.copying)
+    yield from (volume for volume, _ in observed.copies)
+    for (volume, _), array in observed.arrays.items():
+        if array.sync_action != "idle" or array.writes_held:
+            yield volume
+    for volume, pool in observed.pools.items():
+        is_writable = pool.status.condition is PoolCondition.WRITABLE
+        if pool.status.recent_bytes or pool.status.unknown or not is_writable:
+            yield volume
+    # Only the NBD driver reports a dead connection.
+    yield from (path.name.extent for path in observed.paths if path.transport is not Transport.NBD)
