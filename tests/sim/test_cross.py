@@ -43,6 +43,7 @@ DEFAULT_SAMPLE = {
     "two-hosts/host-down/label": DONE,
     "two-hosts/host-down/import": DONE,
     "two-hosts/host-down/protect": DONE,
+    "two-hosts/manager-just-restarted/policy": DONE,
     "two-hosts/host-down/update-standby": DONE,
     "two-hosts/manager-just-restarted/promote": DONE,
     "three-hosts/snapshotting/grow": REFUSED,

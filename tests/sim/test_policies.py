@@ -1,6 +1,7 @@
 """Policies give new volumes their settings, and `any` stands for all suitable standby heads."""
 
 import asyncio
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,13 @@ from tests.sim.sharing import TWO_HOSTS
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import CacheMode, Role
-from vastskyd.model.errors import ConflictError, ExistsError, InvalidError, NotFoundError
+from vastskyd.model.errors import (
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    NotFoundError,
+    UnreachableError,
+)
 from vastskyd.model.units import MIB
 
 DAY_S = 86400.0
@@ -174,6 +181,25 @@ async def test_any_includes_a_later_head(cluster: SimCluster) -> None:
     assert not await problems(cluster)
     cluster.world.power_cut("n2")
     await cluster.until("it fails over", 120, lambda: cluster.attached_on("v") == "n3")
+
+
+@pytest.mark.long
+@stores.simulated()
+async def test_any_spreads_volumes_and_raises_no_false_alarm(cluster: SimCluster) -> None:
+    for name in "dacb":
+        await cluster.do(volume(name, copies=3, standby=("any",)))
+        await cluster.attach(name, "n2")
+    cluster.world.kill_daemon("n1")
+    for _ in range(100):
+        await asyncio.sleep(0.1)
+        with suppress(UnreachableError):
+            assert "failover-missing" not in await problems(cluster)
+    cluster.world.power_cut("n2")
+
+    def heads() -> list[str]:
+        return sorted(map(cluster.attached_on, "abcd"))
+
+    await cluster.until("they fail over", 120, lambda: heads() == ["n1", "n1", "n3", "n3"])
 
 
 @pytest.mark.long

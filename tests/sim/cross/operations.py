@@ -18,9 +18,10 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
+from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import CacheMode, Layout, Role, Transport
 from vastskyd.model.errors import BusyError, ConflictError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.units import MIB
 
 
@@ -282,6 +283,17 @@ class Protect(Operation):
     async def completed(self, job: Job | None) -> None:
         with pytest.raises(ConflictError, match="is protected"):
             await self.cluster.ask(requests.DeleteVolume(volume=self.scenario.name))
+
+
+class CloneWithPolicy(Clone):
+    async def prepare(self) -> None:
+        policy = VolumePolicy(name="all", standby=(ANY_HEAD,), protected=True)
+        await self.cluster.ask(requests.CreatePolicy(policy=policy))
+
+    async def completed(self, job: Job | None) -> None:
+        clone = await self.cluster.volume(self._name)
+        assert (clone.standby, clone.protected) == ((ANY_HEAD,), True), clone.policies
+        await super().completed(job)
 
 
 class BackUp(Operation):
@@ -790,6 +802,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "label": Label,
     "import": Import,
     "protect": Protect,
+    "policy": CloneWithPolicy,
     "backup": BackUp,
     "restore": Restore,
     "replace": Replace,
