@@ -20,7 +20,6 @@ from vastskyd.model.units import format_size
 
 if TYPE_CHECKING:
     from vastskyd.backups.target import Target
-    from vastskyd.backups.values import Backup
 
 
 @click.command()
@@ -69,7 +68,7 @@ def extract(
     with show_progress(f"extract {backup.name}") as show:
         target.extract(backup, Path(file), show)
     if as_json:
-        print_json(_view(backup, url))
+        print_json(views.VolumeBackup.of(backup, url))
     else:
         say(f"extracted {backup.name} to {file} ({format_size(backup.size_bytes)})")
 
@@ -91,20 +90,6 @@ def _list(target: "Target", url: str) -> views.VolumeBackupList:
     ]
     read.append(([], target.catalog_damage(url)))
     return views.VolumeBackupList(
-        backups=tuple(_view(each, url) for backups, _ in read for each in backups),
+        backups=tuple(views.VolumeBackup.of(each, url) for backups, _ in read for each in backups),
         unreadable=tuple(each for _, unreadable in read for each in unreadable),
-    )
-
-
-def _view(backup: "Backup", url: str) -> views.VolumeBackup:
-    return views.VolumeBackup(
-        name=backup.name,
-        id=backup.id,
-        target=url,
-        volume=backup.volume,
-        volume_id=backup.volume_id,
-        size_bytes=backup.size_bytes,
-        added_bytes=backup.added_bytes,
-        made_s=backup.made_s,
-        scheduled=backup.scheduled,
     )

@@ -17,7 +17,7 @@ from vastskyd.cli.commands.backup.arguments import (
 from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import print_accepted, send_settings
-from vastskyd.cli.options import RequestOptions, change_options, option, optional_duration_s
+from vastskyd.cli.options import DURATION, RequestOptions, change_options, option
 from vastskyd.cli.output.backup import describe_schedule
 from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.model.api import requests, views
@@ -56,14 +56,13 @@ def _time_of_day(ctx: click.Context, param: click.Parameter, value: str | None) 
 @volumes_argument(required=False)
 @label_option
 @to_option
-@option("--every", "every_s", metavar="TIME", callback=optional_duration_s,
+@option("--every", "every_s", **DURATION,
         help="The interval between backups, such as 6h or 1d; at least 5m.")  # fmt: skip
 @option("--at", field=requests.SetBackupSchedule.at, metavar="'[DAY] HH:MM'", callback=_time_of_day)
 @option("--time-zone", metavar="ZONE", help="The time zone of --at, such as Europe/Berlin.",
         default_text="this host's")  # fmt: skip
 @keep_options
-@option("--full-every", "full_every_s", field=requests.SetBackupSchedule.full_every_s,
-        metavar="TIME", callback=optional_duration_s)  # fmt: skip
+@option("--full-every", "full_every_s", field=requests.SetBackupSchedule.full_every_s, **DURATION)
 @option("--off", is_flag=True,
         help="Remove the schedule, clear the last result and free the base snapshot.")  # fmt: skip
 @change_options

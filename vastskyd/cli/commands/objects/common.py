@@ -10,6 +10,7 @@ from vastskyd.cli.completion import store_names
 from vastskyd.cli.job_wait import job_error, start_job, wait_visibly
 from vastskyd.cli.options import not_empty, option
 from vastskyd.cli.output.objects import note_outage
+from vastskyd.cli.output.text import print_json
 from vastskyd.cli.secrets import file_option, secret_from
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -82,12 +83,15 @@ def wait_for(client: "Client", job: Job, *, as_json: bool) -> None:
 def change_store(
     client: "Client", name: str, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
 ) -> views.StoreView | None:
-    """Runs the request's job, and returns the store without printing anything. After a dry run or
-    with `no_wait`, prints the answer instead and returns None."""
+    """Runs the request's job, and returns the store if it remains to be shown. After a dry run,
+    with `no_wait` or with `as_json`, prints the answer instead and returns None."""
     if request.dry_run or no_wait:
         start_job(client, request, as_json=as_json, no_wait=no_wait)
         return None
     wait_for(client, client.ask(request, requests.JobStarted).job, as_json=as_json)
     store = ask_store(client, name)
     note_outage(store)
+    if as_json and not isinstance(request, requests.NewStore):  # whose answer includes a key
+        print_json(store)
+        return None
     return store

@@ -144,9 +144,7 @@ def reclaim(store: str, options: RequestOptions, no_wait: bool, as_json: bool) -
     request = options.apply(requests.SetStore(store=store, reclaim=True))
     with connect() as client:
         found = change_store(client, store, request, as_json=as_json, no_wait=no_wait)
-    if found is not None and as_json:
-        print_json(found)
-    elif found is not None:
+    if found is not None:
         say(f"object store {found.name} is freeing the space of deleted objects")
 
 
@@ -194,12 +192,8 @@ def change(
     if request == requests.SetStore(store=store):
         raise click.UsageError("name a setting to change")
     with connect() as client:
-        found = change_store(
-            client, store, options.apply(request), as_json=as_json, no_wait=no_wait
-        )
-        if found is not None and as_json:
-            print_json(found)
-        elif found is not None:
+        request = options.apply(request)
+        if found := change_store(client, store, request, as_json=as_json, no_wait=no_wait):
             _show(client, found)
 
 

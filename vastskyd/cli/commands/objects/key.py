@@ -152,7 +152,5 @@ def remove(store: str, name: str, options: RequestOptions, no_wait: bool, as_jso
     request = options.apply(requests.RemoveStoreKey(store=store, name=name))
     with connect() as client:
         found = change_store(client, store, request, as_json=as_json, no_wait=no_wait)
-    if found is not None and as_json:
-        print_json(found)
-    elif found is not None:
+    if found is not None:
         say(f"removed key {name} from object store {found.name}")

@@ -21,8 +21,8 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, start_job
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
 from vastskyd.cli.output.objects import contents, show_parts
-from vastskyd.cli.output.text import print_json, require_terminal, say
-from vastskyd.model.api import requests, views
+from vastskyd.cli.output.text import require_terminal, say
+from vastskyd.model.api import requests
 from vastskyd.model.cluster.stores import SET_ID_MAX, WEIGHT_DEFAULT, WEIGHT_MAX
 from vastskyd.model.errors import VastskyError
 
@@ -91,10 +91,9 @@ def add(
         store=store, size_bytes=size, weight=weight, copies=copies, thin=thin, **heads
     )
     with connect() as client:
-        found = change_store(
-            client, store, options.apply(request), as_json=as_json, no_wait=no_wait
-        )
-        _report(client, found, as_json=as_json)
+        request = options.apply(request)
+        if found := change_store(client, store, request, as_json=as_json, no_wait=no_wait):
+            show_parts(found, ask_statistics(client, found))
 
 
 @sets.command()
@@ -118,8 +117,8 @@ def weight(
     """
     request = options.apply(requests.SetStoreWeight(store=store, set_id=set_id, weight=weight))
     with connect() as client:
-        found = change_store(client, store, request, as_json=as_json, no_wait=no_wait)
-        _report(client, found, as_json=as_json)
+        if found := change_store(client, store, request, as_json=as_json, no_wait=no_wait):
+            show_parts(found, ask_statistics(client, found))
 
 
 def _say_loss(client: "Client", store: str, set_id: int) -> None:
@@ -130,13 +129,6 @@ def _say_loss(client: "Client", store: str, set_id: int) -> None:
     files = f"{count} files ({size})" if count else "all files"
     loss = "objects without a copy in another set are lost"
     say(f"--force moves no file: {files} of set {set_id} are given up, and {loss}", err=True)
-
-
-def _report(client: "Client", store: views.StoreView | None, *, as_json: bool) -> None:
-    if store is not None and as_json:
-        print_json(store)
-    elif store is not None:
-        show_parts(store, ask_statistics(client, store))
 
 
 @sets.command()

@@ -8,7 +8,7 @@ from vastskyd.cli.commands.objects.common import change_store, store_argument
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import RequestOptions, job_options, not_empty, option
 from vastskyd.cli.output.objects import spread_properties
-from vastskyd.cli.output.text import print_json, print_properties, say
+from vastskyd.cli.output.text import print_properties, say
 from vastskyd.model.api import requests
 
 _TIME_MAX_S = 2**33
@@ -77,9 +77,7 @@ def spread(
         found = change_store(
             client, store, options.apply(request), as_json=as_json, no_wait=no_wait
         )
-    if found is not None and as_json:
-        print_json(found)
-    elif found is not None and found.spread is None:
+    if found is not None and found.spread is None:
         say(f"the SpreadOSD API of object store {found.name} is off")
     elif found is not None:
         print_properties(spread_properties(found.spread))

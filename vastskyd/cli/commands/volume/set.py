@@ -13,12 +13,12 @@ from vastskyd.cli.completion import class_names, standby_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings, send_settings, start_job
 from vastskyd.cli.options import (
+    DURATION,
     RequestOptions,
     choice,
     job_options,
     not_empty,
     option,
-    optional_duration_s,
 )
 from vastskyd.cli.validation import validate
 from vastskyd.model.api import requests
@@ -54,8 +54,7 @@ _UNKNOWN = ("the running vastskyd does not understand", "there is no request", "
 @option("--for-guest/--no-for-guest", field=requests.SetForGuest.for_guest, default=None)
 @option("--shared/--no-shared", field=requests.SetShared.shared, default=None)
 @option("--protect/--no-protect", "protected", field=requests.SetProtected.protected, default=None)
-@option("--snapshot-every", "every_s", field=requests.SetSnapshotSchedule.every_s,
-        callback=optional_duration_s, metavar="TIME")  # fmt: skip
+@option("--snapshot-every", "every_s", field=requests.SetSnapshotSchedule.every_s, **DURATION)
 @option("--keep", field=requests.SetSnapshotSchedule.keep, metavar="N",
         type=click.IntRange(1, SNAPSHOTS_MAX // 2),
         default_text=f"unchanged, initially {requests.SNAPSHOTS_KEPT}")  # fmt: skip

@@ -80,16 +80,6 @@ def _work(context: PlanningContext, request: ListBackups) -> Work:
 def _view(context: PlanningContext, target: str, backup: FoundBackup) -> VolumeBackup:
     plan = results_of(context, backup.volume_id, target)
     verified_s = 0.0 if plan.damage or plan.mismatched == backup.name else plan.verified_s
-    return VolumeBackup(
-        name=backup.name,
-        id=backup.id,
-        target=target,
-        volume=backup.volume,
-        volume_id=backup.volume_id,
-        size_bytes=backup.size_bytes,
-        added_bytes=backup.added_bytes,
-        made_s=backup.made_s,
-        scheduled=backup.scheduled,
-        verified_s=verified_s if verified_s >= backup.made_s else 0.0,
-        suspect=backup.made_s < plan.suspect_s,
-    )
+    verified_s = verified_s if verified_s >= backup.made_s else 0.0
+    suspect = backup.made_s < plan.suspect_s
+    return VolumeBackup.of(backup, target, verified_s=verified_s, suspect=suspect)

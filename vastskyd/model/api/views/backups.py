@@ -1,7 +1,9 @@
 """Defines the views of backup targets, of the backups on them, and of a volume's backup status."""
 
 from collections.abc import Mapping
-from typing import ClassVar
+from typing import Any, ClassVar
+
+from msgspec.structs import fields
 
 from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.record import Duration, PointInTime, Record
@@ -83,6 +85,12 @@ class VolumeBackup(Record):
     """When this cluster last verified all of its data; 0 if never."""
     suspect: bool = False
     """Whether it may have wrong data, because a scrub or comparison has found differences since."""
+
+    @classmethod
+    def of(cls, backup: Record, target: str, **more: Any) -> "VolumeBackup":
+        """Returns the view of a backup that has the other required members."""
+        names = (each.name for each in fields(cls) if each.required and each.name != "target")
+        return cls(target=target, **{name: getattr(backup, name) for name in names}, **more)
 
 
 class VolumeBackupList(Record):
