@@ -2,13 +2,16 @@
 
 import json
 import shlex
+import subprocess
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.cli.conftest import runner
 from tests.requirements import require_program
+from tests.tiers import long_except
 from vastskyd.cli.main import main
 from vastskyd.simulator.live.session import Session, open_session
 
@@ -23,6 +26,7 @@ volume detach data
 volume create data 16M --attach --if-not-exists
 cluster set --default-copies 3
 disk set HOST1-1 --class Cold
+cluster key create --if-not-exists
 node set host1 --rack a""".splitlines()
 MORE = f"""\
 volume create --attach data 16M --if-not-exists
@@ -55,6 +59,8 @@ objects delete media --yes --if-exists
 backup target add nas /mnt/nas --generate-password --if-not-exists
 backup create data --idempotency-key k
 backup restore data restored --if-not-exists
+backup restore data standby --standby --if-not-exists
+volume promote standby restored --if-standby
 backup schedule data --every 1w --at 02:00:00
 backup schedule data --at 'Sun 03:00:00'
 backup schedule data --off
@@ -94,8 +100,50 @@ def test_defaults_dry_runs_and_events(session: Session) -> None:
     assert ctl(session, "events --since 2999-01-01") == {"events": []}
     assert ctl(session, "cluster init --name demo --if-not-exists") == {"changed": False}
     ctl(session, "volume create a 8M")
+    assert not ctl(session, "cluster rebalance")["changed"]
     ctl(session, "volume create b 8M --copies 2")
     assert [each["copies"] for each in ctl(session, "volume list")["volumes"]] == [3, 2]
+
+
+def test_only_a_new_key_is_a_change(session: Session, tmp_path: Path) -> None:
+    (path := tmp_path / "key").write_text(ctl(session, "cluster key create")["key"])
+    loads = [ctl(session, f"cluster key load --key-file {path}")["changed"] for _ in range(2)]
+    assert loads == [True, False]
+    with path.open("w") as truncated:
+        command = ["vastskyctl", "cluster", "key", "create", "--if-not-exists"]
+        done = subprocess.run(command, env=session.environment, stdout=truncated, check=False)
+    assert done.returncode == 4
+
+
+@pytest.mark.parametrize(
+    "create", long_except(["create data 8M", "clone source data --wait"], "create data 8M")
+)
+def test_a_repeated_creation_attaches_but_never_moves(session: Session, create: str) -> None:
+    ctl(session, "volume create source 8M")
+    ctl(session, f"volume {create}")
+    line = f"volume {create} --if-not-exists --attach"
+    steps = ("host3 --dry-run", "host2", "host3 --dry-run", "host3")
+    assert [ctl(session, f"{line} {each}")["changed"] for each in steps] == [True] * 2 + [False] * 2
+    session.host.do(lambda cluster: cluster.world.power_cut("host2"))
+    assert not ctl(session, f"{line} host3")["changed"]
+    assert ctl(session, "volume show data")["head"] == "host2"
+
+
+def test_a_volume_of_another_kind_is_not_excused(session: Session) -> None:
+    ctl(session, "volume create data 8M")
+    ctl(session, "backup target add nas /mnt/nas --generate-password")
+    ctl(session, "backup create data")
+    ctl(session, "backup restore data standby --standby")
+    for line in (
+        "volume create standby 8M",
+        "volume clone data standby",
+        "backup restore data standby",
+        "backup restore data data --standby",
+    ):
+        assert ctl(session, f"{line} --if-not-exists", 4)["error"]["code"] == "Exists"
+    promotions = [ctl(session, "volume promote standby --if-standby") for _ in range(2)]
+    assert [each["changed"] for each in promotions] == [True, False]
+    ctl(session, "volume promote typo --if-standby", 3)
 
 
 def test_other_errors_are_not_excused(session: Session) -> None:

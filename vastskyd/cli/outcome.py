@@ -10,6 +10,7 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ExistsError, NotFoundError, VastskyError
 from vastskyd.model.record import Record
 
+E = TypeVar("E", bound=VastskyError)
 R = TypeVar("R", bound=Record)
 
 
@@ -39,11 +40,15 @@ def outcome() -> Outcome:
     return Outcome() if ctx is None else ctx.find_root().ensure_object(Outcome)
 
 
+def excused(error: E) -> E:
+    """Returns the error, with which the command then succeeds."""
+    outcome().excused.append(error)
+    return error
+
+
 def absent(error: NotFoundError) -> NotFoundError:
     """Returns the error, which --if-exists then excuses."""
-    if outcome().if_exists:
-        outcome().excused.append(error)
-    return error
+    return excused(error) if outcome().if_exists else error
 
 
 def observe(client: Asker, request: Record, result: Record | VastskyError) -> None:
@@ -53,7 +58,7 @@ def observe(client: Asker, request: Record, result: Record | VastskyError) -> No
     elif isinstance(result, ExistsError) and outcome().if_not_exists:
         with suppress(NotFoundError):
             if _exists(client, request):
-                outcome().excused.append(result)
+                excused(result)
     elif isinstance(result, Record) and isinstance(request, _CHANGES):
         is_dry_run = click.get_current_context().params.get("dry_run")
         if is_dry_run or not getattr(request, "dry_run", False):
@@ -69,6 +74,10 @@ def _exists(client: Asker, request: Record) -> bool:
     match request:
         case requests.CreateShare(name=name) | requests.ShareVolume(volume=name):
             client.ask(requests.ListShares(share=name), views.ShareList)
+        case requests.CreateVolume() | requests.CloneVolume() | requests.RestoreBackup():
+            (old,) = client.ask(requests.ListVolumes(volume=request.name), views.VolumeList).volumes
+            wants_standby = bool(getattr(request, "every_s", 0))
+            return not old.deleting and (old.origin is not None) == wants_standby
         case requests.NewStore(name=name):
             client.ask(requests.ListStores(store=name), views.StoreList)
         case requests.AddStoreKey(store=store, name=name):

@@ -25,7 +25,7 @@ from vastskyd.model.api.requests import (
     Token,
 )
 from vastskyd.model.api.views import ServedAt
-from vastskyd.model.cluster.jobs import KINDS, Job, JobState, Trait
+from vastskyd.model.cluster.jobs import KINDS, Job, JobKind, JobState, Trait
 from vastskyd.model.cluster.manager_records import Remembered
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import JobId, NodeId
@@ -55,7 +55,9 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
     if isinstance(answer, JobStarted) and answer.job.id not in jobs:
         answer = JobStarted(job=msgspec.structs.replace(answer.job, started_by=user))
         records.put(answer.job)
-        if answer.job.state is not JobState.RUNNING or Trait.WAITS in KINDS[answer.job.kind].traits:
+        is_idle = answer.job.kind is JobKind.REBALANCE and not answer.job.total_bytes
+        only_waits = is_idle or Trait.WAITS in KINDS[answer.job.kind].traits
+        if only_waits or answer.job.state is not JobState.RUNNING:
             changed.discard("jobs")
     if isinstance(answer, Done | JobStarted | ServedAt):
         answer = msgspec.structs.replace(answer, changed=bool(changed))

@@ -27,7 +27,7 @@ from vastskyd.cli.options import (
     parse_roles,
     yes_option,
 )
-from vastskyd.cli.outcome import outcome
+from vastskyd.cli.outcome import excused, outcome
 from vastskyd.cli.output.text import print_json, require_terminal, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
@@ -357,8 +357,7 @@ def _skip_member(client: "Client", is_wanted: Callable[[views.LocalView], bool])
     if outcome().if_not_exists:
         here = client.ask(requests.ShowLocal(), views.LocalView)
         if here.node and is_wanted(here):
-            outcome().excused.append(ExistsError(f"this host is in {here.cluster_name} already"))
-            raise outcome().excused[-1]
+            raise excused(ExistsError(f"this host is in {here.cluster_name} already"))
 
 
 def _print_next_steps(addresses: tuple[str, ...], *, single: bool) -> None:

@@ -4,11 +4,13 @@ import os
 import stat
 import sys
 from contextlib import suppress
+from functools import partial
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request
 from vastskyd.cli.options import json_option, option
+from vastskyd.cli.outcome import excused, outcome
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.secrets import CommandWithSecret, file_option, secret_from
 from vastskyd.model.api import requests, views
@@ -23,8 +25,10 @@ def key() -> None:
 
 @key.command()
 @option("--replace", field=requests.SetKey.replace, is_flag=True)
+@option("--if-not-exists", is_flag=True,
+        help="Succeed if the cluster has a key, unless the output goes to a file.")  # fmt: skip
 @json_option
-def create(replace: bool, as_json: bool) -> None:
+def create(replace: bool, if_not_exists: bool, as_json: bool) -> None:
     """Create the cluster's key for encrypted volumes, and print it.
 
     The key is printed only once, and is not stored. Keep a copy outside the cluster: without it,
@@ -41,11 +45,13 @@ def create(replace: bool, as_json: bool) -> None:
     with connect() as client:
         present = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus).key_id
         if present and not replace:
-            raise ConflictError(
+            error = ConflictError(
                 f"the cluster already has key {present}",
                 hint="load it with `vastskyctl cluster key load`, or use --replace to give new"
                 " volumes another key",
             )
+            # The shell may just have truncated the only copy of the key.
+            raise excused(error) if if_not_exists and not _is_file() else error
         check_request(client, request)
         _print(views.NewKey(key=text, key_id=request.key_id), as_json=as_json)
         client.ask(request, requests.Done)
@@ -100,7 +106,11 @@ def load(key_file: str | None, replace: bool, as_json: bool) -> None:
     text = secret_from(key_file, "key")
     id_of_key(text)
     with connect() as client:
+        chosen = partial(client.ask, requests.ShowStatus(brief=True), views.ClusterStatus)
+        before, nodes = chosen().key_id, client.ask(requests.ListNodes(), views.NodeList).nodes
         loaded = client.ask(requests.LoadKey(key=text, replace=replace), views.LoadedKey)
+        had_it = any(node.id == loaded.node and loaded.key_id in node.key_ids for node in nodes)
+        outcome().changed = not had_it or chosen().key_id != before
     if as_json:
         print_json(loaded)
     else:

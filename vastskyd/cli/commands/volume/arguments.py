@@ -116,14 +116,19 @@ attach_option = option(
 
 
 @contextmanager
-def or_attach(client: "Client", name: str, head: str | None, *, as_json: bool) -> Iterator[None]:
-    """Attaches a volume whose creation --if-not-exists skips: an earlier run may not have."""
+def or_attach(
+    client: "Client", name: str, head: str | None, *, as_json: bool, dry_run: bool
+) -> Iterator[None]:
+    """Attaches a volume whose creation --if-not-exists skips, unless it has another head."""
     try:
         yield
     except ExistsError as error:
-        if head and error in outcome().excused:
-            request = requests.AttachVolume(volume=name, head=NodeId(head))
-            run_in_sequence(client, [request], as_json=as_json)
+        if head and error in outcome().excused and ask_volume(client, name).head in ("", head):
+            request = requests.AttachVolume(volume=name, head=NodeId(head), dry_run=dry_run)
+            if dry_run:
+                client.ask(request, requests.Done)
+            else:
+                run_in_sequence(client, [request], as_json=as_json)
         raise
 
 
@@ -143,12 +148,12 @@ def create_and_attach(
         check_head(client, head, status.key_id)
     elif head:
         check_head(client, head, "")
-    if not head or options.dry_run:
-        start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
-        return
     then = options.apply(requests.AttachVolume(volume=request.name, head=head), "attach")
-    with or_attach(client, request.name, head, as_json=as_json):
-        run_in_sequence(client, (options.apply(request), then), as_json=as_json)
+    with or_attach(client, request.name, head, as_json=as_json, dry_run=options.dry_run):
+        if not head or options.dry_run:
+            start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+        else:
+            run_in_sequence(client, (options.apply(request), then), as_json=as_json)
 
 
 def this_head(client: "Client") -> NodeId:

@@ -101,10 +101,10 @@ def clone(
         head = this_head(client) if attach == HERE else attach
         if head:
             check_head(client, head, ask_volume(client, volume).key_id)
-        if options.dry_run or no_wait:
-            start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
-            return
-        with or_attach(client, new, head, as_json=as_json):
+        with or_attach(client, new, head, as_json=as_json, dry_run=options.dry_run):
+            if options.dry_run or no_wait:
+                start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+                return
             jobs = [client.ask(options.apply(request), requests.JobStarted).job]
         try:
             pending = _PendingSnapshot(client, jobs[0].subject)

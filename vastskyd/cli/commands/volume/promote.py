@@ -2,22 +2,26 @@
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import names_argument
+from vastskyd.cli.commands.volume.arguments import ask_volume, names_argument
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_jobs
 from vastskyd.cli.options import RequestOptions, job_options, option
+from vastskyd.cli.outcome import excused
 from vastskyd.model.api import requests
+from vastskyd.model.errors import ConflictError
 
 
 @click.command()
 @names_argument
 @option("--force", field=requests.PromoteVolume.force, is_flag=True)
 @option("--no-update", field=requests.PromoteVolume.no_update, is_flag=True)
+@option("--if-standby", is_flag=True, help="Skip volumes that are not standby volumes.")
 @job_options
 def promote(
     names: tuple[str, ...],
     force: bool,
     no_update: bool,
+    if_standby: bool,
     options: RequestOptions,
     no_wait: bool,
     as_json: bool,
@@ -38,4 +42,11 @@ def promote(
         for name in names
     }
     with connect() as client:
-        start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
+        left = {
+            name: request
+            for name, request in options.apply_each(changes).items()
+            if not if_standby or ask_volume(client, name).origin
+        }
+        if not left:
+            raise excused(ConflictError(f"no standby volume among {', '.join(names)}"))
+        start_jobs(client, left, as_json=as_json, no_wait=no_wait, always_list=len(changes) > 1)
