@@ -2,17 +2,20 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from unittest.mock import Mock
 
 import pytest
 
 from tests.sim.by_hand import Stack
+from vastskyd.head import shutdown
 from vastskyd.head.shutdown import AT_MOST_S, GENTLY_S, HeadShutdown
 from vastskyd.model.device_names import is_abandoned
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.md import MemberState
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.blocks import PowerLostError
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, FakeDm
 from vastskyd.simulator.world import World
 
 USER = "opened by tail (pid 9)"
@@ -63,6 +66,25 @@ def test_idle_volume_is_stopped_and_returns_in_sync() -> None:
         await host.stack.assemble(1, 2)
         (array,) = await host.kernel.md.arrays()
         assert set(array.members.values()) == {MemberState.IN_SYNC}
+
+    sim(body)
+
+
+def test_a_slow_removal_is_not_forced_while_it_advances(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As on a head with hundreds of volumes."""
+    remove = FakeDm.remove
+
+    async def slowly(dm: FakeDm, name: str) -> None:
+        await asyncio.sleep(0.6 * GENTLY_S)
+        await remove(dm, name)
+
+    async def body(host: Host) -> None:
+        monkeypatch.setattr(FakeDm, "remove", slowly)
+        monkeypatch.setattr(shutdown, "next_actions", plan := Mock(wraps=shutdown.next_actions))
+        with suppress(TimeoutError):
+            await asyncio.wait_for(host.let_go(), 2 * GENTLY_S)
+        assert len(host.names()) < 4
+        assert not any(call.kwargs["forced"] for call in plan.call_args_list)
 
     sim(body)
 

@@ -55,6 +55,7 @@ class HeadShutdown:
         self._busy: dict[VolumeId | UseName, asyncio.Task[None]] = {}
         self._stops: dict[VolumeId, asyncio.Task[bool]] = {}
         self._servers: tuple[str, ...] = ()
+        self._devices, self._gently_s = 0, GENTLY_S
 
     async def run(self) -> None:
         """Removes volumes until none is left to wait for, or AT_MOST_S have passed."""
@@ -93,13 +94,17 @@ class HeadShutdown:
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.error("%s", as_vastsky_error("list the volumes' devices", raised).message)
             return True
+        devices = len(observed.volumes) + len(observed.arrays) + len(observed.legs)
+        if devices < self._devices and after_s <= self._gently_s:  # many volumes take longer
+            self._gently_s = min(after_s + GENTLY_S, AT_MOST_S - GENTLY_S)
+        self._devices, forced = devices, after_s > self._gently_s
         self._busy = {volume: task for volume, task in self._busy.items() if not task.done()}
         waiting = bool(self._busy or stopping)
-        waiting |= await self._stop_sharing(observed, forced=after_s > GENTLY_S)
+        waiting |= await self._stop_sharing(observed, forced=forced)
         for volume in observed.volume_ids():
-            if volume in stopping and after_s <= GENTLY_S:
+            if volume in stopping and not forced:
                 continue
-            actions = next_actions(volume, observed, forced=after_s > GENTLY_S)
+            actions = next_actions(volume, observed, forced=forced)
             waiting |= bool(actions)
             if actions and volume not in self._busy:
                 self._busy[volume] = asyncio.create_task(self._act(volume, actions))

@@ -459,9 +459,7 @@ class FakeDm:
 
     async def replace_with_error(self, name: str) -> None:
         async with self._door.step("dm.replace_with_error"):
-            block = self._named(name)
-            if block is None:
-                raise NotFoundError(f"there is no device {name}")
+            block = self._present(name)
             await self._local_io_done(block)
             if BaseName.parse(block.uuid) is not None:
                 work, key = block.suspend(), f"dm:{name}"
@@ -500,9 +498,7 @@ class FakeDm:
 
     async def end_writers(self, name: str) -> tuple[str, ...]:
         async with self._door.step("dm.end_writers"):
-            block = self._named(name)
-            if block is None:
-                raise NotFoundError(f"there is no device {name}")
+            block = self._present(name)
             killed: list[str] = []
             for each in self._with_holders(block):
                 killed += each.programs
