@@ -104,11 +104,11 @@ def test_nothing_changes(session: Session, monkeypatch: pytest.MonkeyPatch) -> N
     backup = ctl(session, "backup list").stdout.splitlines()[1].split()[0]
     sent, execute = [], Manager._execute_change
 
-    async def only_dry_runs(manager: Manager, request: ChangeRequest, deadline_s: float) -> object:
+    async def only_dry_runs(manager: Manager, request: ChangeRequest, may_wait: bool) -> object:
         if isinstance(request, SetVolume):  # as a manager of 0.5.0
             raise InvalidError("unknown request 'set_volume'")
         if request.dry_run:
-            return await execute(manager, request, deadline_s)
+            return await execute(manager, request, may_wait)
         sent.append(request)
         raise FailedError("this is not a dry run")
 

@@ -83,7 +83,12 @@ class World:
                 area_end_bytes=63 * MIB,
             )
         self.context = PlanningContext(
-            transaction, NodeStatuses(), Policy(), 0.0, 0.0, lambda digits: "0" * digits
+            transaction,
+            NodeStatuses(),
+            policy=Policy(),
+            wall_s=0.0,
+            monotonic_s=0.0,
+            new_token=lambda digits: "0" * digits,
         )
         legs = tuple(self.new_leg(LegState.IN_SYNC) for _ in range(self.copies))
         segment = Segment(index=0, length_bytes=DATA, legs=legs, initialised=True)

@@ -143,8 +143,8 @@ def new_context(state: ClusterState, node_status: NodeStatuses) -> PlanningConte
     """Returns the context for a pass. All nodes that are online have just answered a ping."""
     tokens: Iterator[int] = itertools.count(1000)
     return PlanningContext(
-        Transaction(state), node_status, Policy(), 0.0, 0.0,
-        lambda digits: f"{next(tokens):0{digits}x}",
+        Transaction(state), node_status, policy=Policy(), wall_s=0.0, monotonic_s=0.0,
+        new_token=lambda digits: f"{next(tokens):0{digits}x}",
         answered={node: 0.0 for node, known in node_status.items() if known.online},
         job_types=JOB_TYPES,
     )  # fmt: skip

@@ -55,7 +55,12 @@ def context() -> PlanningContext:
     transaction.put(Node(id=MANAGER, roles=(), addresses=(), port=8884, export_port=FIRST))
     node_status = NodeStatuses({MANAGER: NodeStatus(online=True)})
     return PlanningContext(
-        transaction, node_status, Policy(), NOW_S, 0.0, lambda digits: "0" * digits
+        transaction,
+        node_status,
+        policy=Policy(),
+        wall_s=NOW_S,
+        monotonic_s=0.0,
+        new_token=lambda digits: "0" * digits,
     )
 
 
@@ -186,7 +191,12 @@ def test_token_expiry_uses_and_shows_the_managers_clock(context: PlanningContext
         csr_pem="1",
     )  # fmt: skip
     late = PlanningContext(
-        context.records, context.node_status, Policy(), NOW_S + 61, 0.0, context.new_token
+        context.records,
+        context.node_status,
+        policy=Policy(),
+        wall_s=NOW_S + 61,
+        monotonic_s=0.0,
+        new_token=context.new_token,
     )
     with pytest.raises(DeniedError, match=r"04:41:00 UTC; the manager's clock shows .*04:41:01"):
         join(late, NoIssuer(), request)

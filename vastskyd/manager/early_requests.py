@@ -1,9 +1,11 @@
-"""Delays the requests that arrive before the hosts' first reports (state/first_reports.py)."""
+"""Delays the requests that arrive before the hosts' first reports (state/first_reports.py), and
+those whose command raises NotYetError."""
 
 import contextlib
 from collections.abc import Awaitable, Callable
 
 from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.manager.state.context import NotYetError
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, NoSpaceError, RefusedError
 from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates
@@ -12,8 +14,8 @@ from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
 
 # Less than the default timeout of D-Bus clients, which is 25 s.
-WAIT_MAX_S = 20.0
-PAUSE_S = 0.1
+_WAIT_MAX_S = 20.0
+_PAUSE_S = 0.1
 
 _PLANNING = (requests.ChangeRequest, requests.ExplainPlacement, requests.PlanRebalance)
 # These place no data, and a host that is down must not delay them.
@@ -36,20 +38,23 @@ _URGENT = (
 )
 
 
-async def answer_after_reports(
+async def answer_when_ready(
     request: Record,
-    answer: Callable[[Record], Awaitable[Record]],
+    answer: Callable[[Record, bool], Awaitable[Record]],
     is_early: Callable[[], bool],
     clock: Clock,
-    deadline_s: float,
     records: ClusterState,
 ) -> Record:
     """Answers when `is_early` is false. Queries and urgent changes wait only if refused, but no
-    query shows the restarts that an automatic change of managers causes."""
+    query shows the restarts that an automatic change of managers causes. `answer` is told whether
+    it may wait."""
     hides = any(each.auto_managers and each.new_managers for each in records.cluster.values())
-    while is_early() and clock.monotonic_s() < deadline_s:
-        if isinstance(request, _URGENT) or not (hides or isinstance(request, _PLANNING)):
-            with contextlib.suppress(ConflictError, NoSpaceError, RefusedError):
-                return await answer(request)
-        await clock.sleep(PAUSE_S)
-    return await answer(request)
+    may_be_early = isinstance(request, _URGENT) or not (hides or isinstance(request, _PLANNING))
+    deadline_s = clock.monotonic_s() + _WAIT_MAX_S
+    while clock.monotonic_s() < deadline_s:
+        refusals = (ConflictError, NoSpaceError, RefusedError) if is_early() else ()
+        if may_be_early or not refusals:
+            with contextlib.suppress(NotYetError, *refusals):
+                return await answer(request, True)
+        await clock.sleep(_PAUSE_S)
+    return await answer(request, False)

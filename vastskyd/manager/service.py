@@ -25,14 +25,13 @@ from vastskyd.manager.derived import views
 from vastskyd.manager.derived.job_progress import with_obstacle, with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
 from vastskyd.manager.derived.queries import QUERIES
-from vastskyd.manager.early_requests import PAUSE_S, WAIT_MAX_S, answer_after_reports
+from vastskyd.manager.early_requests import answer_when_ready
 from vastskyd.manager.event_log import log_event
 from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
 from vastskyd.manager.record_store import RecordStore
-from vastskyd.manager.rules.deletion import is_early_deletion
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
 from vastskyd.manager.rules.rest import RestJudge
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
@@ -449,17 +448,16 @@ class Manager:
 
     async def execute(self, request: Record) -> Record:
         """Executes any request of ADMIN_REQUESTS."""
-        deadline_s = self._clock.monotonic_s() + WAIT_MAX_S
-        answer, clock, state = partial(self._execute, deadline_s), self._clock, self._state
-        return await answer_after_reports(request, answer, self._is_early, clock, deadline_s, state)
+        answer = self._execute
+        return await answer_when_ready(request, answer, self._is_early, self._clock, self._state)
 
     def _is_early(self) -> bool:
         return bool(self._awaited) and not (self._changes.has_ended or self._store.error)
 
-    async def _execute(self, deadline_s: float, request: Record) -> Record:
+    async def _execute(self, request: Record, may_wait: bool) -> Record:
         try:
             if isinstance(request, requests.ChangeRequest):
-                return await self._execute_change(request, deadline_s)
+                return await self._execute_change(request, may_wait)
             return await self._answer(request)
         except UnreachableError as error:
             if isinstance(error, EndedError) or self._store.error:
@@ -483,18 +481,13 @@ class Manager:
                 return await self._statistics.show(self._state, request)
         raise InvalidError(f"the manager does not handle {peer_requests.method_of(type(request))}")
 
-    async def _execute_change(self, request: requests.ChangeRequest, deadline_s: float) -> Record:
+    async def _execute_change(self, request: requests.ChangeRequest, may_wait: bool) -> Record:
         if request.dry_run:
             context = self._context()
             return without_effect(with_obstacle(context, execute(context, self._issuer, request)))
-
-        def change(context: PlanningContext) -> Record | None:
-            if self._clock.monotonic_s() < deadline_s and is_early_deletion(context, request):
-                return None
-            return execute(context, self._issuer, request)
-
-        while (answer := await self._change(change)) is None:
-            await self._clock.sleep(PAUSE_S)
+        answer = await self._change(
+            lambda context: execute(replace(context, may_wait=may_wait), self._issuer, request)
+        )
         if isinstance(answer, requests.JobStarted):
             return replace(answer, job=with_progress(self._context(), answer.job))
         return answer

@@ -17,7 +17,7 @@ from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
-from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
@@ -121,6 +121,8 @@ def _requested_volume(context: PlanningContext, request: CreateVolume) -> Volume
 def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
     volume = context.records.volume(request.volume)
     deletion.check_deletion(context, volume)
+    if context.may_wait and deletion.has_former_clones(context, volume):
+        raise NotYetError
     attachment = volume.user_attachment()
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         raise BusyError(

@@ -3,7 +3,6 @@
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.api.requests import ChangeRequest, DeleteVolume
 from vastskyd.model.cluster.jobs import JobKind, JobState, Trait, kinds_with
 from vastskyd.model.cluster.pools import StepKind
 from vastskyd.model.cluster.records import Severity, Volume
@@ -18,14 +17,11 @@ def delete_detached(context: PlanningContext, volume: Volume) -> None:
     context.event(Severity.INFO, "volume-deleted", volume.id, f"volume {volume.name} is deleted")
 
 
-def is_early_deletion(context: PlanningContext, request: ChangeRequest) -> bool:
-    """Returns whether the request would fence a head that may still export the devices of a
+def has_former_clones(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether a deletion would fence a head that may still export the devices of a
     volume's former clones. The head would kill that export server, which also serves other volumes.
     """
-    if not isinstance(request, DeleteVolume):
-        return False
-    volume = context.records.find_volume(request.volume)
-    if volume is None or volume.pool is None or volume.attachment is None:
+    if volume.pool is None or volume.attachment is None:
         return False
     pool, head, volumes = volume.pool, volume.attachment.head, context.records.volumes
     if volume.user_attachment() or any(each.clone in volumes for each in pool.clones):

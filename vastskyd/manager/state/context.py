@@ -1,25 +1,23 @@
 """Holds what one reconciliation pass reads and changes."""
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+# ruff: noqa: RUF012  # msgspec copies the empty defaults of a struct
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec
 
-from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX, Transaction
+from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.extension import Extension, JobType
-from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
-from vastskyd.manager.state.space.free_spaces import FreeSpaces, UsableSpaces, location
+from vastskyd.manager.state.space.free_spaces import SpaceContext
 from vastskyd.manager.state.space.placement import (
-    FreeSpace,
-    Location,
     PlacedExtent,
     PlacementPolicy,
 )
 from vastskyd.manager.state.work_history import WorkHistory
 from vastskyd.model.clone_sources import source_volume
-from vastskyd.model.cluster.disks import EVACUATING, Disk, DiskState, Extent, ExtentState
+from vastskyd.model.cluster.disks import EVACUATING, Disk, Extent, ExtentState
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.keys import header_bytes
@@ -43,8 +41,12 @@ from vastskyd.model.errors import (
     NotFoundError,
     VastskyError,
 )
-from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId, JobId, NodeId, VolumeId
+from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.ranges import difference
+
+
+class NotYetError(Exception):
+    """A command would do better to wait, and is repeated shortly."""
 
 
 class Policy(msgspec.Struct, frozen=True):
@@ -79,9 +81,6 @@ SILENT_S = 5.0
 # removed. The time is long enough for nodes to connect to a manager that has just started.
 DEAD_S = 30.0
 
-# How many of the emptiest nodes in each rack are candidates for a new volume.
-_NODES_OF_RACK = 2
-
 _STARTED_AT_ONCE = 32
 
 
@@ -89,7 +88,7 @@ def _without_keys(order: CertificateOrder) -> KeyPair:
     raise FailedError("no certificates can be issued now")
 
 
-class PlanningContext(msgspec.Struct, frozen=True):
+class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     """Holds the records, statuses and clocks of one reconciliation pass.
 
     `records` is the transaction that the rules change. `wall_s` is for display, and `monotonic_s`
@@ -102,14 +101,13 @@ class PlanningContext(msgspec.Struct, frozen=True):
     `answered` holds the time of each node's last ping reply, and `unanswered` the time of the first
     ping without a reply. Rules add to `to_ping` the nodes that must reply before they can decide.
     `networks_down` maps each unreachable (node, network index) to the time of its failure.
-    `duplicates` is that of `Peers`. A command adds to `warnings` what its user should know.
+    `duplicates` is that of `Peers`. A command adds to `warnings` what its user should know, and
+    may raise NotYetError while `may_wait` is set.
 
     `pending` selects the volumes to examine; by default, all. `started` holds the lost legs and
     volumes whose repair began in this pass. The remaining fields are caches.
     """
 
-    records: Transaction
-    node_status: NodeStatuses
     policy: Policy
     wall_s: float
     monotonic_s: float
@@ -123,7 +121,6 @@ class PlanningContext(msgspec.Struct, frozen=True):
     unanswered: Mapping[NodeId, float] = {}
     to_ping: set[NodeId] = set()
     pending: PendingVolumes = msgspec.field(default_factory=PendingVolumes)
-    spaces: FreeSpaces = msgspec.field(default_factory=FreeSpaces)
     balancing: Balancing = msgspec.field(default_factory=Balancing)
     history: WorkHistory = msgspec.field(default_factory=WorkHistory)
     networks_down: Mapping[tuple[NodeId, int], float] = {}
@@ -131,8 +128,7 @@ class PlanningContext(msgspec.Struct, frozen=True):
     warnings: list[str] = []
     new_volumes: list[VolumeId] = []  # those that have yet to get the settings of policies
     started: set[str] = set()
-    usable_disks: dict[frozenset[DiskId], list[DiskId]] = {}
-    most_free: dict[tuple[frozenset[DiskId], int], int] = {}
+    may_wait: bool = False
 
     def volumes(self) -> list[Volume]:
         """Returns the volumes to examine in this pass.
@@ -311,30 +307,6 @@ class PlanningContext(msgspec.Struct, frozen=True):
             if job.node == node
         ]
 
-    def free_spaces(self) -> Sequence[FreeSpace]:
-        """Returns the free space of each disk that may take extents now.
-
-        Callers must not modify it.
-        """
-        online = self.records.indexes.online
-        if online not in self.usable_disks:
-            self.spaces.forget_others(self.records.disks)
-            self.usable_disks[online] = [
-                disk.id
-                for disk in self.records.disks.values()
-                if disk.state is DiskState.ONLINE and self.takes_extents(disk.node)
-            ]
-        return UsableSpaces(self.space_on, self.records, self.usable_disks[online])
-
-    def space_on(self, disk: Disk) -> FreeSpace:
-        """Returns the disk's free space. Callers must not modify it."""
-        status = self.node_status[disk.node].disks.get(disk.id)
-        return self.spaces.on(self.records, disk, 0 if status is None else status.zeroed_end_bytes)
-
-    def takes_extents(self, node: NodeId) -> bool:
-        """Returns whether the node can take new extents: it is online and not in maintenance."""
-        return self.node_status[node].online and self.records.nodes[node].maintenance is None
-
     def is_evacuating(self, disk: Disk) -> bool:
         """Returns whether the disk is being evacuated: it is failing or being retired, or its host
         is being emptied.
@@ -342,54 +314,6 @@ class PlanningContext(msgspec.Struct, frozen=True):
         node = self.records.nodes.get(disk.node)
         plan = None if node is None else node.maintenance
         return disk.state in EVACUATING or (plan is not None and plan.empty)
-
-    def free_bytes_most(self) -> int:
-        """Returns the free space of the emptiest disk, cached until extents are deleted."""
-        indexes = self.records.indexes
-        key = indexes.online, indexes.deletions
-        if key not in self.most_free:
-            disks = [self.records.disks[disk] for disk in indexes.online]
-            self.most_free[key] = max([self.free_bytes(disk) for disk in disks], default=0)
-        return self.most_free[key]
-
-    def free_bytes(self, disk: Disk) -> int:
-        area_bytes = disk.area_end_bytes - disk.area_start_bytes
-        return max(0, area_bytes - self.records.indexes.used_bytes.get(disk.id, 0))
-
-    def emptiest_spaces(self, policy: PlacementPolicy, nodes_min: int) -> list[FreeSpace]:
-        """Returns the free space that the policy allows on the emptiest nodes: at least `nodes_min`
-        nodes, including some from each rack. Examining all disks of a large cluster is too slow.
-        """
-        near, disks = policy.near, list(self.records.disks.values())
-        if policy.disk_class:
-            disks = [disk for disk in disks if disk.disk_class == policy.disk_class]
-        by_size: dict[int, dict[NodeId, int]] = {}
-        for disk in disks:
-            if disk.state is DiskState.ONLINE and not disk.slow:
-                by_node = by_size.setdefault(disk.sector_bytes, {})
-                by_node[disk.node] = by_node.get(disk.node, 0) + self.free_bytes(disk)
-        chosen = {near} if near and self.takes_extents(near) else set()
-        for by_node in by_size.values():
-            taken: Counter[str] = Counter()
-            for node in sorted(by_node, key=by_node.__getitem__, reverse=True):
-                rack = self.records.nodes[node].rack
-                enough = taken.total() >= nodes_min and taken[rack] >= _NODES_OF_RACK
-                if not enough and self.takes_extents(node):
-                    chosen.add(node)
-                    taken[rack] += 1
-        return policy.in_class(
-            self.space_on(disk)
-            for node in sorted(chosen)
-            for disk in self.records.disks_of(node)
-            if disk.state is DiskState.ONLINE
-        )
-
-    def location(self, disk: Disk) -> Location:
-        return location(disk, self.records.nodes[disk.node])
-
-    def locations(self, extents: Iterable[ExtentId]) -> list[Location]:
-        disks = [self.records.disk_of(extent) for extent in extents]
-        return [self.location(disk) for disk in disks if disk is not None]
 
     @property
     def failure_domain(self) -> FailureDomain:
