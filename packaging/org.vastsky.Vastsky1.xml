@@ -893,7 +893,7 @@
       </arg>
     </method>
     <method name="Retire">
-      <annotation name="org.gtk.GDBus.DocString" value="Moves the disk's data to other disks and removes the disk from the cluster. A lost disk is removed at once. Refused if the disk has the only copy of a volume. Errors: Busy, NotFound. polkit: org.vastsky.vastsky1.manage-disks." />
+      <annotation name="org.gtk.GDBus.DocString" value="Moves the disk's data to other disks and removes the disk from the cluster. A lost disk is removed at once. Refused if a lost disk has the only copy of a volume. Errors: Busy, NotFound. polkit: org.vastsky.vastsky1.manage-disks." />
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>

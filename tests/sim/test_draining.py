@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import SimCluster, data_grain
 from tests.sim.fixtures.disks import SPREAD, Redundancy, is_of_one_size, is_ok, media_of, says
 from tests.sim.fixtures.volumes import at_the_end, attached, legs_on
 from tests.sim.shapes import simulated
@@ -14,7 +14,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.errors import BusyError, CancelledError, ExistsError
+from vastskyd.model.errors import CancelledError, ExistsError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import FakeMedia
@@ -170,17 +170,49 @@ async def test_vastskyd_is_killed_while_a_disk_is_emptied(cluster: SimCluster, w
 
 
 @simulated(spread)
-async def test_an_only_copy_needs_another_one_before_it_can_move(cluster: SimCluster) -> None:
+async def test_an_only_copy_is_moved(cluster: SimCluster) -> None:
     await cluster.create("w", copies=1, size_bytes=16 * MIB)
-    (segment,) = cluster.state_of("w").segments
-    found = cluster.state().disk_of(segment.legs[0].extent)
-    assert found is not None
-    disk = found.id
-    with pytest.raises(BusyError, match="holds the only copy of w"):
-        await cluster.ask(requests.RetireDisk(disk=disk))
-    await cluster.do(requests.SetCopies(volume="w", copies=2))
-    await cluster.do(requests.RetireDisk(disk=disk))
-    assert await cluster.redundant("w")
+    await cluster.attach("w", HEAD)
+    assert await cluster.checker.write(HEAD, "w", 3)
+    for is_attached in (True, False):
+        (segment,) = cluster.state_of("w").segments
+        disk = cluster.state().disk_of(segment.legs[0].extent).id
+        if not is_attached:
+            await cluster.detach("w")
+        await cluster.do(requests.RetireDisk(disk=disk))
+        assert disk not in cluster.state().disks
+    await cluster.attach("w", HEAD)
+    assert await cluster.checker.read(HEAD, "w", 3)
+    assert cluster.state_of("w").copies == 1
+
+
+@simulated(spread)
+async def test_cancelling_ends_the_move_of_an_unreadable_only_copy(cluster: SimCluster) -> None:
+    await cluster.create("w", copies=1, size_bytes=16 * MIB)
+    await cluster.attach("w", HEAD)
+    extent = cluster.state().extents[cluster.state_of("w").segments[0].legs[0].extent]
+    disk = cluster.state().disks[extent.disk]
+    media = next(m for m in cluster.world.hosts[disk.node].media if m.serial == disk.serial)
+    media.unreadable[data_grain(extent) + 3] = None
+    job = await cluster.start_job(requests.RetireDisk(disk=disk.id))
+    await cluster.until("it is copied", 30, lambda: cluster.state_of("w").segments[0].change)
+    await asyncio.sleep(5)
+    await cluster.ask(requests.CancelJob(job=job.id))
+    await cluster.until("the new leg is released", 60, lambda: len(cluster.state().extents) == 1)
+    assert await cluster.checker.write(HEAD, "w", 0)
+
+
+@simulated(spread)
+async def test_an_only_copy_waits_for_space(cluster: SimCluster) -> None:
+    await cluster.create("w", copies=1, size_bytes=16 * MIB)
+    last = cluster.state().disk_of(cluster.state_of("w").segments[0].legs[0].extent).id
+    for disk in set(cluster.state().disks) - {last}:
+        await cluster.do(requests.RetireDisk(disk=disk))
+    job = await cluster.start_job(requests.RetireDisk(disk=last))
+    await asyncio.sleep(30)
+    (job,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert "for the legs of w, which continue to use it" in job.message
+    await cluster.ask(requests.CancelJob(job=job.id))
 
 
 @simulated(spread)

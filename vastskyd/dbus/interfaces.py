@@ -321,7 +321,7 @@ DISK = Interface(
         Method(
             "Retire", requests.RetireDisk,
             "Moves the disk's data to other disks and removes the disk from the cluster. A lost"
-            " disk is removed at once. Refused if the disk has the only copy of a volume.",
+            " disk is removed at once. Refused if a lost disk has the only copy of a volume.",
             Action.MANAGE_DISKS, target=("disk",),
             raises=(BusyError, NotFoundError),
         ),

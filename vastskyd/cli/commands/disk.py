@@ -158,8 +158,8 @@ def retire(words: tuple[str, ...], options: RequestOptions, no_wait: bool, as_js
     """Move the data off disks and remove them from the cluster.
 
     Volumes stay online. The job completes when the disk is empty; cancelling it keeps the disk in
-    the cluster. The data of a lost disk is rebuilt from the other legs. A disk that holds the
-    only copy of a volume is refused. A path without NODE refers to this host.
+    the cluster. The data of a lost disk is rebuilt from the other legs. A lost disk that holds
+    the only copy of a volume is refused. A path without NODE refers to this host.
 
     \b
     Examples:

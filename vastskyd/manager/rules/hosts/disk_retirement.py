@@ -8,13 +8,15 @@ import msgspec
 
 from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_discovery import remember_retired
+from vastskyd.manager.rules.hosts.switch_off import move_single_copies
+from vastskyd.manager.rules.legs.layout_changes import drop_change
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.layouts import LAYOUTS, SINGLE_COPY
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import LegState, Segment, Severity
 from vastskyd.model.errors import BusyError, CancelledError, ConflictError, VastskyError
@@ -34,13 +36,11 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
     if context.is_dead(disk.node):
         check_sole_data(context, disk)
         check_parity_legs(context, disk, BusyError)
-    alone = sorted(
-        {volume.name for volume, s, _ in legs if not LAYOUTS[volume.layout_of(s)].redundant}
-    )
-    if alone:
+    alone = sorted({v.name for v, s, _ in legs if not LAYOUTS[v.layout_of(s)].redundant})
+    if alone and disk.state not in SERVING:
         raise BusyError(
-            f"{disk_name(disk)} holds the only copy of {', '.join(alone)}",
-            hint=f"add a copy to each volume first: `vastskyctl volume set {alone[0]} --copies 2`",
+            f"{disk_name(disk)} is {disk.state}, and holds the only copy of {', '.join(alone)}",
+            hint=f"restore the disk, or give the data up: `vastskyctl volume delete {alone[0]}`",
         )
     if legs and disk.state not in SERVING:
         names = sorted({volume.name for volume, _, _ in legs})
@@ -136,6 +136,7 @@ def _continue_retirement(context: PlanningContext, disk: Disk) -> None:
     if disk.state is DiskState.ONLINE:
         disk = msgspec.structs.replace(disk, state=DiskState.DRAINING)
         context.records.put(disk)
+    move_single_copies(context, legs_on(context, disk))
     if legs_on(context, disk) or _is_being_wiped(context, disk):
         return
     dead = context.is_dead(disk.node)
@@ -179,6 +180,10 @@ def cancel_retirement(context: PlanningContext, job: Job) -> None:
     context.fail_job(job, CancelledError(CANCELLED))
     if disk.state is DiskState.DRAINING:
         context.records.put(msgspec.structs.replace(disk, state=DiskState.ONLINE))
+    for volume, segment, _ in legs_on(context, disk):
+        if volume.layout is segment.layout is SINGLE_COPY:  # an unreadable one would never finish
+            unmarked = msgspec.structs.replace(segment, layout=None)
+            drop_change(context, context.records.volumes[volume.id], unmarked)
     message = f"{disk_name(disk)} stays in use: its retirement was cancelled"
     context.event(Severity.INFO, "disk-kept", disk.id, message)
 

@@ -7,14 +7,12 @@ from vastskyd.manager.rules.attachment.attach import begin_detach, next_standby
 from vastskyd.manager.rules.hosts.switch_off import (
     attached_to,
     is_running,
-    is_unmirrored,
     legs_of,
+    move_single_copies,
     obstacles,
     ready_message,
     remaining_volumes,
-    to_copy,
 )
-from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.legs.transport_changes import paused_change_notes
 from vastskyd.manager.state.absences import stopped_nodes, waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
@@ -55,7 +53,7 @@ def follow_maintenance(context: PlanningContext) -> None:
         elif online and (plan.shutting_down or not awaited_hosts(context)):
             (_stop_volumes if plan.stopped else _move_volumes)(context, node, plan)
             if plan.empty:
-                _move_single_copies(context, node)
+                move_single_copies(context, legs_of(context, node))
             _end_job(context, node, plan)
 
 
@@ -149,24 +147,6 @@ def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) ->
     if node is not None and node.maintenance is not None:
         stays = {**node.maintenance.stays, volume.id: why}
         _put(context, node, msgspec.structs.replace(node.maintenance, stays=stays))
-
-
-# --- emptying -------------------------------------------------------------------------------
-
-
-def _move_single_copies(context: PlanningContext, node: Node) -> None:
-    """Starts copying unmirrored segments to other hosts, one segment of a volume at a time.
-    legs/migration.py moves the legs of mirrored segments."""
-    for volume_id in {v.id: None for v, s, _ in legs_of(context, node) if is_unmirrored(v, s)}:
-        volume = context.records.volumes[volume_id]
-        if any(each.layout or each.change for each in volume.segments):
-            continue
-        for segment in volume.segments:
-            marked = to_copy(volume, segment)
-            is_here = context.node_of(segment.legs[0].extent) == node.id
-            if is_here and not lacks_space_for_change(context, volume, marked):
-                context.put_segment(volume, marked)
-                break
 
 
 # --- status ---------------------------------------------------------------------------------

@@ -238,6 +238,20 @@ def to_copy(volume: Volume, segment: Segment) -> Segment:
     return msgspec.structs.replace(segment, layout=volume.layout_of(segment))
 
 
+def move_single_copies(
+    context: PlanningContext, legs: Iterable[tuple[Volume, Segment, Leg]]
+) -> None:
+    """Starts copying the unmirrored ones of these segments elsewhere, one of a volume at a time.
+    legs/migration.py moves the legs of mirrored segments."""
+    for volume_id, segment in [(v.id, s) for v, s, _ in legs if is_unmirrored(v, s)]:
+        volume = context.records.volumes[volume_id]
+        is_idle = not any(each.layout or each.change for each in volume.segments)
+        if is_idle and segment in volume.segments:
+            marked = to_copy(volume, segment)
+            if not lacks_space_for_change(context, volume, marked):
+                context.put_segment(volume, marked)
+
+
 def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
     released = _other_released(context, node)
     moving = set(only_copies(context, node) if plan.empty else ())

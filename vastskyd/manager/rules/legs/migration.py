@@ -35,6 +35,7 @@ from vastskyd.manager.state.space.leg_placement import (
 from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedExtent, separation
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import FailureDomain, Leg, LegState, Segment, Volume
@@ -161,8 +162,8 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
     legs = legs_on(context, disk)
     if not legs:
         return "no volume uses it any more"
-    alone = [v for v, s, _ in legs if not LAYOUTS[v.layout_of(s)].redundant]
-    copied = [(v, s, leg) for v, s, leg in legs if LAYOUTS[v.layout_of(s)].redundant]
+    copied = [(v, s, leg) for v, s, leg in legs if _is_moved(context, v, s, disk)]
+    alone = [v for v, s, _ in legs if not _is_moved(context, v, s, disk)]
     stuck = volumes_without_space(context, disk)
     idle = [v for v, _, _ in copied if v not in stuck and not is_attached(v)]
     shortages = host_shortages(context, (each for each in legs if each[0] in stuck))
@@ -209,8 +210,15 @@ def volumes_without_space(context: PlanningContext, disk: Disk) -> list[Volume]:
     return [
         volume
         for volume, segment, leg in legs_on(context, disk)
-        if _lacks_space(context, volume, segment, leg, spaces)
+        if _is_moved(context, volume, segment, disk)
+        and _lacks_space(context, volume, segment, leg, spaces)
     ]
+
+
+def _is_moved(context: PlanningContext, volume: Volume, segment: Segment, disk: Disk) -> bool:
+    """A single copy leaves its disk only on request."""
+    is_redundant = LAYOUTS[volume.layout_of(segment)].redundant
+    return is_redundant or any(context.running_jobs(JobKind.RETIRE, subject=disk.id))
 
 
 def _lacks_space(
@@ -222,12 +230,11 @@ def _lacks_space(
 ) -> bool:
     if segment.parity is not None and not reachable(context, leg.extent):
         return not can_replace(context, volume, segment, leg.extent, spaces)
-    if segment.parity is not None:  # a change in progress frees its space again
-        is_copying = any(each.change for each in volume.segments)
+    if segment.parity is not None or not LAYOUTS[volume.layout_of(segment)].redundant:
+        is_copying = any(each.change for each in volume.segments)  # which frees its space again
         return not is_copying and not new_legs_fit(context, volume, segment)
     return (
-        LAYOUTS[volume.layout_of(segment)].redundant
-        and len(segment.legs) <= volume.copies_of(segment)
+        len(segment.legs) <= volume.copies_of(segment)
         and place_elsewhere(context, volume, segment, leg.extent, spaces) is None
     )
 
