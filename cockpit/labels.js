@@ -68,6 +68,8 @@ const lookUp = (table, key) => Object.hasOwn(table, key) ? table[key] : [key, "u
 export function volumeHealth(volume) {
     if (volume.state === "creating")
         return [_("Creating"), "busy"];
+    if (volume.health === "redundant" && volume.labels?.includes("vastsky/incomplete-import"))
+        return [_("Import incomplete"), "warning"];
     return lookUp(HEALTHS, volume.health === "redundant" && volume.copies === 1 ? "single" : volume.health);
 }
 

@@ -229,7 +229,7 @@ export function grow(volume) {
             label: _("New size"),
             normalize: text => {
                 const added = parseSize(/^\s*\+(.*)/.exec(text)?.[1] ?? "");
-                return added > 0 ? exactSize(volume.size_bytes + added) : text.trim();
+                return added > 0 && /[a-z]/i.test(text) ? exactSize(volume.size_bytes + added) : text.trim();
             },
             error: sizeError(values.size) ?? (values.size && !valid(values) && _("The new size must be larger.")),
         }],
@@ -265,7 +265,11 @@ export function setLabels(volume) {
         title: format(_("Labels of volume $0"), volume.name),
         button: _("Save"),
         values: { text: volume.labels.join(" ") },
-        fields: () => [{ name: "text", label: _("Labels"), help: _("KEY or KEY=VALUE, separated by spaces.") }],
+        fields: values => [{
+            name: "text", label: _("Labels"), help: _("KEY or KEY=VALUE, separated by spaces."),
+            error: changes(values)[0].some(each => each.includes(",")) &&
+                _("A comma becomes part of the value. Separate labels with spaces."),
+        }],
         valid: values => changes(values).some(each => each.length > 0),
         request: values => volumeRequest(volume, "SetLabels", "asas", changes(values)),
         command: values => {

@@ -4,8 +4,10 @@ import pytest
 
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
+from tests.cockpit.flow_fixtures import MORE
 from tests.cockpit.scripted_cluster import ScriptedCluster
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.simulator.live.host import SimulatedHost
 
 SPELLINGS = {
@@ -57,3 +59,21 @@ def test_create_attach_and_schedule_without_a_target(host: SimulatedHost, show: 
     page.click("Jobs")
     page.fill("Search", "volume data")
     page.texts("tbody th", ["Attaching volume data", "Creating volume data"])
+
+
+@pytest.mark.long
+def test_incomplete_import_and_misread_input(host: SimulatedHost, show: Show) -> None:
+    new = requests.CreateVolume(name="data", size_bytes=40 << 20, labels=(INCOMPLETE_IMPORT,))
+    host.do(lambda cluster: cluster.ask(new, requests.JobStarted))
+    page = show(host).go("volumes")
+    page.shows("Import incomplete")
+    page.click("data")
+    page.shows("import is incomplete")
+    page.click(*MORE)
+    page.click("Labels")
+    page.fill("Labels", "env=prod,tier=db")
+    page.shows("A comma becomes part of the value")
+    page.click("Cancel")
+    page.click("Grow")
+    page.fill("New size", "+10")
+    page.shows("Enter a size such as")
