@@ -74,8 +74,9 @@ function problemText(problem, degraded) {
     // vastskyd's message has a countdown, which would be out of date until the next refresh.
     if (kind === "node-unreachable" && !problem.message.endsWith("reaches it"))
         return [format(_("Host $0 is unreachable."), about), " ", degraded, " ", startAdvice(about), " ", rebuildNotice(problem)];
-    const text = kind === "volume-unknown" ? `the state of ${problem.message}` : problem.message;
-    return [message(hint ? `${text}; ${hint}` : text), ". ", degraded];
+    if (kind === "volume-unknown") // a button replaces the hint; 0.5.0 begins with "volume"
+        return [message(problem.message.replace(/^volume/, "the state of volume")), "."];
+    return [message(hint ? `${problem.message}; ${hint}` : problem.message), ". ", degraded];
 }
 
 function problemRow(problem, index) {

@@ -111,6 +111,9 @@ def test_bad_requests_are_refused_and_secrets_are_not_shown() -> None:
         key = msgspec.structs.replace(key, s3_secret_key="z")
         other = msgspec.structs.replace(s3, password="y", credentials=key)
         assert (await cluster.start_job(other)).id == job.id
+        with pytest.raises(ExistsError) as same_url:
+            await cluster.ask(msgspec.structs.replace(s3, name="twin", idempotency_key=""))
+        assert same_url.value.hint.startswith("use s3")
         for request, error in (
             (add(name="../b"), InvalidError),
             (add(url="relative"), InvalidError),

@@ -78,3 +78,15 @@ async def test_removing_the_only_standby_head(cluster: SimCluster) -> None:
 async def test_one_of_two_standby_heads_can_be_removed(cluster: SimCluster) -> None:
     await with_standby(cluster, "spare", "n1")
     assert not (await cluster.ask(requests.RemoveNode(node="spare", dry_run=True))).warnings
+
+
+@simulated(lambda: hosts(2))
+async def test_volume_without_its_head_names_the_next_step(cluster: SimCluster) -> None:
+    await cluster.create("v", 8 * MIB)
+    await cluster.attach("v", "n2")
+    cluster.world.power_cut("n2")
+    await has_problems(cluster, "node-unreachable", "volume-unknown")
+    assert (
+        "the state of volume v is unknown: its head n2 is unreachable; start its head, or run"
+        " `vastskyctl volume failover v HEAD`"
+    ) in (await cluster.status()).problems

@@ -239,8 +239,9 @@ async def test_shutdown_notice_begins_no_hand_over(rig: Rig) -> None:
 @simulated()
 async def test_user_is_removed_from_the_cluster_only_when_dead(rig: Rig) -> None:
     await rig.start("h1", "h2")
-    with pytest.raises(ConflictError, match="has volumes attached: v"):
+    with pytest.raises(ConflictError, match="has volumes attached: v") as refused:
         await rig.cluster.ask(requests.RemoveNode(node=NodeId("h2")))
+    assert "`vastskyctl node replace" in refused.value.hint
     rig.world.power_cut("h2")
     await asyncio.sleep(45)
     await rig.cluster.ask(requests.RemoveNode(node=NodeId("h2")))

@@ -299,7 +299,11 @@ def volume_problems(
         severity = Severity.INFO if health is Health.REBUILDING else Severity.WARNING
         message = f"volume {volume.name} is {health}" + (f": {why}" if why else "")
         worst = Severity.ERROR if health in CRITICAL else severity
-        yield problem(f"volume-{health}", worst, message)
+        is_unknown, on = health is Health.UNKNOWN, volume.user_attachment()
+        found = problem(f"volume-{health}", worst, "the state of " * is_unknown + message)
+        is_down = is_unknown and on and not context.node_status[on.head].online
+        hint = f"start its head, or run `vastskyctl volume failover {volume.name} HEAD`"
+        yield msgspec.structs.replace(found, hint=hint) if is_down else found
 
 
 def _legs_on_one_host(context: PlanningContext, volume: Volume) -> list[str]:

@@ -116,7 +116,8 @@ def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> J
         raise ConflictError(f"a cluster has at most {TARGETS_MAX} backup targets")
     for other in targets.values():
         if other.name != name and other.access.url.rstrip("/") == access.url.rstrip("/"):
-            raise ExistsError(f"backup target {other.name} has this URL already")
+            hint = f"use {other.name}, or give this target another URL"
+            raise ExistsError(f"backup target {other.name} has this URL already", hint=hint)
     tasks = context.records.backup_tasks.values()
     opening = [task.work.target for task in tasks if task.work.operation is Operation.OPEN]
     if name in opening or len(opening) >= _OPENING_MAX:

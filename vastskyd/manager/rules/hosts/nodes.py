@@ -99,15 +99,17 @@ def _check_empty(context: PlanningContext, node: NodeId, disks: list[Disk]) -> N
     if not disks and not volumes:
         return
     wait = _removal_hint(context, node)
+    move = f"move everything to other hosts: `vastskyctl node replace {node}`"
     if disks:
         raise ConflictError(
             f"node {node} still has disks: {', '.join(map(disk_name, disks))}",
-            hint=wait or f"retire each first: `vastskyctl disk retire {disk_name(disks[0])}`",
+            hint=wait
+            or f"{move}; or retire each first: `vastskyctl disk retire {disk_name(disks[0])}`",
         )
     names = [volume.name for volume in volumes]
     raise ConflictError(
         f"node {node} has volumes attached: {', '.join(names)}",
-        hint=wait or f"detach each first: `vastskyctl volume detach {names[0]}`",
+        hint=wait or f"{move}; or stop using each: `vastskyctl volume detach {names[0]}`",
     )
 
 
