@@ -34,6 +34,7 @@ Recommends:     python3dist(pyfuse3)
 Recommends:     cryptsetup >= 2.4
 Recommends:     restic >= 0.18
 Recommends:     smartmontools
+Recommends:     util-linux
 Suggests:       iscsi-initiator-utils
 Suggests:       nfs-utils
 Suggests:       openssh-clients
