@@ -466,4 +466,11 @@ MUTANTS = (
         ("number = 1 if before is None else before.number + 1", "number = 1"),
         f"{_COMMITS}::test_revisions_increase_across_manager_restarts",
     ),
+    mutant(
+        "detach-forgets-dropped-leg",
+        "a detach ends before the manager has recorded a dropped leg",
+        _ASSEMBLY,
+        (" and not awaits_commit:", ":"),
+        "tests/sim/test_head_without_manager.py::test_detach_waits_until_a_dropped_leg_is_recorded",
+    ),
 )

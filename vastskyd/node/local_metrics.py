@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from vastskyd import __version__
 from vastskyd.model.api.views import DiskView, LocalVolume
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.metrics import SERIES_MAX, Family, Metric, Steps
@@ -59,10 +58,6 @@ VOLUME_IO = _io_metrics("vastsky_volume", "the volume", _VOLUME)
 DISK_IO = _io_metrics("vastsky_disk", "the disk", _DISK)
 
 _WORST_FIRST = (STALLED, "failed", DEGRADED, REBUILDING)
-
-
-def build_info() -> Family:
-    return Family(BUILD, (((__version__,), 1),))
 
 
 # --- volumes -----------------------------------------------------------------------------

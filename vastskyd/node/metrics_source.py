@@ -5,6 +5,7 @@ import logging
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from typing import Final
 
+from vastskyd import __version__
 from vastskyd.metrics.pace import paced
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.metrics import DATABASE_PROBLEM, PROBLEMS, Family, Metric, single
@@ -29,7 +30,7 @@ class MetricsSource:
         self._io = io
 
     async def families(self) -> AsyncGenerator[Family, None]:
-        yield local_metrics.build_info()
+        yield Family(local_metrics.BUILD, (((__version__,), 1),))
         member = self._member()
         if member is None:
             return

@@ -63,7 +63,7 @@ from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import DeviceError, VastskyError
-from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
 from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
 from vastskyd.ports.devicemapper import LinearTarget
@@ -133,7 +133,7 @@ def plan_volume(
     # Journals come first, since a command to a parity array waits for its journal.
     releases = _drop_legs(draft, (*journals, *segments))
     if not spec.attached:
-        return _plan_detach(draft, segments, users)
+        return msgspec.structs.replace(_plan_detach(draft, segments, users), releases=releases)
     targets = _run_segments(draft, segments)
     unused = (
         leg for layout in dict.fromkeys(layouts) for leg in layout.unused_legs(spec, observed)
@@ -142,7 +142,7 @@ def plan_volume(
     _drop_dead_paths(draft)
     if draft.only_connects():
         _expose(*_without_new_segments(draft, segments))
-    there = _is_usable(spec.id, observed) if spec.exposed else _runs(draft, segments)
+    there = (device is not None and device.usable) if spec.exposed else _runs(draft, segments)
     condition = VolumeCondition.ACTIVE if there else VolumeCondition.ASSEMBLING
     message = "" if there else draft.waits_for
     status = _with_failure(_status(spec, active, condition, message), spec, segments)
@@ -191,11 +191,20 @@ def _plan_detach(draft: Draft, segments: list[ObservedSegment], users: tuple[str
     for segment in active:
         # The volume's users may be waiting for a leg. So may the last writes of its metadata.
         _reach_legs(draft, segment, only_queueing=not users)
-    if draft.only_connects():
+    awaits_commit = spec.id not in observed.volumes and any(map(_has_unrecorded_drop, active))
+    if draft.only_connects() and not awaits_commit:
         draft.actions += plan_teardown(spec.id, observed, draft.failures, force=False)
     condition = VolumeCondition.IN_USE if users else VolumeCondition.DETACHING
     status = _status(spec, active, condition, users=users)
     return Plan(tuple(draft.actions), _with_changes(status, targets, observed))
+
+
+def _has_unrecorded_drop(segment: ObservedSegment) -> bool:
+    """Returns whether the manager can still remove a stale leg from the in-sync set."""
+    in_sync, parity = segment.in_state(LegState.IN_SYNC), segment.spec.parity
+    left = {leg for leg in in_sync if segment.statuses[leg].condition is not LegCondition.OUT}
+    needed = parity.data_legs if parity else 1
+    return needed <= len(left) < len(in_sync) and left.issubset(segment.working())
 
 
 def _run_segments(draft: Draft, segments: list[ObservedSegment]) -> dict[int, Target]:
@@ -272,11 +281,6 @@ def _status(
         message=message,
         exposed=spec.exposed,
     )
-
-
-def _is_usable(volume: VolumeId, observed: ObservedDevices) -> bool:
-    device = observed.volumes.get(volume)
-    return device is not None and device.usable
 
 
 def _runs(draft: Draft, segments: list[ObservedSegment]) -> bool:
