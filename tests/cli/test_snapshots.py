@@ -48,6 +48,14 @@ def test_show_of_a_snapshot(run: Run) -> None:
     )
 
 
+def test_atomic_snapshots_are_one_request(run: Run, cluster: FakeCluster) -> None:
+    assert run("snapshot", "create", "--atomic", "data@a", "empty@b").exit_code == 2
+    done = run("snapshot", "create", "--atomic", "data@a", "empty@a")
+    assert done.exit_code == 0, done.output
+    request = requests.CreateSnapshotGroup(volumes=("data", "empty"), snapshot="a")
+    assert changes(cluster) == [request]
+
+
 def test_snapshots_of_several_volumes(run: Run, cluster: FakeCluster) -> None:
     done = run("volume", "snapshot", "data@monday", "empty@tuesday")
     assert done.exit_code == 0, done.output

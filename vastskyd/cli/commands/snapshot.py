@@ -17,7 +17,7 @@ from vastskyd.cli.commands.volume.arguments import (
 from vastskyd.cli.commands.volume.delete import delete_all
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import check_request, print_accepted, start_jobs
+from vastskyd.cli.job_wait import check_request, print_accepted, start_job, start_jobs
 from vastskyd.cli.options import RequestOptions, change_options, job_options, not_empty, yes_option
 from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.cli.output.volume import print_snapshots
@@ -41,8 +41,11 @@ def snapshot() -> None:
 @snapshot.command()
 @click.argument("names", nargs=-1, required=True, metavar="VOLUME[@SNAPSHOT]...",
                 callback=complete_name, shell_complete=volume_names)  # fmt: skip
+@click.option("--atomic", is_flag=True, help="Create all snapshots at one instant, or none.")
 @job_options
-def create(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def create(
+    names: tuple[str, ...], atomic: bool, options: RequestOptions, no_wait: bool, as_json: bool
+) -> None:
     """Create a snapshot of one or more volumes.
 
     The volumes may be in use. Without @SNAPSHOT, the snapshot is named after the current UTC time.
@@ -52,19 +55,30 @@ def create(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_js
     Examples:
       vastskyctl snapshot create data
       vastskyctl snapshot create data@monday mail@monday
+      vastskyctl snapshot create --atomic db@monday log@monday
 
-    With --json: Job; JobList for several volumes.
+    With --json: Job; JobList for several volumes without --atomic.
     \f
     A file system mounted from the volume is frozen briefly, so it is consistent in the snapshot. A
-    file system inside a virtual machine is only crash-consistent. Snapshots of several volumes are
-    not taken at the same instant.
+    file system inside a virtual machine is only crash-consistent. With --atomic, the snapshots have
+    the same name, and the attached volumes must have one head.
 
     The first allocation is at least about 50 MiB per copy, and grows automatically.
     """
     with connect() as client:
         if len(names) == 2 and "@" not in "".join(names):
             _require_volume(client, *names)
-        create_all(client, names, options, no_wait=no_wait, as_json=as_json)
+        if atomic:
+            start_job(client, options.apply(_group(names)), as_json=as_json, no_wait=no_wait)
+        else:
+            create_all(client, names, options, no_wait=no_wait, as_json=as_json)
+
+
+def _group(names: tuple[str, ...]) -> requests.CreateSnapshotGroup:
+    volumes, snapshots = zip(*map(split_name, names), strict=True)
+    if len(set(snapshots)) > 1:
+        raise click.UsageError("with --atomic, give all snapshots the same name, or none")
+    return requests.CreateSnapshotGroup(volumes=volumes, snapshot=snapshots[0])
 
 
 def _require_volume(client: "Client", first: str, second: str) -> None:
