@@ -189,14 +189,8 @@ class LegMonitor:
                 revive.append(leg.name)
             cut += self._update(watched, leg, paths, now_s)
             _follow_refusals(watched, leg, observed, now_s)
-            array = observed.arrays.get((leg.name.volume, leg.name.segment))
-            if watched.aborted and array is not None and array.refuses_writes:
-                why = "the source of its rebuild has an unreadable sector"
-                failures[extent] = LegFailure(False, why, source_unreadable=True)
-            elif watched.broken:
-                # An indispensable leg never counts as broken, only as unreachable.
-                why = "its server returns I/O errors"
-                failures[extent] = LegFailure(extent not in last, why)
+            if failure := _failure(watched, leg, observed, is_last=extent in last):
+                failures[extent] = failure
         dispensable = list(_dispensable(desired, observed, silent))
         self._silent = {leg.extent for leg in dispensable if leg.node in silent}
         for wanted in (leg for leg in dispensable if leg.departing):
@@ -205,12 +199,10 @@ class LegMonitor:
         for key, watched in self._watched.items():
             if why := self._overdue(key, watched, silent, now_s):
                 failures.setdefault(key[0], LegFailure(False, why))
-        for spec in desired.volumes:
-            for segment in spec.active_segments():
-                for wanted in segment.all_legs():
-                    if wanted.condemned:
-                        was_lost = wanted.extent in failures and failures[wanted.extent].cache_lost
-                        failures[wanted.extent] = LegFailure(True, "its disk is lost", was_lost)
+        segments = (segment for spec in desired.volumes for segment in spec.active_segments())
+        for extent in (leg.extent for each in segments for leg in each.all_legs() if leg.condemned):
+            was_lost = extent in failures and failures[extent].cache_lost
+            failures[extent] = LegFailure(True, "its disk is lost", was_lost)
         self._remember(observed, last | unassembled, now_s)
         return Watching(failures, tuple(cut), tuple(revive))
 
@@ -349,6 +341,17 @@ def _lost_cache(
     if any(path.name in lost for path in cached):
         return LegFailure(False, "its disk may have lost unflushed writes", cache_lost=True)
     return None
+
+
+def _failure(
+    watched: _Watched, leg: ObservedLeg, observed: ObservedDevices, *, is_last: bool
+) -> LegFailure | None:
+    array = observed.arrays.get((leg.name.volume, leg.name.segment))
+    if watched.aborted and array is not None and array.refuses_writes:
+        why = "the source of its rebuild has an unreadable sector"
+        return LegFailure(False, why, source_unreadable=True)
+    # An indispensable leg never counts as broken, only as unreachable.
+    return LegFailure(not is_last, "its server returns I/O errors") if watched.broken else None
 
 
 def _follow_refusals(
