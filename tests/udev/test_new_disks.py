@@ -62,3 +62,4 @@ async def test_a_path_of_multipathd_is_in_use(disk: str, monkeypatch: pytest.Mon
     properties = udev_names.UdevProperties(multipath=True)
     monkeypatch.setattr(udev_names, "udev_properties", lambda _: properties)
     assert (await listed(disk)).found == "in use: a path of multipathd"
+    assert (await listed(disk)).in_use

@@ -22,6 +22,7 @@ class BlockDevice(msgspec.Struct, frozen=True):
     sectors carry protection information or other metadata. `has_cache`: the kernel flushes it, or
     may do so after a reboot. `fua`: it can make a single write durable without a flush.
     `below_swap`: the UUIDs of vastskyd's devices that this host swaps to; "" for an unknown device.
+    `in_use`: something else uses the disk, so it is refused even with --wipe.
     """
 
     path: str
@@ -30,6 +31,7 @@ class BlockDevice(msgspec.Struct, frozen=True):
     size_bytes: int
     found: str
     member: bool
+    in_use: bool = False
     aliases: tuple[str, ...] = ()
     partition: bool = False
     drive: str = ""

@@ -10,7 +10,7 @@ import msgspec
 from vastskyd.model.changes import by_id
 from vastskyd.model.cluster.flushes import FlushProfile, classify
 from vastskyd.model.cluster.smart import SmartHealth
-from vastskyd.model.disk_selection import is_in_use, match
+from vastskyd.model.disk_selection import match
 from vastskyd.model.errors import (
     ConflictError,
     DamagedError,
@@ -342,7 +342,7 @@ class EnrolledDisks:
             raise ConflictError(
                 f"{spec.path} is not empty: {what}",
                 hint=f"`lsblk -f {spec.path}` shows what uses it; release it first"
-                if is_in_use(block.found)
+                if block.in_use
                 else f"to destroy its contents: `vastskyctl disk enrol {spec.path} --wipe`",
             )
         if spec.automatic and (left := await self._disks.remnants(block.path)):
@@ -500,6 +500,7 @@ class EnrolledDisks:
             serial=block.serial,
             size_bytes=block.size_bytes,
             found=found,
+            in_use=block.in_use,
             aliases=block.aliases,
             claim=claim,
             matches=match(self.auto_enroll, names),

@@ -235,6 +235,7 @@ class LinuxDisks:
             size_bytes=size,
             found=found,
             member=member,
+            in_use=bool(used) and not member,
             aliases=(*others, *([below.file] if below.file else ())),
             partition=(directory / "partition").exists(),
             drive=self._paths(below.drive)[0] if below.drive else "",

@@ -32,7 +32,7 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
             f"{request.node}:{candidate.path} is not empty: {candidate.found}",
             hint=(
                 f"`lsblk -f {candidate.path}` on {node.id} shows what uses it; stop that first"
-                if is_in_use(candidate.found)
+                if is_in_use(candidate.in_use, candidate.found)
                 else (
                     "to destroy its contents: `vastskyctl disk enrol "
                     f"{request.node}:{request.path} --wipe`"

@@ -100,6 +100,8 @@ class DiskClaim(SparseRecord):
 class CandidateStatus(SparseRecord):
     """A block device that is not enrolled."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"in_use": 4}
+
     path: str
     serial: str
     size_bytes: int
@@ -109,6 +111,7 @@ class CandidateStatus(SparseRecord):
     claim: DiskClaim | None = None
     matches: str = ""
     """The pattern of `auto_enroll` that it matches. Partitions match none."""
+    in_use: bool = False
 
 
 class ExtentCondition(StrEnum):

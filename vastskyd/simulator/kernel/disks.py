@@ -274,18 +274,18 @@ def _padded(content: bytes) -> bytes:
     return content.ljust(SLOT_BYTES, b"\0") if content else _BLANK_SLOT
 
 
-def _look(block: DiskBlock) -> tuple[bool, str]:
-    """Returns (is a member, contents). A disk in use is reported as such, without reading it."""
+def _look(block: DiskBlock) -> tuple[bool, bool, str]:
+    """Returns (is a member, is in other use, contents). A disk in use is not read."""
     media = block.media
     if media.unseen:
-        return False, "unreadable: no such device or address"
+        return False, False, "unreadable: no such device or address"
     used = [user for user in block.users if user.startswith("held by ")]
     if used:
         ours = any("(vastsky-extent-" in user for user in used)
-        return ours, "vastsky member" if ours else f"in use: {used[0]}"
+        return ours, not ours, "vastsky member" if ours else f"in use: {used[0]}"
     if media.failed:
-        return False, "unreadable: input/output error"
-    return (True, "vastsky member") if media.is_member() else (False, media.found)
+        return False, False, "unreadable: input/output error"
+    return (True, False, "vastsky member") if media.is_member() else (False, False, media.found)
 
 
 class FakeDisks:
@@ -300,7 +300,7 @@ class FakeDisks:
 
     def _describe(self, block: DiskBlock) -> BlockDevice:
         media = block.media
-        member, found = _look(block)
+        member, in_use, found = _look(block)
         names = [name for name in (block.stable_path, block.path) if self._kernel.has(name)]
         return BlockDevice(
             path=names[0],
@@ -309,6 +309,7 @@ class FakeDisks:
             size_bytes=media.size_bytes,
             found=found,
             member=member,
+            in_use=in_use,
             aliases=(*names[1:], *([media.file] if media.file else ())),
             partition=bool(media.drive and not media.file),
             drive=media.drive,
@@ -436,8 +437,8 @@ class FakeDisks:
     async def zero_idle(self, path: str, offset_bytes: int, length_bytes: int) -> None:
         async with self._door.step("disks.zero_idle"):
             block = self._usable(path)
-            is_member, found = _look(block)
-            if not is_member and found.startswith("in use"):
+            _, in_use, found = _look(block)
+            if in_use:
                 raise ConflictError(f"{path} is {found}")
             work = self._zero_idle(block, grains(offset_bytes), grains(length_bytes))
             await self._call_in_turn(block, path, work, length_bytes)

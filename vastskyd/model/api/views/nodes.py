@@ -116,6 +116,7 @@ class DiskView(Record):
         "disk_class": 2,
         "flush_us": 3,
         "slow_flush": 3,
+        "in_use": 4,
     }
 
     id: DiskId
@@ -161,6 +162,8 @@ class DiskView(Record):
     """The time for a 4 KiB write and a flush, in microseconds, measured once; 0 if unknown."""
     slow_flush: bool = False
     """Whether flushing the disk's write cache limits the speed of write-through volumes."""
+    in_use: bool = False
+    """Whether something else uses a candidate, so that it cannot be enrolled."""
 
 
 class NodeList(Record):
