@@ -71,7 +71,8 @@ async def is_gone(cluster: SimCluster, host: str) -> None:
             await cluster.checker.read_all(head, volume.name)
 
 
-@pytest.mark.parametrize("count", long_except([1, 3], 3))
+@pytest.mark.long
+@pytest.mark.parametrize("count", [1, 3])
 def test_all_hosts_are_replaced_under_a_writer(count: int) -> None:
     async def body(cluster: SimCluster) -> None:
         rig = sharing.Rig(cluster)

@@ -429,7 +429,7 @@ class Manager:
         """Handles another node's report or request. Any node may send administrative requests,
         because root on a node controls its data anyway."""
         if not self.is_member(peer):
-            raise DeniedError(f"{peer} is not a node of this cluster")
+            raise DeniedError(f"{peer} is not a node of this cluster", hint="use another host")
         if isinstance(request, peer_requests.SendReport):
             now_s = self._clock.now_s()
             await self._changes.between(partial(self._take_report, peer, request, now_s))

@@ -349,7 +349,7 @@ class ManagerSupervisor:
         if not (is_privileged or isinstance(request, _RECOVERY)):
             return await self._current.route(peer, request)
         if not self.is_member(peer):
-            raise DeniedError(f"{peer} is not a node of this cluster")
+            raise DeniedError(f"{peer} is not a node of this cluster", hint="use another host")
         if is_privileged and peer != self._identity.node and not await self._trusts(peer, request):
             raise DeniedError(
                 f"{peer} may not do this, because it is neither a head nor a manager",

@@ -1,7 +1,7 @@
 """Defines the commands of `vastskyctl node`."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -211,16 +211,7 @@ def replace(name: str, successor: str | None, options: RequestOptions, **output:
 @option("--evacuate", "empty", old_name="--empty", field=requests.MaintainNode.empty, is_flag=True)
 @option("--force", field=requests.MaintainNode.force, is_flag=True)
 @job_options
-def maintain(
-    name: str,
-    for_s: float,
-    until_back: bool,
-    empty: bool,
-    force: bool,
-    no_wait: bool,
-    options: RequestOptions,
-    as_json: bool,
-) -> None:
+def maintain(name: str, options: RequestOptions, no_wait: bool, as_json: bool, **plan: Any) -> None:
     """Put a node into maintenance, and wait until it is safe to shut down.
 
     Idle volumes attached to the node move to their standby heads; volumes in use are reported.
@@ -239,9 +230,7 @@ def maintain(
     node is in maintenance and the two share a volume, the command waits for that node. A host that
     shuts down or reboots cleanly enters maintenance automatically, for 30 minutes.
     """
-    request = requests.MaintainNode(
-        node=NodeId(name), for_s=for_s, empty=empty, force=force, until_back=until_back
-    )
+    request = requests.MaintainNode(node=NodeId(name), **plan)
     with connect() as client:
         start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
 

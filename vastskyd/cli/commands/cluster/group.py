@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -28,7 +28,7 @@ from vastskyd.cli.options import (
     yes_option,
 )
 from vastskyd.cli.outcome import excused, outcome
-from vastskyd.cli.output.text import print_json, require_terminal, say
+from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import (
@@ -75,17 +75,11 @@ def cluster() -> None:
 @option("--dry-run", field=requests.InitCluster.dry_run, is_flag=True)
 @json_option
 def init(
-    single: bool,
-    name: str,
-    addresses: tuple[str, ...],
-    rack: str,
-    node: str,
     roles: tuple[str, ...],
     data_encryption: str | None,
     transport: str | None,
-    one_manager: bool,
-    dry_run: bool,
     as_json: bool,
+    **fields: Any,
 ) -> None:
     """Create a cluster with this host as its first node and manager.
 
@@ -104,23 +98,17 @@ def init(
     printed as warnings, also with --dry-run, and do not change the exit status; see vastskyd(8).
     """
     request = requests.InitCluster(
-        name=name,
-        addresses=addresses,
-        rack=rack,
-        node=node,
         encryption=Encryption(data_encryption) if data_encryption else None,
         roles=parse_roles(roles),
-        single=single,
         transport=Transport(transport or Transport.NBD),
-        one_manager=one_manager,
-        dry_run=dry_run,
+        **fields,
     )
     with connect() as client:
-        _skip_member(client, lambda here: here.cluster_name == name)
+        _skip_member(client, lambda here: here.cluster_name == request.name)
         host = client.ask(request, views.Initialised)
-    _report(host, as_json, dry_run=dry_run)
-    if not as_json and not dry_run:
-        _print_next_steps(host.addresses, single=single)
+    _report(host, as_json, dry_run=request.dry_run)
+    if not as_json and not request.dry_run:
+        _print_next_steps(host.addresses, single=request.single)
 
 
 @cluster.command("set")
@@ -250,6 +238,27 @@ def token(roles: tuple[str, ...], valid_s: float, as_json: bool) -> None:
         say(created.token)
 
 
+@cluster.command()
+@yes_option
+@job_options
+def stop(yes: bool, options: RequestOptions, **output: bool) -> None:
+    """Take all volumes offline, so that the hosts can be shut down in any order.
+
+    Close the volumes first; a shared one that is still open blocks its programs. The volumes return
+    when all hosts have rebooted, or on `vastskyctl node resume` for any of them.
+
+    \b
+    Example:
+      vastskyctl cluster stop
+
+    With --json: Job.
+    """
+    if not options.is_confirmed(yes):
+        click.confirm("Take all volumes and services offline?", abort=True)
+    with connect() as client:
+        start_job(client, options.apply(requests.StopCluster()), **output)
+
+
 @cluster.command("renew-ca")
 @yes_option
 @change_options
@@ -267,9 +276,7 @@ def renew_ca(yes: bool, options: RequestOptions, as_json: bool) -> None:
     With --json: Done.
     """
     request = options.apply(requests.RenewCa())
-    confirmed = yes or options.dry_run
-    if not confirmed:
-        require_terminal()
+    confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
             check_request(client, request)
@@ -298,17 +305,7 @@ def renew_ca(yes: bool, options: RequestOptions, as_json: bool) -> None:
 @option("--fewer-networks", field=requests.JoinCluster.fewer_networks, is_flag=True)
 @option("--dry-run", field=requests.JoinCluster.dry_run, is_flag=True)
 @json_option
-def join(
-    token: str,
-    addresses: tuple[str, ...],
-    rack: str,
-    node: str,
-    roles: tuple[str, ...],
-    replace: bool,
-    fewer_networks: bool,
-    dry_run: bool,
-    as_json: bool,
-) -> None:
+def join(token: str, roles: tuple[str, ...], as_json: bool, **fields: Any) -> None:
     """Join this host to the cluster that issued TOKEN.
 
     With -, the token is read from standard input, which keeps it out of the process list. On a host
@@ -336,20 +333,11 @@ def join(
 
     if token == "-":  # noqa: S105
         token = read_token(sys.stdin.buffer)
-    request = requests.JoinCluster(
-        token=token.strip(),
-        addresses=addresses,
-        rack=rack,
-        node=node,
-        roles=parse_roles(roles),
-        replace=replace,
-        fewer_networks=fewer_networks,
-        dry_run=dry_run,
-    )
+    request = requests.JoinCluster(token=token.strip(), roles=parse_roles(roles), **fields)
     with connect() as client:
         status = partial(client.ask, requests.ShowStatus(brief=True), views.ClusterStatus)
         _skip_member(client, lambda _: status().cluster == parse_token(request.token).cluster)
-        _report(client.ask(request, views.Initialised), as_json, dry_run=dry_run)
+        _report(client.ask(request, views.Initialised), as_json, dry_run=request.dry_run)
 
 
 def _skip_member(client: "Client", is_wanted: Callable[[views.LocalView], bool]) -> None:
