@@ -257,3 +257,9 @@ export async function defaultAddresses(name) {
 
 /** Subscribes to the signal Changed. Returns whether vastskyd supports it. */
 export const subscribe = async () => await queryIfSupported("Subscribe") !== undefined;
+
+/** `policies` is undefined if the cluster does not support them. */
+export async function policies() {
+    const [found] = await queryIfNew("ListPolicies", {});
+    return { policies: found };
+}

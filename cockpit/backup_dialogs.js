@@ -90,7 +90,7 @@ export async function create(volume = null, target = null) {
 }
 
 /** Returns the values, fields, request options and command options of a schedule. `status` is null for a new one. */
-function scheduleForm(status) {
+export function scheduleForm(status) {
     const current = status?.every_s ? status : DEFAULT_SCHEDULE;
     const zone = status?.at ? status.time_zone || "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone;
     const intervals = [...new Set([...INTERVALS.keys(), current.every_s])].filter(each => each || status);

@@ -30,6 +30,7 @@ export const href = (path, options = {}) => `#${cockpit.location.encode(path, co
 export const link = (path, options, ...children) => h("a", { href: href(path, options) }, children);
 
 export const hostLink = name => link(["hosts", name], {}, name);
+export const standbyLink = name => name === "any" ? _("Any suitable host") : hostLink(name);
 export const volumeLink = name => link(["volumes", name], {}, name);
 
 /** Separates the items with commas. */

@@ -54,7 +54,7 @@ export async function call(object, member, signature = "", values = [], options 
     }
 }
 
-function toVariants(options) {
+export function toVariants(options) {
     return Object.fromEntries(Object.entries(options)
         .filter(([, value]) => value !== undefined && value !== null)
         .map(([name, value]) => [name, cockpit.variant(signatureOf(value), contentOf(value))]));

@@ -13,6 +13,7 @@ import * as load from "./load_page.js";
 import { dismiss, dismissTransient, notifications } from "./notifications.js";
 import * as objects from "./object_pages.js";
 import * as overview from "./overview_page.js";
+import * as policies from "./policy_page.js";
 import { cancelSearch } from "./search.js";
 import * as settings from "./settings_page.js";
 import * as shares from "./share_pages.js";
@@ -41,6 +42,7 @@ const SECTIONS = new Map([
         list: { load: backups.loadList, view: backups.viewList },
         detail: { load: backups.loadOne, view: backups.viewOne, leave: backups.leaveOne },
     }],
+    ["policies", { title: _("Policies"), list: policies }],
     ["hosts", {
         title: _("Hosts"),
         list: { load: hosts.loadList, view: hosts.viewList }, detail: { load: hosts.loadOne, view: hosts.viewOne },

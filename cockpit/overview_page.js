@@ -44,12 +44,12 @@ export function view({ status, jobs, events, candidates, services }) {
         !isStale() && healthBanner(status),
         gettingStarted(status, candidates),
         h("div", { class: "tiles", key: "tiles" },
-            countTile("volumes", _("Volumes"), status.volumes, status.volume_healths, HEALTHS, clusterTolerance(status)),
+            countTile("volumes", _("Volumes"), status.volumes, status.volume_healths, HEALTHS, volumesNote(status)),
             countTile("hosts", _("Hosts"), status.nodes, status.node_states, HOST_STATES),
             countTile("disks", _("Disks"), status.disks, status.disk_states, DISK_STATES,
                 candidates > 0 && candidatesText(candidates)),
             capacityTile(status)),
-        serviceTiles(services),
+        serviceTiles(services, status),
         jobsCard(jobs),
         eventsCard(events),
     ];
@@ -120,14 +120,21 @@ function countTile(page, title, total, counts, states, footnote) {
     return tile(title, link([page], {}, title), number(total), parts, icon, footnote);
 }
 
-function serviceTiles({ shares, stores, backups, attached }) {
+function serviceTiles({ shares, stores, backups, attached }, status) {
     const tiles = [
         stateTile("shares", _("Shares"), shares.shares?.map(shareState), shares.next),
         stateTile("objects", _("Object stores"), stores.stores?.map(storeState), stores.next),
-        stateTile("backups", _("Backups"), backups.volumes?.flatMap(each => each.backups.map(backupState)), backups.next),
+        stateTile("backups", _("Backups"), backups.volumes && backupStates(backups.volumes, status), backups.next),
         !isStale() && attached.volumes.length > 0 && ioTile(),
     ];
     return tiles.some(Boolean) && h("div", { class: "tiles", key: "services" }, tiles);
+}
+
+/** The state of each schedule or result, and of each volume that has neither. */
+function backupStates(volumes, { volumes_without_backup = 0 }) {
+    const listed = volumes.filter(({ origin, backups }) => !origin && !backups.some(each => each.last_backup));
+    const others = Array(Math.max(0, volumes_without_backup - listed.length)).fill([_("No backup"), "warning"]);
+    return [...volumes.flatMap(each => each.backups.map(backupState)), ...others];
 }
 
 function stateTile(page, title, states = [], hasMore) {
@@ -159,6 +166,13 @@ const clusterTolerance = status => toleranceText(status) && [
         ? format(_("Writes block if $0, the only manager, fails. Use three managers."), status.blocking_manager)
         : toleranceText(status),
     status.volumes_single > 0 && [" ", _("Volumes with a single copy are not counted.")]];
+
+function volumesNote(status) {
+    const lacking = status.volumes_without_backup;
+    const coverage = lacking > 0 && link(["backups"], {},
+        format(ngettext("$0 volume has no backup.", "$0 volumes have no backup.", lacking), number(lacking)));
+    return coverage ? [clusterTolerance(status), " ", coverage] : clusterTolerance(status);
+}
 
 function capacityTile(status) {
     const parts = [

@@ -9,7 +9,7 @@ import { dryRun, execute } from "./jobs.js";
 import { defaultLayout, layoutArguments, layoutFields, layoutOptions } from "./layouts.js";
 import { nfsNetworks } from "./spellings.js";
 import {
-    NAME, encryptField, headOptions, listHeads, nameError, sizeArgument, sizeField, thinField, volumeRequest,
+    NAME, encryptField, headOptions, listHeads, nameError, sizeArgument, sizeField, standbyOptions, thinField, volumeRequest,
 } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
@@ -124,7 +124,7 @@ export async function configure(share) {
         fields: values => [
             ...accessFields(values),
             { name: "gateway", label: _("Gateway (optional)"), help: _("Defaults to the host's gateway in that network.") },
-            heads.length > 0 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: headOptions(heads) },
+            heads.length > 0 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
         ],
         valid: values => isAccessValid(values) && Object.keys(changes(values)).length > 0,
         request: values => {

@@ -3,7 +3,7 @@
 import * as api from "./api.js";
 import {
     badge, banner, button, card, commaList, copyable, hostLink, link, message, note, pager, properties, rowButton,
-    upgradeBanner, volumeLink,
+    standbyLink, upgradeBanner, volumeLink,
 } from "./components.js";
 import { withErrorReport } from "./dialog.js";
 import { usageCell } from "./disk_pages.js";
@@ -83,7 +83,7 @@ function summaryCard(share) {
             [_("Protocols"), protocols(share)],
             [_("Clients"), number(share.clients)],
             [_("Host"), share.head && hostLink(share.head)],
-            [_("Standby hosts"), share.standby.length ? commaList(share.standby.map(hostLink)) : _("None (no automatic failover)")],
+            [_("Standby hosts"), share.standby.length ? commaList(share.standby.map(standbyLink)) : _("None (no automatic failover)")],
             [_("Size"), size(share.size_bytes)],
             [_("Used by data"), freeSpace(share) && size(share.used_bytes)],
             [_("Free"), freeSpace(share)],

@@ -75,7 +75,7 @@ export async function create() {
                 options: [["", _("Not attached")], ...headOptions(heads.filter(isOnline))],
                 help: layout.head && _("Keep the console open until the volume is created."),
             },
-            heads.length > 1 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: headOptions(heads) },
+            heads.length > 1 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
         ],
         valid,
         request,
@@ -128,6 +128,8 @@ export const isOnline = node => node.state === "online";
 
 export const headOptions = heads => heads.map(node => [
     node.id, node.state === "online" ? node.id : format(_("$0 (unreachable)"), node.id)]);
+
+export const standbyOptions = heads => [...headOptions(heads), ["any", _("Any suitable host")]];
 
 /** Prefers the host that Cockpit runs on. */
 export function defaultHead(heads) {
@@ -310,7 +312,7 @@ export async function setStandby(volume) {
         intro: () => h("p", null,
             _("If its host becomes unreachable, the volume fails over to the first standby host that is online.")),
         fields: ({ chosen }) => [{
-            name: "chosen", label: _("Standby hosts"), kind: "checkboxes", options: headOptions(heads),
+            name: "chosen", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads),
             help: chosen.length > 1 && format(_("In this order: $0"), chosen.join(", ")),
         }],
         request: ({ chosen }) => volumeRequest(volume, "SetStandby", "as", [chosen]),

@@ -4,7 +4,7 @@ import * as api from "./api.js";
 import { backupsCard, standbysCard } from "./backup_pages.js";
 import {
     badge, banner, button, card, cockpitLink, commaList, hostLink, link, message, more, note, progressBar, properties,
-    rowButton, time,
+    rowButton, standbyLink, time,
 } from "./components.js";
 import { withErrorReport } from "./dialog.js";
 import { h } from "./dom.js";
@@ -86,9 +86,10 @@ function summaryCard(volume) {
             [_("Fault tolerance"), toleranceText(volume)],
             [_("Attached to"), attachedTo(volume) || _("Not attached")],
             [_("Device"), volume.device && h("code", null, volume.device)],
-            [_("Standby hosts"), volume.standby.length ? commaList(volume.standby.map(hostLink)) : _("None (no automatic failover)")],
+            [_("Standby hosts"), volume.standby.length ? commaList(volume.standby.map(standbyLink)) : _("None (no automatic failover)")],
             ...spaceProperties(volume),
             [_("Protection"), volume.protected && _("Protected against deletion")],
+            [_("Policies"), volume.policies?.length > 0 && volume.policies.map(policyLine)],
             [_("Purpose"), volume.for_guest && _("Disk of a virtual machine")],
             [_("Labels"), volume.labels?.length > 0 && commaList(volume.labels.map(each => h("code", null, each)))],
             [_("Last scrub"), volume.scrubbed && [time(volume.scrubbed.ended), ": ", volume.scrubbed.message]],
@@ -97,6 +98,12 @@ function summaryCard(volume) {
         volume.device && volume.head === store.host?.node && !volume.service && !volume.for_guest && mountHelp(),
         actions(volume) && !volume.deleting && more(_("More actions"), h("div", { class: "actions" }, otherActions(volume))));
 }
+
+const POLICY_SETTINGS = { snapshots: _("Snapshots"), backups: _("Backups"), standby: _("Standby hosts"), protected: _("Protection") };
+
+const policyLine = ({ setting, policy, error }) => h("div", { key: setting },
+    format(_("$0: policy $1"), POLICY_SETTINGS[setting] ?? setting, policy),
+    error && h("div", { class: "note" }, badge([_("Refused"), "warning"]), ": ", message(error)));
 
 function spaceProperties(volume) {
     const { data_bytes, snapshot_bytes } = statisticsOf(volume).sample ?? {};
