@@ -1,4 +1,4 @@
-// Dialogs that add, maintain, rebuild and remove hosts.
+// Dialogs that add, maintain, rebuild, replace and remove hosts.
 
 import { ROOT, call } from "./dbus.js";
 import { openDialog } from "./dialog.js";
@@ -108,6 +108,25 @@ export function remove(node) {
         check: () => dryRun(request()),
         command: () => ["node", "remove", node.id],
         success: () => format(_("Removed host $0"), node.id),
+        goTo: () => ["hosts"],
+    });
+}
+
+export function replace(node, others) {
+    openDialog({
+        title: format(_("Replace host $0"), node.id),
+        button: _("Replace host"),
+        dangerous: true,
+        values: { successor: "" },
+        intro: () => h("p", null,
+            _("Its data, services and roles move to other hosts. Its disks are then wiped, and it leaves the cluster. Stop the programs that use its volumes first.")),
+        fields: () => [{
+            name: "successor", label: _("Move to"), kind: "select",
+            options: [["", _("Any suitable host")], ...others.map(each => [each.id, each.id])],
+        }],
+        request: ({ successor }) => ({ object: node.object, member: "Replace", options: { successor } }),
+        command: ({ successor }) => ["node", "replace", node.id, ...(successor ? ["--with", successor] : [])],
+        success: () => format(_("Replaced host $0"), node.id),
         goTo: () => ["hosts"],
     });
 }

@@ -3,6 +3,7 @@
 import * as api from "./api.js";
 import * as clusterDialogs from "./cluster_dialogs.js";
 import { badge, banner, button, card, hostLink, link, message, note, pager, properties } from "./components.js";
+import { withErrorReport } from "./dialog.js";
 import { diskTable, usageCell } from "./disk_pages.js";
 import { h } from "./dom.js";
 import { eventsCard, loadRecentEvents } from "./events_page.js";
@@ -83,6 +84,7 @@ export function viewList({ nodes, next }, options) {
     ];
     const actions = [
         nodes.length > 2 && button(_("Managers"), () => clusterDialogs.setManagers(nodes)),
+        button(_("Stop the cluster"), clusterDialogs.stop),
         button(_("Add a host"), dialogs.add, { kind: "primary" }),
     ];
     return card(_("Hosts"), { actions },
@@ -126,6 +128,8 @@ function summaryCard(node) {
         mainAction(node),
         canRebuildNow(node) && !node.maintenance && button(_("Postpone rebuild"), () => dialogs.postponeRebuild(node)),
         button(_("Rack and roles"), () => dialogs.configure(node)),
+        button(_("Replace host"), withErrorReport(async () => dialogs.replace(node, (await api.nodes()).nodes.filter(
+            each => each.id !== node.id && each.state === "online" && !each.maintenance)))),
         button(_("Remove"), () => dialogs.remove(node), {
             kind: "danger",
             blocker: node.roles.includes("manager") ? _("A manager cannot be removed") : refusalOf({ object: node.object, member: "Remove" }),

@@ -386,6 +386,19 @@ async def managers(cluster: LiveCluster) -> tuple[str, ...]:
     return (await cluster.ask(requests.ShowStatus(), views.ClusterStatus)).managers
 
 
+@pytest.mark.long
+def test_replace_a_host_and_stop_the_cluster(host: SimulatedHost, show: Show) -> None:
+    host.do(create("web"))
+    page = show(host).go("hosts/host3")
+    page.click("Replace host")
+    page.shows("vastskyctl node replace host3")
+    page.click("Replace host")
+    page.click("Stop the cluster")
+    page.shows("vastskyctl cluster stop")
+    page.click("Stop")
+    page.shows("until all hosts have rebooted")
+
+
 def test_start_and_end_maintenance(host: SimulatedHost, show: Show) -> None:
     host.do(create("web"))
     page = show(host).go("hosts")

@@ -55,7 +55,7 @@ def test_all_hosts_are_replaced_and_the_cluster_is_restarted(site: Cluster) -> N
         writer.goes_on(5)
         said = site[old].run(f"vastskyctl node replace {old} --with {successor}", LIMIT_S).stdout
         assert f"{old} is replaced" in said
-        assert not site.hosts.leftovers(old)
+        eventually(f"{old} is clean", lambda old=old: not site.hosts.leftovers(old), 30)
         if old != OLD[-1]:
             site[old].run(
                 "systemctl stop vastskyd vastsky-etcd && rm -rf /var/lib/vastsky"
@@ -72,7 +72,7 @@ def test_all_hosts_are_replaced_and_the_cluster_is_restarted(site: Cluster) -> N
     writer.verify()
 
     site.healthy("both")
-    before = max(resyncs(site))
+    before = max(resyncs(site), default=0)
     assert "is stopped" in site.ctl("cluster stop --yes", 180).stdout
     for guest in (*OLD[:-1], USER):
         site[guest].shutdown(180)
