@@ -9,7 +9,7 @@ import pytest
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
 from tests.cockpit.flow_fixtures import create
-from vastskyd.manager.state.context import DEAD_S
+from vastskyd.manager.state.context import DEAD_S, Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.live import hardware
@@ -105,3 +105,23 @@ def test_services_that_are_down_offer_a_failover(host: SimulatedHost, show: Show
     page.click("Fail over: media-index")
     page.click("Fail over", "dialog button")
     page.shows("Attached volume media-index to")
+
+
+def test_a_rebuild_is_postponed_until_the_host_returns(host: SimulatedHost, show: Show) -> None:
+    host.do(lambda c: c.members["host1"].retune(Policy(rebuild_delay_s=7200.0), c.tuning))
+    for name, copies in (("only", 1), ("web", 2)):
+        request = requests.CreateVolume(name=name, size_bytes=16 * MIB, copies=copies, near="host2")
+        host.do(lambda cluster, request=request: cluster.run_job(request))
+    host.do(lambda cluster: cluster.world.power_cut("host2"))
+    host.do(lambda _: fast_forward(DEAD_S))
+    page = show(host).go("hosts/host2")
+    page.shows("The rebuild starts in 2 hours")
+    page.click("Postpone rebuild")
+    page.field("Duration").type("1 day")
+    assert_command(page, "node maintain host2 --for 1d --until-online --force")
+    page.click("Postpone rebuild", "dialog button")
+    page.shows("Postponed the rebuild of host host2", "End maintenance")
+    page.hides("Postpone rebuild")
+    page.shows("The rebuild starts in 24 hours")
+    host.do(lambda cluster: cluster.power_on("host2"))
+    page.shows("Start maintenance")

@@ -255,3 +255,22 @@ async def test_a_head_that_dies_while_its_volume_moves_is_replaced(cluster: SimC
 
 async def is_normal(cluster: SimCluster, name: str) -> bool:
     return not (await node(cluster, name)).maintenance
+
+
+@simulated(lambda: SimCluster(31, TOGETHER))
+async def test_forced_maintenance_postpones_the_rebuild_of_an_unreachable_host(
+    cluster: SimCluster,
+) -> None:
+    await attached(cluster, head="n1")
+    before = await extents(cluster)
+    legs = (await cluster.volume("v")).segments[0].legs
+    lost = next(leg.node for leg in legs if leg.node != "n1")
+    cluster.world.power_cut(lost)
+    await asyncio.sleep(10)
+    job = await cluster.do(maintain(lost, force=True, until_back=True), within_s=60)
+    assert "its rebuild is postponed" in job.message
+    await asyncio.sleep(2 * REBUILD_DELAY_S)
+    cluster.power_on(lost)
+    await cluster.until("the maintenance has ended", 30, lambda: is_normal(cluster, lost))
+    await cluster.until("whole again", 60, cluster.redundant)
+    assert await extents(cluster) == before

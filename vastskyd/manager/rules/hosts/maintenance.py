@@ -55,6 +55,9 @@ def follow_maintenance(context: PlanningContext) -> None:
             if plan.empty:
                 move_single_copies(context, legs_of(context, node))
             _end_job(context, node, plan)
+        elif plan.forced and not (plan.empty or plan.stopped) and context.is_dead(node.id):
+            for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
+                context.end_job(job, f"{node.id} is unreachable, and its rebuild is postponed")
 
 
 def _has_rebooted(context: PlanningContext, node: Node) -> bool:
@@ -79,9 +82,8 @@ def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bo
 
 
 def _end_job(context: PlanningContext, node: Node, plan: Maintenance) -> None:
-    jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id)
-    if jobs and not plan.replacing and not any(obstacles(context, node, plan)):
-        for job in jobs:
+    for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
+        if not plan.replacing and not any(obstacles(context, node, plan)):
             if error := use_error(context, node, plan):
                 context.fail_job(job, error)
             else:
