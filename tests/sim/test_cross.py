@@ -41,6 +41,7 @@ DEFAULT_SAMPLE = {
     "two-hosts-guest/with-snapshot/larger-clone": DONE,
     "two-hosts-encrypted/in-maintenance/larger-clone": REFUSED,
     "two-hosts/host-down/label": DONE,
+    "two-hosts/host-down/load": DONE,
     "two-hosts/host-down/import": DONE,
     "two-hosts/host-down/protect": DONE,
     "two-hosts/manager-just-restarted/policy": DONE,

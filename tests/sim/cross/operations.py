@@ -258,6 +258,18 @@ class Label(Operation):
         assert [each.name for each in found.volumes] == [self.scenario.name]
 
 
+class MeasureLoad(Operation):
+    async def start(self) -> None:
+        await self.cluster.ask(requests.ShowLoad())
+
+    async def completed(self, job: Job | None) -> None:
+        head = await self.scenario.device_host()
+        async with asyncio.timeout(4):
+            load = await self.cluster.ask(requests.ShowLoad())
+        is_unknown = any(why.startswith(f"{head} ") for why in load.unknown)
+        assert is_unknown or self.scenario.name in [each.name for each in load.volumes]
+
+
 class Import(Operation):
     """The manager's part of an import: the volume is marked, and cannot be copied meanwhile."""
 
@@ -800,6 +812,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "larger-clone": LargerClone,
     "compact": Compact,
     "label": Label,
+    "load": MeasureLoad,
     "import": Import,
     "protect": Protect,
     "policy": CloneWithPolicy,
