@@ -84,7 +84,8 @@ class Setup:
 
 
 _RESHAPING = ("grow", "layout", "widen", "narrow", "rebalance", "class")
-_ON_SEGMENTS = (*_RESHAPING, "snapshot", "rollback", "clone", "backup", "restore", "transport")
+_SNAPSHOTS = ("snapshot", "snapshot-group", "rollback")
+_ON_SEGMENTS = (*_RESHAPING, *_SNAPSHOTS, "clone", "backup", "restore", "transport")
 _ON_HOSTS = ("maintain-head", "maintain-peer", "empty-head")
 _OF_GUESTS = (*_ON_SEGMENTS, "larger-clone", "rename", "serve", "maintain-head")
 SETUPS = {
