@@ -58,3 +58,10 @@ async def test_commands_warn_of_a_host_in_maintenance(cluster: SimCluster) -> No
     await cluster.start_job(requests.RetireDisk(disk=cluster.state().disks_of("n1")[0].id))
     warnings = (await cluster.ask(single)).warnings
     assert warnings == ("volume v will need n2, which is in maintenance",)
+
+
+@simulated(lambda: hosts(2))
+async def test_name_of_a_volume_is_no_obstacle(cluster: SimCluster) -> None:
+    await cluster.create("unreachable", 16 * MIB)
+    await cluster.attach("unreachable", "n2")
+    assert not await dry_run(cluster, requests.DetachVolume(volume="unreachable"))

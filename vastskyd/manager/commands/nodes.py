@@ -5,6 +5,7 @@ import re
 import msgspec
 
 from vastskyd.manager.rules.hosts.nodes import remove
+from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.support import all_managers, check_cluster
@@ -88,8 +89,7 @@ def _role_obstacle(context: PlanningContext, node: NodeId, role: Role) -> str:
 
 
 def node_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
-    is_online = context.node_status[NodeId(job.subject)].online
-    return 0, f"waiting for {job.about}{'' if is_online else ', which is unreachable'}"
+    return 0, waiting_for_nodes(context, [NodeId(job.subject)]) or f"waiting for {job.about}"
 
 
 def follow_node(context: PlanningContext, job: Job) -> None:

@@ -3,7 +3,6 @@
 Neither is stored. Every running job has a message.
 """
 
-import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
@@ -24,10 +23,11 @@ from vastskyd.manager.state.leg_status import leg_statuses, required_segments, v
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
 from vastskyd.manager.state.space.marks import new_legs, targets_of
 from vastskyd.manager.state.space.reserve import evacuation_shortage
+from vastskyd.manager.state.waits import Copying, Lack, Obstacle, Waiting, joined
 from vastskyd.model.api.requests import JobStarted
 from vastskyd.model.cluster.disks import Extent, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.cluster.pools import snapshot_obstacle
+from vastskyd.model.cluster.pools import PoolCondition, snapshot_obstacle
 from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 from vastskyd.model.record import Record
@@ -39,8 +39,6 @@ from vastskyd.model.units import format_size
 _RATE_AFTER_S = 1.0
 _LONG_S = 60.0
 _DISKS_NAMED_MAX = 2
-# The wording of state/absences.py and of `wait_for_space`.
-_LACKS = re.compile("unreachable|, which is |it waits ")
 
 
 def with_progress(context: PlanningContext, job: Job) -> Job:
@@ -51,14 +49,14 @@ def with_progress(context: PlanningContext, job: Job) -> Job:
     done_bytes = min(done_bytes, job.total_bytes)
     zeroing = _zeroing_rate(context, job)
     rate_bytes, expected_end_s = zeroing or _rate(context, job, done_bytes)
-    if "waiting for" in (job.message or message).partition(";")[0]:
+    if isinstance(message, Waiting):
         rate_bytes, expected_end_s = 0, 0.0
     return msgspec.structs.replace(
         job,
         done_bytes=done_bytes,
         rate_bytes=rate_bytes,
         expected_end_s=expected_end_s,
-        message=job.message or message or "finishing",
+        message=job.message or str(message) or "finishing",
         hint=_thin_hint(context, job, expected_end_s - context.wall_s) or job.hint,
     )
 
@@ -67,8 +65,9 @@ def with_obstacle(context: PlanningContext, answer: Record) -> Record:
     """Adds what a dry run's job lacks, as opposed to the steps that it waits for in any case."""
     if not isinstance(answer, JobStarted) or (job := answer.job).state is not JobState.RUNNING:
         return answer
-    message, own = with_progress(context, job).message, context.job_types[job.kind].obstacle
-    why = (own and own(context, job)) or (message if _LACKS.search(message) else "")
+    kind = context.job_types[job.kind]
+    message, own = kind.progress(context, job)[1], kind.obstacle
+    why = (own and own(context, job)) or (message if isinstance(message, Lack) else "")
     more = [f"the job may have to wait: {why}"] if why else []
     return msgspec.structs.replace(answer, warnings=(*answer.warnings, *more))
 
@@ -162,7 +161,7 @@ def preparation_note(context: PlanningContext, extents: Sequence[ExtentId]) -> s
     if not message or not any(rate_bytes for _, _, rate_bytes in found):
         return message
     left_bytes = sum(extent.length_bytes - done_bytes for extent, done_bytes, _ in found)
-    return f"{message}; {format_size(left_bytes)} remaining to be zeroed"
+    return joined(message, f"; {format_size(left_bytes)} remaining to be zeroed")
 
 
 def head_obstacle(context: PlanningContext, volume: Volume) -> str:
@@ -170,25 +169,29 @@ def head_obstacle(context: PlanningContext, volume: Volume) -> str:
     attachment = volume.attachment
     if attachment is None:
         in_sync = (extent for segment in required_segments(volume) for extent in segment.in_sync())
-        return waiting_for_disks(context, in_sync) or (
+        return waiting_for_disks(context, in_sync) or Obstacle(
             f"waiting for a head that can assemble the detached volume {volume.name}"
         )
     head, status = attachment.head, volume_status(context, volume)
     if unreachable := waiting_for_nodes(context, [head]):
         return unreachable
     detail = f": {status.message}" if status is not None and status.message else ""
+    is_damaged = status and status.pool and status.pool.condition is PoolCondition.DAMAGED
+    kind = Obstacle if is_damaged or (status and status.error_code) else Waiting
     match attachment.state:
         case AttachmentState.FENCING if stopped_nodes(context):
-            return "the cluster is stopped: its hosts are in maintenance until all have rebooted"
+            return Obstacle(
+                "the cluster is stopped: its hosts are in maintenance until all have rebooted"
+            )
         case AttachmentState.FENCING:
             return _fencing(context, volume, attachment.epoch)
         case AttachmentState.DETACHING | AttachmentState.UNFENCED:
-            return f"waiting for {head} to remove the devices of volume {volume.name}{detail}"
+            return kind(f"waiting for {head} to remove the devices of volume {volume.name}{detail}")
     if attachment.state is AttachmentState.ATTACHING or is_interrupted(context, volume):
-        return f"waiting for {head} to assemble volume {volume.name}{detail}"
+        return kind(f"waiting for {head} to assemble volume {volume.name}{detail}")
     statuses = leg_statuses(context, volume).values()
     if held := [each.extent for each in statuses if each.condition is LegCondition.HELD]:
-        return waiting_for_disks(context, held) or (
+        return waiting_for_disks(context, held) or Obstacle(
             f"waiting for the legs on {_hosts(context, held)}, which {head} cannot reach"
         )
     return ""
@@ -200,14 +203,14 @@ def _fencing(context: PlanningContext, volume: Volume, epoch: int) -> str:
         for segment in required_segments(volume)
         for extent in set(recovery_set(segment)).difference(fenced_legs(context, segment, epoch))
     ]
-    return waiting_for_disks(context, unfenced) or (
+    return waiting_for_disks(context, unfenced) or Waiting(
         f"waiting for {_hosts(context, unfenced) or 'the storage hosts'} to fence earlier heads"
     )
 
 
 def waiting_for_head(context: PlanningContext, volume: Volume, action: str) -> str:
     head = "its head" if volume.attachment is None else volume.attachment.head
-    return head_obstacle(context, volume) or f"waiting for {head} to {action}"
+    return head_obstacle(context, volume) or joined(Waiting(f"waiting for {head} to "), action)
 
 
 def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) -> str:
@@ -218,7 +221,8 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
         return obstacle
     if disks := {disk_name(disk) for disk in map(context.records.disk_of, running) if disk}:
         many = len(disks) > _DISKS_NAMED_MAX
-        return f"copying to {_hosts(context, running) if many else ', '.join(sorted(disks))}"
+        where = _hosts(context, running) if many else ", ".join(sorted(disks))
+        return Copying(f"copying to {where}")
     if preparing := preparation_note(context, extents):
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):
@@ -269,14 +273,14 @@ def snapshot_progress(context: PlanningContext, job: Job, volume: Volume) -> Pro
     obstacle = "" if report is None else snapshot_obstacle(report, volume.size_bytes)
     if preparing and (obstacle or not has_metadata(volume)):
         return 0, preparing
-    action = f"update the thin pool: {obstacle}" if obstacle else "update the thin pool"
+    action = Obstacle(f"update the thin pool: {obstacle}") if obstacle else "update the thin pool"
     return 0, waiting_for_head(context, volume, action)
 
 
 def _waiting_for_source(context: PlanningContext, job: Job, clone: Volume, source: Volume) -> str:
-    if is_pending(context, clone):
-        return f"source {source.name}: {snapshot_progress(context, job, source)[1]}"
-    return f"source {source.name}: {waiting_for_head(context, source, 'export the clone')}"
+    why = snapshot_progress(context, job, source)[1] if is_pending(context, clone) else ""
+    why = why or waiting_for_head(context, source, "export the clone")
+    return joined(f"source {source.name}: ", why)
 
 
 def rebuild_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
@@ -290,7 +294,7 @@ def rebuild_progress(context: PlanningContext, job: Job, volume: Volume) -> Prog
 def copy_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     done_bytes = max(0, job.total_bytes - missing_bytes(context, volume))
     if shortage := wait_for_space(context, volume):
-        return done_bytes, f"it {shortage}"
+        return done_bytes, Lack(f"it {shortage}")
     source = source_of(context, volume)
     if source is not None and is_pending(context, volume):
         return done_bytes, _waiting_for_source(context, job, volume, source)
@@ -298,7 +302,7 @@ def copy_progress(context: PlanningContext, job: Job, volume: Volume) -> Progres
         return done_bytes, obstacle
     legs = [leg for each in volume.active_segments() for leg in each.all_legs()]
     if filling := [leg.extent for leg in legs if leg.state is LegState.REBUILDING]:
-        return done_bytes, _position(volume) + _copying(context, volume, filling)
+        return done_bytes, joined(_position(volume), _copying(context, volume, filling))
     is_idle = not any(each.change for each in volume.segments)
     if is_idle and any(each.layout for each in volume.segments):
         return done_bytes, head_obstacle(context, volume) or f"queued: {_rebuild_limit(context)}"
@@ -307,7 +311,7 @@ def copy_progress(context: PlanningContext, job: Job, volume: Volume) -> Progres
         ("" if volume.attachment is None else head_obstacle(context, volume))
         or waiting_for_disks(context, extents)
         or preparation_note(context, extents)
-        or f"waiting for {_hosts(context, extents)} to record the new set of legs"
+        or Waiting(f"waiting for {_hosts(context, extents)} to record the new set of legs")
     )
 
 
@@ -326,11 +330,11 @@ def scrubbing_progress(context: PlanningContext, job: Job, volume: Volume) -> Pr
 def move_progress(context: PlanningContext, job: Job) -> Progress:
     """Describes the moves of legs. The job's record counts a move as done when it is marked."""
     moves, done_bytes = moves_of(context, job), job.done_bytes
-    copying, others = [], []
+    copying, others = list[str](), list[str]()
     for volume, segment in moves:
         if not targets_of(segment):
             hosts = _hosts(context, segment.in_sync())
-            others.append(f"waiting for {hosts} to record the new set of legs")
+            others.append(Waiting(f"waiting for {hosts} to record the new set of legs"))
             continue
         new = [leg.extent for leg in new_legs(context, segment)]
         statuses = leg_statuses(context, volume)
@@ -338,12 +342,12 @@ def move_progress(context: PlanningContext, job: Job) -> Progress:
         if not any(each.condition is LegCondition.ACTIVE for each in found):
             done_bytes -= segment.length_bytes - max((s.done_bytes for s in found), default=0)
         if new:
-            copying.append(f"volume {volume.name}: {_copying(context, volume, new)}")
+            copying.append(joined(f"volume {volume.name}: ", _copying(context, volume, new)))
         else:
             others.append(waiting_for_head(context, volume, f"move a leg of {volume.name}"))
     more = f" ({len(moves)} moves are in progress)" if len(moves) > 1 else ""
     planning = context.balancing.waits.get(job.id) or "choosing the next legs to move"
-    return max(0, done_bytes), next(iter(copying + others), planning) + more
+    return max(0, done_bytes), joined(next(iter(copying + others), planning), more)
 
 
 def enrol_progress(context: PlanningContext, job: Job) -> Progress:
@@ -357,7 +361,8 @@ def enrol_progress(context: PlanningContext, job: Job) -> Progress:
 def maintenance_obstacle(context: PlanningContext, job: Job) -> str:
     node = context.records.node(job.subject)
     reasons = obstacles(context, node, node.maintenance) if node.maintenance else ()
-    lasting = "; ".join(each for each in reasons if "moving" not in each.split())
+    # Moves are the job's own work, even while they wait for a head.
+    lasting = "; ".join(each for each in reasons if type(each) in (Waiting, Lack))
     leaving = legs_of(context, node) if job.total_bytes else ()
     return lasting or evacuation_shortage(context, leaving)
 

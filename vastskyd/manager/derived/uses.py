@@ -5,6 +5,7 @@ from vastskyd.manager.rules.attachment.uses import awaited_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.uses import is_working, live_uses, use_on, use_problem
+from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.api.views import UserView
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import AttachmentState, Volume
@@ -84,7 +85,9 @@ def shared_job_progress(context: PlanningContext, job: Job, volume: Volume) -> s
     elif job.node:
         use = use_on(volume, NodeId(job.node))
     elif volume.move_to is not None:
-        return f"waiting to move it: {hand_over_obstacle(context, volume, volume.move_to)}"
+        kind = Obstacle if context.node_status[on.head].online else Lack
+        return kind(f"waiting to move it: {hand_over_obstacle(context, volume, volume.move_to)}")
     else:
         use = awaited_use(context, volume)
-    return "" if use is None else f"waiting: {use_problem(context, volume, use)}"
+    kind = Lack if use and not context.node_status[use.node].online else Obstacle
+    return "" if use is None else kind(f"waiting: {use_problem(context, volume, use)}")

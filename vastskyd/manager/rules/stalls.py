@@ -1,26 +1,17 @@
 """Samples the progress of running jobs, so that `status` can report those that have stalled."""
 
-import re
 from collections.abc import Iterator
 from itertools import islice
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import extent_status, leg_statuses
+from vastskyd.manager.state.waits import Copying, Obstacle
 from vastskyd.manager.state.work_history import DROPOUT_WINDOW_S, JobSample
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.ids import ExtentId
 
 SAMPLE_S = 30.0
 _SAMPLED_AT_ONCE = 32
-
-# The phrases with which a job names a cause that lasts until a host, a disk, an administrator or
-# another job removes it. Simulations fail if a job waits for long with any other message.
-_OBSTACLE = re.compile(
-    r"unreachable|cannot reach|in maintenance|waiting for disk|waiting for a head|queued behind"
-    r"|\bwaits\b|\b(is|are) (available|needed|full|damaged)|nearly full|has space|has disks"
-    r"|class lacks|cannot be (copied|moved)|has failed|could not repair|database was rebuilt"
-    r"|`vastskyctl "
-)
 
 
 def watch_work(context: PlanningContext) -> None:
@@ -58,8 +49,9 @@ def _sample(context: PlanningContext, job: Job, last: JobSample | None) -> JobSa
     """A job may be queued behind any copy or wipe, unless it is a rebuild that has begun."""
     done_bytes, message = context.job_types[job.kind].progress(context, job)
     progress, now_s = (done_bytes, job.message or message), context.monotonic_s
-    if last is None or last.progress != progress or _OBSTACLE.search(progress[1]):
+    # A stored message says why the job cannot continue.
+    if last is None or last.progress != progress or job.message or isinstance(message, Obstacle):
         return JobSample(progress, now_s, 0.0)
-    has_begun = job.kind is JobKind.REBUILD and message.startswith("copying")
+    has_begun = job.kind is JobKind.REBUILD and isinstance(message, Copying)
     advanced_s = last.advanced_s if has_begun else max(last.advanced_s, context.history.moved_s)
     return JobSample(progress, advanced_s, now_s - advanced_s)

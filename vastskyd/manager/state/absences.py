@@ -6,6 +6,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, absence_limit_s, awaited_hosts
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.waits import Lack
 from vastskyd.model.cluster.disks import SERVING, DiskState
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Node
@@ -115,7 +116,7 @@ def waiting_for_nodes(context: PlanningContext, nodes: Iterable[NodeId]) -> str:
     """Returns a message that names the unreachable nodes; empty if all are online."""
     offline = sorted({node for node in nodes if not context.node_status[node].online})
     verb = "is" if len(offline) == 1 else "are"
-    return f"waiting for {', '.join(offline)}, which {verb} unreachable" if offline else ""
+    return Lack(f"waiting for {', '.join(offline)}, which {verb} unreachable") if offline else ""
 
 
 def waiting_for_disks(context: PlanningContext, extents: Iterable[ExtentId]) -> str:
@@ -123,7 +124,7 @@ def waiting_for_disks(context: PlanningContext, extents: Iterable[ExtentId]) -> 
     is out of service; empty if all are usable."""
     disks = [disk for disk in map(context.records.disk_of, extents) if disk is not None]
     lost = (
-        f"waiting for disk {disk_name(disk)}, which is {disk.state}"
+        Lack(f"waiting for disk {disk_name(disk)}, which is {disk.state}")
         for disk in disks
         if disk.state not in SERVING
     )

@@ -22,6 +22,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import CANCELLED, JobType, Progress
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.space.pool_growth import stall_note
+from vastskyd.manager.state.waits import Obstacle, Waiting, joined
 from vastskyd.model.cluster.backups import BackupTask, Operation
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.pools import PoolCondition
@@ -40,15 +41,16 @@ _ACTIVITIES = {
 def _run_progress(context: PlanningContext, task: BackupTask) -> tuple[int, str]:
     status, work = run_status(context, task), task.work
     if status is not None and status.ended and awaits_hosts(context, task):
-        return 0, "waiting for storage hosts to reconnect"
+        return 0, Waiting("waiting for storage hosts to reconnect")
     activity = f"{_ACTIVITIES.get(work.operation, 'reading from')} {work.target}"
     if status is not None and status.message and not status.ended:
         activity = status.message
     volume = own_volume(context, task) if work.operation is Operation.RESTORE else None
     if volume and (pool := pool_report(context, volume)) and pool.condition is PoolCondition.FULL:
-        activity = f"restoring volume {volume.name}, but {stall_note(context, volume, pool)}"
+        note = stall_note(context, volume, pool)
+        activity = Obstacle(f"restoring volume {volume.name}, but {note}")
     unreachable = waiting_for_nodes(context, filter(None, [task.head]))
-    return 0 if status is None else status.done_bytes, unreachable or f"{task.head} is {activity}"
+    return status.done_bytes if status else 0, unreachable or joined(f"{task.head} is ", activity)
 
 
 def _queue_note(context: PlanningContext, task: BackupTask) -> str:
@@ -59,14 +61,13 @@ def _queue_note(context: PlanningContext, task: BackupTask) -> str:
         return ""
     job = context.records.jobs[other.id]
     where = f" on {other.head}" if other.head else ""
-    return f"queued behind job {job.id} ({job.kind} {job.about}){where}"
+    return Obstacle(f"queued behind job {job.id} ({job.kind} {job.about}){where}")
 
 
 def _missing_head(context: PlanningContext, task: BackupTask) -> str:
     heads = [node.id for node in context.records.nodes.values() if Role.HEAD in node.roles]
-    return waiting_for_nodes(context, [task.wanted_head] if task.wanted_head else heads) or (
-        "waiting for a head that supports backups and is not in maintenance"
-    )
+    lack = waiting_for_nodes(context, [task.wanted_head] if task.wanted_head else heads)
+    return lack or Obstacle("waiting for a head that supports backups and is not in maintenance")
 
 
 def _backup_progress(context: PlanningContext, job: Job) -> Progress:
@@ -96,10 +97,8 @@ def _cancel_backup(context: PlanningContext, job: Job) -> None:
 def _promotion_progress(context: PlanningContext, job: Job) -> Progress:
     volume = context.job_volume(job)
     if (task := update_of(context, volume.id)) is not None:
-        return (
-            0,
-            f"updating it first: {_backup_progress(context, context.records.jobs[task.id])[1]}",
-        )
+        _, message = _backup_progress(context, context.records.jobs[task.id])
+        return 0, joined("updating it first: ", message)
     return 0, waiting_for_head(context, volume, "stop the update")
 
 

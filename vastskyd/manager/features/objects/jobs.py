@@ -13,6 +13,7 @@ from vastskyd.manager.features.objects.state import part_name, store_of
 from vastskyd.manager.features.objects.status import current_report, part_state
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Progress
+from vastskyd.manager.state.waits import Obstacle, Waiting, joined
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Volume
 
@@ -22,7 +23,7 @@ def _store_progress(context: PlanningContext, job: Job, volume: Volume) -> Progr
     for each in () if store is None else job_awaits(context, job, store, volume):
         what = part_name(store, each) if store else ""
         if each.attachment is None:
-            return 0, f"{what}: {create_progress(context, job, each)[1]}"
+            return 0, joined(f"{what}: ", create_progress(context, job, each)[1])
         is_new = each.serving and each.serving.mount and each.serving.mount.create
         is_up = not part_state(context, each)[1]
         verb = "format" if is_new else "apply the settings of" if is_up else "start"
@@ -37,9 +38,10 @@ def _drain_progress(context: PlanningContext, job: Job, volume: Volume) -> Progr
         return job.total_bytes, waiting_for_head(context, volume, f"detach volume {volume.name}")
     report, why = current_report(context, volume), part_state(context, volume)[1]
     if why or report is None or not report.configured:
-        return 0, f"waiting for set {own.id}: {why or 'its gateway is being configured'}"
-    message = f"waiting: {report.drain_problem}" if report.drain_problem else "moving its files"
-    return max(0, job.total_bytes - report.undrained_bytes), message
+        why = Obstacle(why) or Waiting("its gateway is being configured")
+        return 0, joined(f"waiting for set {own.id}: ", why)
+    message = report.drain_problem and Obstacle(f"waiting: {report.drain_problem}")
+    return max(0, job.total_bytes - report.undrained_bytes), message or "moving its files"
 
 
 def _delete_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:

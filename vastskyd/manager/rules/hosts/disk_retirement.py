@@ -14,6 +14,7 @@ from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_with
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.space.reserve import evacuation_shortage
+from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, SINGLE_COPY
@@ -208,11 +209,12 @@ def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:
     legs = legs_on(context, disk)
     for volume, segment, _ in legs:
         if segment.unreadable:
-            return f"waiting for volume {volume.name}, {suspension_note(context, volume, segment)}"
+            note = suspension_note(context, volume, segment)
+            return Obstacle(f"waiting for volume {volume.name}, {note}")
     if context.node_status[disk.node].online:
         return outlook(context, disk) if legs else "its former contents are being wiped"
     if not legs:
-        return (
+        return Lack(
             f"{disk.node} is unreachable; unless it returns, the disk is removed without being "
             "wiped"
         )
@@ -220,7 +222,7 @@ def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:
     message = f"{disk.node} is unreachable: the legs of {names} are rebuilt elsewhere"
     if volumes_without_space(context, disk):
         message = f"{disk.node} is unreachable, and {outlook(context, disk)}"
-    return f"{message}; if it is permanently lost: `vastskyctl node remove {disk.node}`"
+    return Lack(f"{message}; if it is permanently lost: `vastskyctl node remove {disk.node}`")
 
 
 def _bytes_on(context: PlanningContext, disk: Disk) -> int:

@@ -17,6 +17,7 @@ from vastskyd.manager.rules.legs.transport_changes import paused_change_notes
 from vastskyd.manager.state.absences import stopped_nodes, waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
+from vastskyd.manager.state.waits import joined
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
 from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
@@ -187,7 +188,7 @@ def maintenance_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
     left_bytes = bytes_on(context, node) if job.total_bytes else 0
     absent = "" if node.lost and plan.replacing else waiting_for_nodes(context, [node.id])
     last = "wiping its disks" if plan.replacing else ""
-    waits_for = absent or "; ".join(obstacles(context, node, plan)) or last
+    waits_for = absent or joined(*obstacles(context, node, plan), by="; ") or last
     return max(0, job.total_bytes - left_bytes), waits_for
 
 

@@ -32,6 +32,7 @@ from vastskyd.manager.state.space.geometry import count_domains
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.uses import use_on
+from vastskyd.manager.state.waits import Lack, Obstacle, Waiting, joined
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
@@ -126,10 +127,11 @@ def _awaits_copy(context: PlanningContext, node: Node, volume: Volume, segment: 
 def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
     """Yields the reasons why the node cannot be switched off yet."""
     if awaited := awaited_hosts(context):
-        yield f"waiting for {list_names(awaited)} to report"
+        yield Waiting(f"waiting for {list_names(awaited)} to report")
     if not all((left := remaining_volumes(context, node, plan)).values()):
         names = list_names(f"{name} (in use)" if why else name for name, why in left.items())
-        yield f"detaching {names}" if plan.stopped else f"moving {names}, once a head is available"
+        moving = Obstacle(f"moving {names}, once a head is available")
+        yield Waiting(f"detaching {names}") if plan.stopped else moving
     if plan.stopped:
         return
     if plan.manager and node.id in managers_of(context.records.the_cluster()):
@@ -142,7 +144,7 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
             continue
         if on.head == node.id and volume.move_to is not None:
             why = hand_over_obstacle(context, volume, volume.move_to)
-            yield f"volume {volume.name} waits to move to {volume.move_to}{why and f': {why}'}"
+            yield Lack(f"volume {volume.name} waits to move to {volume.move_to}{why and ': '}{why}")
         elif volume.moved_from not in (None, on.head) and node.id in (volume.moved_from, on.head):
             yield f"volume {volume.name} is moving to {on.head}"
         elif on.then == node.id and not on.mending:
@@ -156,9 +158,9 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     cluster = context.records.the_cluster()
     involved = (*managers_of(cluster), *cluster.new_managers, *cluster.abandoned_managers)
     if cluster.new_managers and node.id in involved:
-        yield "waiting for the change of managers to end"
+        yield Waiting("waiting for the change of managers to end")
     elif missing := _missing_managers(context, node):
-        yield (
+        yield Lack(
             f"waiting for manager {', '.join(missing)}, which is unreachable or in maintenance:"
             f" without {node.id} the managers would have no majority"
         )
@@ -174,7 +176,7 @@ def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) 
         return
     volumes = context.records.volumes.values()
     if names := [volume.name for volume in volumes if is_switching(context, volume)]:
-        yield f"waiting for the legs of {list_names(names)} to reconnect"
+        yield Waiting(f"waiting for the legs of {list_names(names)} to reconnect")
 
 
 def stuck_data(context: PlanningContext, node: Node) -> list[str]:
@@ -198,11 +200,11 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
     }
     moving = {volume.name for volume, _, _ in legs} - stuck
     if stuck and not count_domains(context, 1, now=False):
-        yield f"no other host has disks for {list_names(stuck)}; enrol disks on another host"
+        yield Lack(f"no other host has disks for {list_names(stuck)}; enrol disks on another host")
         return
     if wide := stuck & {volume.name for volume, _, _ in legs if _needs_every_host(context, volume)}:
         stuck -= wide
-        yield (
+        yield Lack(
             f"no other host can take the legs of {list_names(wide)}, since all hosts with disks are"
             " needed; enrol disks on another host, or reduce the number of copies or legs"
         )
@@ -210,13 +212,12 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
     cause = f" while {describe_absences(context, absent)}" if absent else ""
     for shortage, names in host_shortages(context, [e for e in legs if e[0].name in stuck]).items():
         stuck -= names
-        yield f"{shortage} for {list_names(names)}{cause}"
-    if stuck and cause:
-        yield f"no other host has space for {list_names(stuck)}{cause}"
-    elif stuck:
-        yield f"no other host has space for {list_names(stuck)}; enrol disks or delete volumes"
+        yield Lack(f"{shortage} for {list_names(names)}{cause}")
+    if stuck:
+        advice = cause or "; enrol disks or delete volumes"
+        yield Lack(f"no other host has space for {list_names(stuck)}{advice}")
     copied = (v for v, s, _ in legs if s.parity or is_unmirrored(v, s))
-    yield from sorted({copy_obstacle(context, volume) for volume in copied} - {""})
+    yield from sorted({Lack(copy_obstacle(context, volume)) for volume in copied} - {""})
     if moving:
         yield f"moving the legs of {list_names(moving)} to other hosts"
         yield from move_obstacles(context, legs)
@@ -262,13 +263,15 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
         and not _has_other_copy(context, node, volume, segment, released)
     ]
     if rebuilt := {v.name for v, s, _ in _needed_legs(context, node) if _is_rebuilding(context, s)}:
-        yield f"waiting for the rebuild of {list_names(rebuilt)} to end"
+        yield Waiting(f"waiting for the rebuild of {list_names(rebuilt)} to end")
         exposed = [each for each in exposed if each[0] not in rebuilt]
     if not exposed:
         return
     if released:
         names = list_names({name for name, _ in exposed})
-        yield f"a host in maintenance ({', '.join(sorted(released))}) has legs of {names}, too"
+        yield Lack(
+            f"a host in maintenance ({', '.join(sorted(released))}) has legs of {names}, too"
+        )
         return
     lacks = []
     if mirrored := {name for name, segment in exposed if segment.parity is None}:
@@ -277,7 +280,7 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
         lacks.append(f"too few other legs of {list_names(striped)} are in sync and reachable")
     extents = (leg.extent for _, segment in exposed for leg in segment.all_legs())
     cause = waiting_for_disks(context, extents)
-    yield ", and ".join(lacks) + (f": {cause}" if cause else "")
+    yield joined(Waiting(", and ".join(lacks)), cause and ": ", cause)
 
 
 def _has_other_copy(

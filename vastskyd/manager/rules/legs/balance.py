@@ -23,6 +23,7 @@ from vastskyd.manager.state.space.disk_classes import is_outside_class
 from vastskyd.manager.state.space.marks import has_marks, moving_segments, targets_of
 from vastskyd.manager.state.space.racks import crowded_racks, has_racks
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.waits import Obstacle, Waiting, joined
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
 from vastskyd.model.errors import CancelledError, ConflictError
@@ -38,7 +39,7 @@ _PLANNED_PER_VOLUME = 8
 _MOVES_MAX = 64
 _CHECKED_AT_ONCE = 250
 _RETRY_S = 24 * 3600.0
-_QUEUED = "waiting for the moves of other volumes"
+_QUEUED = Waiting("waiting for the moves of other volumes")
 
 
 def follow_classes(context: PlanningContext) -> None:
@@ -237,7 +238,7 @@ class _Round:
             moves = list(islice(planner.class_moves(volume), _PLANNED_PER_VOLUME))
             stuck = next(iter(planner.sweep.left_out), "")
             absent = awaited_hosts(context) if stuck == NO_SPACE else ""
-            self._advance(job, moves, planner.waits or absent or stuck)
+            self._advance(job, moves, Obstacle(planner.waits or absent or stuck))
         else:
             context.balancing.waits[job.id] = _QUEUED
 
@@ -252,7 +253,7 @@ class _Round:
         moves = list(islice(planner.all_moves(relocated), _PLANNED_MAX))
         waits = planner.waits or awaited_hosts(context)
         sweep.is_quiet &= not (moves or waits or moves_of(context, job))
-        self._advance(job, moves, waits)
+        self._advance(job, moves, Obstacle(waits))
         if planner.is_cut_short:
             sweep.examined |= planner.exhausted
         elif sweep.is_quiet:
@@ -272,7 +273,7 @@ class _Round:
         elif moves:
             limit = self._context.policy.rebuilds_per_disk
             waits = f"other copies use its disks, and rebuild.per_disk allows {limit} at a time"
-        self._context.balancing.waits[job.id] = waits and f"waiting: {waits}"
+        self._context.balancing.waits[job.id] = waits and joined("waiting: ", waits)
 
     def _mark(self, moves: Iterable[Move]) -> int:
         """Marks the moves that may begin now, and returns how much they copy."""

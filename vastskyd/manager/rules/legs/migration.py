@@ -34,6 +34,7 @@ from vastskyd.manager.state.space.leg_placement import (
 )
 from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacedExtent, separation
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
+from vastskyd.manager.state.waits import Obstacle, joined
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
@@ -185,8 +186,9 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
     if alone:
         another = f"`vastskyctl volume set {alone[0].name} --copies 2`"
         messages.append(f"the only copy of {listed(alone)} is on it: add another with {another}")
-    messages = messages or [f"the legs of {listed(v for v, _, _ in legs)} are being moved off it"]
-    return "; ".join((*messages, *move_obstacles(context, copied)))
+    moving = f"the legs of {listed(v for v, _, _ in legs)} are being moved off it"
+    first = Obstacle("; ".join(messages)) or moving
+    return joined(first, *move_obstacles(context, copied), by="; ")
 
 
 def move_obstacles(

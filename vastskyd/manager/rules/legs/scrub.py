@@ -14,6 +14,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.leg_status import active_legs
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.manager.state.support import check_hosts
+from vastskyd.manager.state.waits import Obstacle
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Severity, Volume
@@ -444,5 +445,5 @@ def scrub_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
     if not why and volume.scrub.waits_since_s:
         why = _DISKS_BUSY
     if why:
-        return done_bytes, f"waits: {why}"
+        return done_bytes, Obstacle(f"waits: {why}")
     return done_bytes, "" if status is None else status.message
