@@ -70,7 +70,7 @@ def compared() -> Iterator[None]:
         scope = await take(changes)
         if overlooked or (scope is None and not changes.is_routine):
             return scope
-        keys, state = changes._taken - {ALL_DEVICES}, changes._kernel._state  # type: ignore[attr-defined]
+        keys, state = changes._taken - {ALL_DEVICES}, _unwatched(changes._kernel)._state
         now_s = changes._clock.monotonic_s()
         found: list[str] = []
         if changes in caches:
@@ -86,6 +86,11 @@ def compared() -> Iterator[None]:
         patch.setattr(StorageRole, "_mapped", with_cache)
         yield
     assert not overlooked, "\n".join(overlooked)
+
+
+def _unwatched(port: object) -> Any:
+    """The watchdog's wrapper would cache the values that are read through it."""
+    return vars(port).get("_port", port)
 
 
 def _devices(state: Any) -> dict[str, DmBlock]:
@@ -150,7 +155,7 @@ def _observe(role: HeadRole, state: Any, blocks: dict[str, DmBlock]) -> Observed
     shown = _at_once(observer._read(kernel, devices, None))
     for name in filter(None, map(PoolName.parse, blocks)):
         with suppress(NotFoundError):
-            shown.pools[name] = observer._rounded(role._kernel.pools._status(name))  # type: ignore[attr-defined]
+            shown.pools[name] = observer._rounded(_unwatched(role._kernel).pools._status(name))
     return observer._combine(shown)
 
 

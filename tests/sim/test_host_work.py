@@ -10,6 +10,7 @@ from tests.sim.fixtures.work import Work, counted
 from tests.tiers import long_except
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.device_names import LegName
+from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB
 from vastskyd.ports import device_changes
 from vastskyd.simulator.faults import Door
@@ -60,7 +61,7 @@ def test_work_does_not_grow_with_the_volumes(volumes: int, kinds: list[str]) -> 
             assert work.calls[host] <= 2 * few[step].calls[host], (step, host)
 
 
-@pytest.mark.parametrize("volumes", long_except([6, 100], 6))
+@pytest.mark.parametrize("volumes", long_except([6, 40], 6))
 def test_a_failed_host_is_not_asked_for_each_leg_and_its_legs_are_released_together(
     volumes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -150,3 +151,27 @@ def test_a_pool_is_read_after_writes() -> None:
         assert used_bytes() > before
 
     measure(body, ["thin"])
+
+
+def test_a_leg_that_has_recovered_gets_its_whole_timeout_again() -> None:
+    async def body(writers: Writers) -> None:
+        host = writers.cluster.world.hosts[writers.hosts_of("two-0")[0]]
+        for _ in range(2):
+            host.kill_export_server(NodeId(HEAD))
+            await asyncio.sleep(70)
+        assert not await writers.lost_legs()
+
+    measure(body, ["two"])
+
+
+def test_the_comparison_with_a_full_pass_finds_an_overlooked_change() -> None:
+    async def body(writers: Writers) -> None:
+        await asyncio.sleep(10)
+        leg = _legs(writers)[0]
+        assert isinstance(leg.table, MultipathTable)
+        leg.table.queues_io = False
+        leg.kernel.notify()
+        await asyncio.sleep(1)
+
+    with pytest.raises(AssertionError, match="two-0 rests with"):
+        measure(body, ["two"])

@@ -38,7 +38,7 @@ MUTANTS = (
         "a volume is skipped while the timer of a leg runs",
         "vastskyd/head/service.py",
         ("self._monitor.restless, ", ""),
-        "tests/sim/test_pause_targets.py::test_crash_of_a_storage_host[2]",
+        "tests/sim/test_host_work.py::test_a_leg_that_has_recovered_gets_its_whole_timeout_again",
     ),
     mutant(
         "rest-stuck-io",
