@@ -9,6 +9,7 @@ import asyncio
 
 import msgspec
 
+from vastskyd.model.cluster.network import with_port
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import (
     DamagedError,
@@ -35,7 +36,7 @@ from vastskyd.peers.framing import FrameError, Response, decode_message
 from vastskyd.peers.join_token import JoinToken
 from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.messages import Ca, FetchCa, decode_answer, encode_request
-from vastskyd.peers.stream import FrameStream, at, open_stream
+from vastskyd.peers.stream import FrameStream, open_stream
 from vastskyd.peers.tls import joining_context, unverified_context
 
 _ID = 1
@@ -172,8 +173,9 @@ async def _fetch_ca(token: JoinToken, address: str, limits: WireLimits) -> str:
         raise TypeError(f"fetch_ca is answered by {type(answer).__name__}")
     certificate = parse_certificate(answer.ca_pem)
     if fingerprint(certificate) != token.ca_fingerprint:
+        where = with_port(address, token.port)
         raise DeniedError(
-            f"{at(address, token.port)} is not in the token's cluster, or the cluster has a new CA:"
+            f"{where} is not in the token's cluster, or the cluster has a new CA:"
             " in that case create a new token with `vastskyctl cluster token`"
         )
     return certificate_pem(certificate)

@@ -12,6 +12,7 @@ from typing import Final
 
 from cryptography import x509
 
+from vastskyd.model.cluster.network import with_port
 from vastskyd.model.errors import DeniedError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.peers.framing import FrameDecoder
@@ -117,7 +118,7 @@ async def open_stream(
     address: str, port: int, context: ssl.SSLContext, node: NodeId | None, limits: WireLimits
 ) -> FrameStream:
     """Connects to `node`, which is None only if the context does not verify the server."""
-    where = at(address, port)
+    where = with_port(address, port)
     try:
         async with asyncio.timeout(limits.connect_s):
             reader, writer = await asyncio.open_connection(
@@ -184,7 +185,3 @@ def peer_address(name: object) -> str:
         return str(name[0])
     mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
     return str(mapped or address)
-
-
-def at(address: str, port: int) -> str:
-    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"

@@ -10,7 +10,7 @@ from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import ServeVolume, StopServing
 from vastskyd.model.api.views import ServedAt
-from vastskyd.model.cluster.network import SERVED_PORT
+from vastskyd.model.cluster.network import SERVED_PORT, with_port
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import ServiceKind, Serving
 from vastskyd.model.device_names import served_target
@@ -101,6 +101,4 @@ def _portals(context: PlanningContext, volume: Volume, serving: Serving) -> tupl
         head = None if volume.attachment is None else volume.attachment.head
         node = None if head is None else context.records.nodes.get(head)
         addresses = () if node is None else node.addresses
-    return tuple(
-        f"[{each}]:{SERVED_PORT}" if ":" in each else f"{each}:{SERVED_PORT}" for each in addresses
-    )
+    return tuple(with_port(each, SERVED_PORT) for each in addresses)

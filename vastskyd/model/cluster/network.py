@@ -58,6 +58,10 @@ def is_loopback(text: str) -> bool:
     return (getattr(address, "ipv4_mapped", None) or address).is_loopback
 
 
+def with_port(address: str, port: int) -> str:
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
 def free_export_port(nodes: Iterable[Node], taken: Iterable[int]) -> int:
     """Returns a port for a new head's exports that no other head or host uses."""
     used = {port for node in nodes for port in (node.port, node.export_port)}.union(taken)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
-from vastskyd.model.cluster.network import ISCSI_PORT
+from vastskyd.model.cluster.network import ISCSI_PORT, with_port
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import ISCSI_VENDOR
 from vastskyd.model.errors import NotFoundError
@@ -137,8 +137,4 @@ def _device(extent: ExtentId, epoch: int) -> Path:
 
 def portals(port: int) -> tuple[str, ...]:
     """Returns the names of the portals that accept connections to any address of this host."""
-    return tuple(portal(address, port) for address in listen_addresses())
-
-
-def portal(address: str, port: int) -> str:
-    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+    return tuple(with_port(address, port) for address in listen_addresses())

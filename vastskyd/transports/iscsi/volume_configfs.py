@@ -16,12 +16,13 @@ from pathlib import Path
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.addresses import HostAddresses
+from vastskyd.model.cluster.network import with_port
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.device_names import IQN_PREFIX, served_target
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.iscsi import volume_portals
-from vastskyd.transports.iscsi.configfs import DEVICES, TARGETS, disable, portal
+from vastskyd.transports.iscsi.configfs import DEVICES, TARGETS, disable
 from vastskyd.transports.kernel_modules import TargetModules
 from vastskyd.transports.listen_addresses import IPV4, IPV6, listen_addresses
 
@@ -86,7 +87,7 @@ def serve(served: ServedVolume, address: str, port: int) -> None:
         (acl / "lun_0").mkdir()
         (acl / "lun_0" / "unit").symlink_to(unit)
     for each in _listen_addresses(address, port):
-        (group / "np" / portal(each, port)).mkdir()
+        (group / "np" / with_port(each, port)).mkdir()
     sysfs.write_attribute(group / "enable", "1")
 
 
@@ -145,17 +146,12 @@ def remove(volume: VolumeId) -> None:
     disable(group)
     for name in sysfs.names(group / "acls"):
         acl = group / "acls" / name
-        _unlink(acl / "lun_0" / "unit")
+        (acl / "lun_0" / "unit").unlink(missing_ok=True)
         _rmdir(acl / "lun_0", acl)
     unit = group / "lun" / "lun_0"
-    _unlink(unit / "device")
+    (unit / "device").unlink(missing_ok=True)
     listening = (group / "np" / name for name in sysfs.names(group / "np"))
     _rmdir(unit, *listening, group, group.parent, _file(volume), opened)
-
-
-def _unlink(link: Path) -> None:
-    with suppress(FileNotFoundError):
-        link.unlink()
 
 
 def _rmdir(*directories: Path) -> None:
