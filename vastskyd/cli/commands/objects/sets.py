@@ -21,7 +21,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request, start_job
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
 from vastskyd.cli.output.objects import contents, show_parts
-from vastskyd.cli.output.text import require_terminal, say
+from vastskyd.cli.output.text import say
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.stores import SET_ID_MAX, WEIGHT_DEFAULT, WEIGHT_MAX
 from vastskyd.model.errors import VastskyError
@@ -157,9 +157,7 @@ def remove(
     With --json: Job.
     """
     request = options.apply(requests.RemoveStoreSet(store=store, set_id=set_id, force=force))
-    confirmed = not force or yes or options.dry_run
-    if not confirmed:
-        require_terminal()
+    confirmed = not force or options.is_confirmed(yes)
     with connect() as client:
         if force:
             _say_loss(client, store, set_id)

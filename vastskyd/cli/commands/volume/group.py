@@ -39,7 +39,13 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.output.load import Loads, ask_load, load_columns
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import format_time, has_screen, paint, print_json, require_terminal
+from vastskyd.cli.output.text import (
+    confirm,
+    format_time,
+    has_screen,
+    paint,
+    print_json,
+)
 from vastskyd.cli.output.volume import (
     copies_cell,
     health,
@@ -413,11 +419,7 @@ def _confirm_fencing(client: "Client", request: requests.FailoverVolume) -> None
     if not any(node.id == view.head and node.state == "online" for node in nodes):
         return
     check_request(client, request)
-    require_terminal()
-    click.confirm(
-        f"{view.head} is online; programs that use {name} there will get I/O errors. Continue?",
-        abort=True,
-    )
+    confirm(f"{view.head} is online; programs that use {name} there will get I/O errors. Continue?")
 
 
 @volume.command()
