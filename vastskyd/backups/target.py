@@ -32,13 +32,7 @@ from vastskyd.backups.manifest_cache import (
     cached_manifest,
     take_update,
 )
-from vastskyd.backups.pieces import (
-    MANIFEST_MAX_BYTES,
-    MANIFEST_NAME,
-    Manifest,
-    manifest_of,
-    plan,
-)
+from vastskyd.backups.pieces import MANIFEST_MAX_BYTES, MANIFEST_NAME, Manifest, manifest_of, plan
 from vastskyd.backups.process import Limits
 from vastskyd.backups.restic import Repository, read_lines
 from vastskyd.backups.retention import expired

@@ -7,13 +7,7 @@ from vastskyd.manager.state.context import Policy
 from vastskyd.model.cluster.identity import Identity, ManagerHost
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST
-from vastskyd.model.cluster.records import (
-    Cluster,
-    Encryption,
-    FailureDomain,
-    Node,
-    Role,
-)
+from vastskyd.model.cluster.records import Cluster, Encryption, FailureDomain, Node, Role
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
 from vastskyd.simulator.loop import EPOCH_S

@@ -8,12 +8,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import ask_job, change_now, finish_job
 from vastskyd.cli.options import RequestOptions, change_options, json_option, option
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import (
-    format_share,
-    format_time,
-    paint,
-    print_properties,
-)
+from vastskyd.cli.output.text import format_share, format_time, paint, print_properties
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job

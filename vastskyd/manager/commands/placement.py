@@ -10,11 +10,7 @@ from vastskyd.manager.state.space.disk_classes import check_class, is_outside_cl
 from vastskyd.manager.state.space.leg_placement import host_shortage
 from vastskyd.manager.state.space.new_segments import suitable
 from vastskyd.manager.state.support import all_managers, check_cluster, check_reported
-from vastskyd.model.api.requests import (
-    Rebalance,
-    SetDiskClass,
-    SetVolumeClass,
-)
+from vastskyd.model.api.requests import Rebalance, SetDiskClass, SetVolumeClass
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Severity, Volume

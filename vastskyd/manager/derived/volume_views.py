@@ -31,13 +31,7 @@ from vastskyd.model.api.views import (
 )
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT, check_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import (
-    AttachmentState,
-    CacheMode,
-    Leg,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.records import AttachmentState, CacheMode, Leg, Segment, Volume
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.volume_settings import SHOWN, values_of
 from vastskyd.model.device_names import volume_device

@@ -9,11 +9,7 @@ from itertools import chain, islice
 from typing import TypeVar
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
-from vastskyd.manager.state.node_status import (
-    NodeStatus,
-    is_exported_as_assumed,
-    is_in_full_use,
-)
+from vastskyd.manager.state.node_status import NodeStatus, is_exported_as_assumed, is_in_full_use
 from vastskyd.model.changes import changed_keys
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.disks import Disk, Extent

@@ -17,12 +17,7 @@ from typing import Any, Final
 
 import asyncpg
 
-from vastskyd.objects.errors import (
-    CommitUnknownError,
-    ConfigError,
-    NoSpaceError,
-    UnavailableError,
-)
+from vastskyd.objects.errors import CommitUnknownError, ConfigError, NoSpaceError, UnavailableError
 from vastskyd.objects.index import database, schema, sets
 from vastskyd.objects.index.database import KEY_PADDING, Args, Row, Session, T, now_ms
 

@@ -12,12 +12,7 @@ from vastskyd.ports.transport import Export, ExportServer, Runner
 from vastskyd.ports.use_servers import UseExport
 from vastskyd.transports.nbd import qmp_commands
 from vastskyd.transports.nbd.qmp import listens
-from vastskyd.transports.nbd.target import (
-    QMP_TIMEOUT_S,
-    START_TIMEOUT_S,
-    QemuExports,
-    open_device,
-)
+from vastskyd.transports.nbd.target import QMP_TIMEOUT_S, START_TIMEOUT_S, QemuExports, open_device
 
 # A server has a single export, so its node needs no distinct name.
 _NODE = ExtentId("0" * 16)

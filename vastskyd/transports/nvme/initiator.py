@@ -20,12 +20,7 @@ from vastskyd.kernel import sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.device_names import PathName
-from vastskyd.model.errors import (
-    DeniedError,
-    LateError,
-    NotFoundError,
-    UnreachableError,
-)
+from vastskyd.model.errors import DeniedError, LateError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath

@@ -22,19 +22,10 @@ from vastskyd.cli.commands.backup.extract import extract
 from vastskyd.cli.commands.backup.schedule import schedule
 from vastskyd.cli.commands.backup.target import ask_targets
 from vastskyd.cli.commands.backup.target import target as target_group
-from vastskyd.cli.commands.volume.arguments import (
-    ask_volume,
-    attach_option,
-    create_and_attach,
-)
+from vastskyd.cli.commands.volume.arguments import ask_volume, attach_option, create_and_attach
 from vastskyd.cli.completion import backup_names, head_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import (
-    ask_job,
-    check_request,
-    start_jobs,
-    wait_visibly,
-)
+from vastskyd.cli.job_wait import ask_job, check_request, start_jobs, wait_visibly
 from vastskyd.cli.options import (
     RequestOptions,
     job_options,

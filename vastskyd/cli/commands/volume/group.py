@@ -21,11 +21,7 @@ from vastskyd.cli.commands.volume.arguments import (
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import class_names, head_names, node_names, standby_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import (
-    check_request,
-    start_job,
-    start_jobs,
-)
+from vastskyd.cli.job_wait import check_request, start_job, start_jobs
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import (
     RequestOptions,
@@ -39,13 +35,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.output.load import Loads, ask_load, load_columns
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import (
-    confirm,
-    format_time,
-    has_screen,
-    paint,
-    print_json,
-)
+from vastskyd.cli.output.text import confirm, format_time, has_screen, paint, print_json
 from vastskyd.cli.output.volume import (
     copies_cell,
     health,

@@ -18,12 +18,7 @@ from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import AttachmentState, VolumeState
-from vastskyd.model.errors import (
-    BusyError,
-    ConflictError,
-    NotFoundError,
-    UnreachableError,
-)
+from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
 
 if TYPE_CHECKING:

@@ -12,14 +12,7 @@ from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_cou
 from vastskyd.cli.completion import class_names, standby_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_settings, send_settings, start_job
-from vastskyd.cli.options import (
-    DURATION,
-    RequestOptions,
-    choice,
-    job_options,
-    not_empty,
-    option,
-)
+from vastskyd.cli.options import DURATION, RequestOptions, choice, job_options, not_empty, option
 from vastskyd.cli.validation import validate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX

@@ -9,12 +9,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from vastskyd.manager.commands.snapshots import check_steps, ensure_pool
-from vastskyd.manager.features.backups.state import (
-    put_plan,
-    run_status,
-    start_task,
-    tasks_of,
-)
+from vastskyd.manager.features.backups.state import put_plan, run_status, start_task, tasks_of
 from vastskyd.manager.rules.pools.thin_pools import with_step, without_device
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext

@@ -10,12 +10,7 @@ from vastskyd.manager.features.objects.state import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
-from vastskyd.manager.state.services import (
-    is_stopped,
-    mount_problem,
-    service_report,
-    service_state,
-)
+from vastskyd.manager.state.services import is_stopped, mount_problem, service_report, service_state
 from vastskyd.model.api.views import StoreState
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState

@@ -4,16 +4,8 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.api import views
-from vastskyd.model.api.requests.base import (
-    Done,
-    Paged,
-    UserRequest,
-)
-from vastskyd.model.cluster.records import (
-    Encryption,
-    Role,
-    Transport,
-)
+from vastskyd.model.api.requests.base import Done, Paged, UserRequest
+from vastskyd.model.cluster.records import Encryption, Role, Transport
 
 
 class ShowLocal(UserRequest):

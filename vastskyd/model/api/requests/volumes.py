@@ -5,19 +5,9 @@ from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.api import views
-from vastskyd.model.api.requests.base import (
-    ChangeRequest,
-    JobRequest,
-    Paged,
-    UserRequest,
-)
+from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged, UserRequest
 from vastskyd.model.api.requests.placement import SetLocalCopy, SetVolumeClass
-from vastskyd.model.cluster.records import (
-    DEFAULT_LAYOUT,
-    CacheMode,
-    Layout,
-    Transport,
-)
+from vastskyd.model.cluster.records import DEFAULT_LAYOUT, CacheMode, Layout, Transport
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Duration
 

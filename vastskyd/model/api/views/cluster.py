@@ -6,13 +6,7 @@ from typing import ClassVar
 
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job
-from vastskyd.model.cluster.records import (
-    CacheMode,
-    Encryption,
-    FailureDomain,
-    Severity,
-    Transport,
-)
+from vastskyd.model.cluster.records import CacheMode, Encryption, FailureDomain, Severity, Transport
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.record import PointInTime, Record
 

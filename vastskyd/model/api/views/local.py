@@ -4,9 +4,7 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.api.views.nodes import DiskView
-from vastskyd.model.cluster.records import (
-    Role,
-)
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, NodeId, VolumeId
 from vastskyd.model.record import Record
 
