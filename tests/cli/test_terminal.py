@@ -232,7 +232,7 @@ def test_following_events(cluster: FakeCluster) -> None:
 def test_completion_offers_live_names() -> None:
     assert complete("volume", "show", "") == ["data", "empty"]
     assert complete("volume", "attach", "data", "") == ["m1"], "heads only"
-    assert complete("volume", "set", "data", "--standby", "") == ["m1"]
+    assert complete("volume", "set", "data", "--standby", "") == ["m1", "any"]
     assert complete("node", "remove", "st") == ["store2"]
     assert complete("disk", "list", "--node", "") == ["m1", "store2"]
     assert complete("disk", "retire", "") == complete("disk", "show", "m") == ["m1:/dev/sdb"]
