@@ -8,6 +8,7 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.fault_plans import ScriptedFaults
+from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import converged, simulated
 from tests.tiers import long_except
@@ -292,3 +293,20 @@ async def test_head_of_0_5_0_gets_no_group(
     await assert_failed(cluster, job, "its head was downgraded")
     with pytest.raises(ConflictError, match="not supported on n2"):
         await cluster.ask(group())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("delay_s", [1.0, 20.0])
+@simulated(two_hosts)
+async def test_all_or_none_after_a_database_rebuild(cluster: SimCluster, delay_s: float) -> None:
+    chain = await start_writing(cluster)
+    plan = inject(cluster, "take_in_group", 1, slow(delay_s))
+    await cluster.start_job(group())
+    await cluster.until("it begins", 10, lambda: plan.passed.get((HEAD, "pools.take_in_group")))
+    await lose(cluster)
+    await recover(cluster)
+    await cluster.until("the steps end", 120, lambda: is_idle(cluster))
+    assert len(await names(cluster)) in (0, 2)
+    if await names(cluster):
+        await chain.check()
+    chain.stop()
