@@ -187,7 +187,7 @@ async def test_an_only_copy_is_moved(cluster: SimCluster) -> None:
 
 
 @simulated(spread)
-async def test_cancelling_ends_the_move_of_an_unreadable_only_copy(cluster: SimCluster) -> None:
+async def test_an_unreadable_only_copy_ends_the_retirement(cluster: SimCluster) -> None:
     await cluster.create("w", copies=1, size_bytes=16 * MIB)
     await cluster.attach("w", HEAD)
     extent = cluster.state().extents[cluster.state_of("w").segments[0].legs[0].extent]
@@ -196,9 +196,10 @@ async def test_cancelling_ends_the_move_of_an_unreadable_only_copy(cluster: SimC
     media.unreadable[data_grain(extent) + 3] = None
     job = await cluster.start_job(requests.RetireDisk(disk=disk.id))
     await cluster.until("it is copied", 30, lambda: cluster.state_of("w").segments[0].change)
-    await asyncio.sleep(5)
-    await cluster.ask(requests.CancelJob(job=job.id))
     await cluster.until("the new leg is released", 60, lambda: len(cluster.state().extents) == 1)
+    (job,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert (job.state, job.message) == (JobState.FAILED, "the only copy of w cannot be read")
+    await asyncio.sleep(1)  # the head passes errors through until it has reloaded the leg
     assert await cluster.checker.write(HEAD, "w", 0)
 
 

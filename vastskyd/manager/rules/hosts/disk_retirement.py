@@ -13,6 +13,7 @@ from vastskyd.manager.rules.legs.layout_changes import drop_change
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
+from vastskyd.manager.state.leg_status import leg_statuses
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
@@ -20,7 +21,13 @@ from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, SINGLE_COPY
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import LegState, Segment, Severity
-from vastskyd.model.errors import BusyError, CancelledError, ConflictError, VastskyError
+from vastskyd.model.errors import (
+    BusyError,
+    CancelledError,
+    ConflictError,
+    DeviceError,
+    VastskyError,
+)
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.state.quorum import spare_legs
 from vastskyd.model.state.reported_state import ExtentCondition
@@ -127,8 +134,17 @@ def host_hint(node: NodeId, volumes_only_on: list[str]) -> str:
 
 def follow_retirement(context: PlanningContext, job: Job) -> None:
     disk = context.records.disks.get(DiskId(job.subject))
-    if disk is not None:
-        _continue_retirement(context, disk)
+    if disk is None:
+        return
+    for volume, segment, leg in legs_on(context, disk):
+        is_moving = volume.layout is segment.layout is SINGLE_COPY
+        status = leg_statuses(context, volume).get(leg.extent) if is_moving else None
+        if status is not None and status.broken:  # the copy would be retried forever
+            why = f"the only copy of {volume.name} cannot be read"
+            hint = "copy it to a new volume with ddrescue, delete it, and retire the disk again"
+            _keep_disk(context, job, disk, DeviceError(why, hint=hint), why)
+            return
+    _continue_retirement(context, disk)
 
 
 def _continue_retirement(context: PlanningContext, disk: Disk) -> None:
@@ -178,15 +194,20 @@ def cancel_retirement(context: PlanningContext, job: Job) -> None:
             f"job {job.id} cannot be cancelled now: the disk is retired",
             hint=f"enrol it again: `vastskyctl disk enrol {job.about} --wipe`",
         )
-    context.fail_job(job, CancelledError(CANCELLED))
+    _keep_disk(context, job, disk, CancelledError(CANCELLED), "its retirement was cancelled")
+
+
+def _keep_disk(
+    context: PlanningContext, job: Job, disk: Disk, error: VastskyError, why: str
+) -> None:
+    context.fail_job(job, error)
     if disk.state is DiskState.DRAINING:
         context.records.put(msgspec.structs.replace(disk, state=DiskState.ONLINE))
     for volume, segment, _ in legs_on(context, disk):
-        if volume.layout is segment.layout is SINGLE_COPY:  # an unreadable one would never finish
+        if volume.layout is segment.layout is SINGLE_COPY:
             unmarked = msgspec.structs.replace(segment, layout=None)
             drop_change(context, context.records.volumes[volume.id], unmarked)
-    message = f"{disk_name(disk)} stays in use: its retirement was cancelled"
-    context.event(Severity.INFO, "disk-kept", disk.id, message)
+    context.event(Severity.INFO, "disk-kept", disk.id, f"{disk_name(disk)} stays in use: {why}")
 
 
 def retirement_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
