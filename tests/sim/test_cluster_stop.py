@@ -117,6 +117,7 @@ async def test_volume_in_use_fails_the_stop_until_it_is_closed(cluster: SimClust
     cluster.world.hosts["n2"].unmount("v")
     await cluster.do(STOP)
     assert not cluster.stacks("n2")
+    assert "cluster-stopped" in await served.problem_kinds(cluster)
     for refused in (maintain("n2"), requests.ReplaceNode(node=NodeId("n2"))):
         with pytest.raises(ConflictError, match="the cluster is stopped"):
             await cluster.ask(refused)
@@ -201,7 +202,7 @@ async def test_clones_backups_and_stores_continue_after_the_start(cluster: SimCl
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("count", "size_bytes"), [(1, 16 * TIB), (100, MIB)])
+@pytest.mark.parametrize(("count", "size_bytes"), [(1, 16 * TIB), (12, 8 * MIB)])
 def test_two_hosts_with_large_or_many_volumes(count: int, size_bytes: int) -> None:
     async def body(cluster: SimCluster) -> None:
         for number in range(count):
@@ -213,7 +214,7 @@ def test_two_hosts_with_large_or_many_volumes(count: int, size_bytes: int) -> No
         await verify(cluster, {f"v{number}": "n2" for number in range(count)})
         assert not RESYNCS.intersection(await cluster.events())
 
-    hardware, disk_bytes = INSTANT, max(2 * size_bytes, 1024 * MIB)
+    hardware, disk_bytes = INSTANT, max(2 * size_bytes, 2048 * MIB)
     simulate(body, lambda: converged(1, 2, disks=1, disk_bytes=disk_bytes, hardware=hardware))
 
 

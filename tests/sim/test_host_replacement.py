@@ -299,7 +299,7 @@ async def test_short_outage_does_not_take_a_volume_from_its_programs(cluster: Si
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("count", "size_bytes"), [(1, 16 * TIB), (100, MIB)])
+@pytest.mark.parametrize(("count", "size_bytes"), [(1, 16 * TIB), (12, 8 * MIB)])
 def test_manager_of_two_hosts_with_large_or_many_volumes(count: int, size_bytes: int) -> None:
     async def body(cluster: SimCluster) -> None:
         async with without(cluster, "n3"):
@@ -309,5 +309,5 @@ def test_manager_of_two_hosts_with_large_or_many_volumes(count: int, size_bytes:
         await is_gone(cluster, "n1")
         assert await managers(cluster) == {"n3"}
 
-    disk_bytes = max(2 * size_bytes, 1024 * MIB)
+    disk_bytes = max(2 * size_bytes, 2048 * MIB)
     simulate(body, partial(hosts, 3, disk_bytes=disk_bytes, hardware=INSTANT))

@@ -290,7 +290,8 @@ def test_restarting_manager_is_not_removed_while_another_is_down(wanted: str, se
         others = (dead, "s1") if wanted == "three" else ()
         job = await cluster.start_job(set_managers(leader(cluster), *others))
         cluster.world.kill_daemon(leaving, down_s=5)
-        async with asyncio.timeout(200):
-            assert (await cluster.job(job)).state is JobState.DONE
+        await cluster.until(
+            "the job is done", 200, lambda: cluster.state().jobs[job.id].state is JobState.DONE
+        )
 
     simulate(body, lambda: SimCluster(seed, THREE_MANAGERS))

@@ -79,7 +79,7 @@ MUTANTS = (
         "volumes run while the hosts of a stopped cluster go down and come up",
         "vastskyd/manager/rules/attachment/states.py",
         ("if stopped_nodes(context):", "if False:"),
-        f"{_STOP}::test_volume_in_use_fails_the_stop_until_it_is_closed",
+        f"{_STOP}::test_stop_survives_the_manager[1]",
     ),
     mutant(
         "cluster-starts-with-its-first-host",

@@ -23,6 +23,7 @@ from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state import alignment
+from vastskyd.manager.state.absences import stopped_nodes
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.leg_status import reachable
@@ -91,6 +92,9 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
     ) -> Problem:
         return Problem(kind=kind, severity=severity, message=message, hint=hint)
 
+    if stopped := stopped_nodes(context):
+        hint = f"to start it now: `vastskyctl node resume {stopped[0].id}`"
+        yield problem("cluster-stopped", "the cluster is stopped until all hosts reboot", hint)
     exposed = list(without_failover(context))
     if names := sorted(volume.name for volume, is_planned in exposed if not is_planned):
         message = f"no usable standby head for {join_names(names)}"
@@ -206,15 +210,16 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
 
 def rebuild_start_s(context: PlanningContext, node: Node) -> float:
     """Returns the wall-clock time at which the legs on an unreachable node are given up and
-    rebuilt elsewhere. Returns 0 if it has no legs, or if any host reaches it."""
+    rebuilt elsewhere. Returns 0 if it has no legs, is stopped, or if any host reaches it."""
     status, indexes = context.node_status[node.id], context.records.indexes
-    if status.online or status.reached_by is not None:
+    if status.online or status.reached_by is not None or node in stopped_nodes(context):
         return 0.0
     if not any(indexes.used_bytes.get(disk) for disk in indexes.disks_of.get(node.id, ())):
         return 0.0
     start_s = context.wall_s - status.unreachable_s(context.monotonic_s)
     if not node.lost:
-        maintained_until_s = 0.0 if node.maintenance is None else node.maintenance.until_s
+        plan = node.maintenance
+        maintained_until_s = 0.0 if plan is None or plan.replacing else plan.until_s
         start_s = max(start_s + context.policy.rebuild_delay_s, maintained_until_s)
     return float(round(start_s))
 
