@@ -130,7 +130,7 @@ def fake_etcd(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("fake_etcd")
 @pytest.mark.parametrize("joins_s", long_except([0.0, 0.3, 1.0, 5.0, 6.0, 7.0], 0.0))
 async def test_commands_succeed_while_the_cluster_gets_three_managers(
-    start: Start, joins_s: float
+    start: Start, joins_s: float, caplog: pytest.LogCaptureFixture
 ) -> None:
     first = start("a")
     await first.init(init())
@@ -159,6 +159,31 @@ async def test_commands_succeed_while_the_cluster_gets_three_managers(
         await join("d", "127.0.0.4")
     seen = await status(second)
     assert (seen.manager, seen.managers) == ("a", ("a", "b", "c"))
+    assert "could not be renewed" not in caplog.text
+
+
+@pytest.mark.usefixtures("fake_etcd")
+@pytest.mark.long
+@pytest.mark.parametrize("command", ["remove", "join again"])
+async def test_one_command_displaces_a_manager(start: Start, command: str) -> None:
+    first = start("a")
+    await first.init(init())
+    token = await first.forward(requests.CreateToken(roles=JOINING_ROLES, valid_s=3600))
+    assert isinstance(token, requests.Token)
+    join = partial(requests.JoinCluster, token=token.token)
+    await start("b").join(join(node="b", addresses=("127.0.0.2",)))
+    third = start("c")
+    await third.join(join(node="c", addresses=("127.0.0.3",)))
+    async with asyncio.timeout(60):
+        while not (seen := await status(first)).managers or seen.jobs_running:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    async with asyncio.timeout(9):
+        if command == "remove":
+            await first.forward(requests.RemoveNode(node=NodeId("c")))
+        else:
+            assert (await third.join(join())).problems == ()
+    seen = await status(first)
+    assert (seen.manager, seen.managers, seen.nodes) == ("a", (), 2 if command == "remove" else 3)
 
 
 @pytest.mark.parametrize("one_manager", [False, True])

@@ -3,38 +3,23 @@
 import asyncio
 
 import pytest
-from msgspec.structs import replace
 
 from tests.sim import runs
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.fixtures.managers import have, leader, managers, set_managers
+from tests.sim.fixtures.managers import changes, have, leader, managers, new_cluster, set_managers
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import all_roles, simulate, simulated
 from tests.tiers import long_except
-from vastskyd.manager.state.cluster_state import Transaction, load
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
-from vastskyd.simulator.cluster import Shape
 from vastskyd.simulator.shared_records import FakeManagerMembers
 
 THREE = ("n1", "n2", "n3")
 LONG_S = 300
-
-
-def new_cluster(shape: Shape | None = None, seed: int = 0) -> SimCluster:
-    cluster = SimCluster(seed, shape or all_roles(2, disks=1))
-    records = Transaction(load(cluster.records.load()))
-    records.put(replace(records.the_cluster(), auto_managers=True))
-    cluster.records.commit(records.puts(), records.deletes())
-    return cluster
-
-
-def changes(cluster: SimCluster) -> list[Job]:
-    return [job for job in cluster.state().jobs.values() if job.kind is JobKind.MANAGE]
 
 
 async def join(cluster: SimCluster, name: str = "n3") -> None:

@@ -51,9 +51,23 @@ MUTANTS = (
     mutant(
         "managers-failed-default-repeats",
         "a failed automatic change of managers is started again and again",
-        "vastskyd/manager/commands/managers.py",
-        ("(), auto_managers=False", '(), managers_error=""'),
+        "vastskyd/manager/rules/hosts/managers.py",
+        ("managers_error=error", 'managers_error=""'),
         f"{_DEFAULT}::test_a_failed_change_is_reverted_and_not_repeated",
+    ),
+    mutant(
+        "managers-reinstalled-host-keeps-its-vote",
+        "a reinstalled host counts as a manager, although its etcd member is gone",
+        "vastskyd/manager/commands/join.py",
+        ("not make_way(context, name) and ", ""),
+        "tests/sim/test_displaced_managers.py::test_a_reinstalled_manager_joins_without_the_role",
+    ),
+    mutant(
+        "managers-removed-node-has-no-vote",
+        "a needed member is removed while a dead host still counts towards the majority",
+        "vastskyd/manager/manager_changes.py",
+        ("for each in listed if listed[each]}", "for each in listed if each in nodes}"),
+        "tests/sim/test_displaced_managers.py::test_a_dead_manager_is_removed_with_its_disks",
     ),
     mutant(
         "managers-default-trusts-storage",
@@ -113,7 +127,7 @@ MUTANTS = (
         "managers-needed-vote-is-removed",
         "a manager that only restarts is removed, and the others have no majority",
         "vastskyd/manager/manager_changes.py",
-        ("if await self._is_majority_alive([records", "if bool([records"),
+        ("if await self._is_majority_alive([voters", "if bool([voters"),
         "tests/sim/test_manager_changes.py"
         "::test_restarting_manager_is_not_removed_while_another_is_down[three-0]",
     ),

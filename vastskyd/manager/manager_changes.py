@@ -171,27 +171,34 @@ class ManagerChanges:
         first = [each for each in unwanted if nodes.get(each) not in connected or not listed[each]]
         followers = [address for address in unwanted if nodes.get(address) != self._node]
         missing = [node for node in wanted if not votes.get(node.id, False)]
-        if first:  # if only its vastskyd restarts, the others may need its vote
-            voters = [nodes.get(each) for each in listed if listed[each] and each != first[0]]
-            if await self._is_majority_alive([records.nodes[each] for each in voters if each]):
-                await self._members.remove(first[0])
+        voters = {each: nodes.get(each, NodeId("")) for each in listed if listed[each]}
+        if first:
+            await self._remove(first[0], voters)
         elif missing:
             node = min(missing, key=lambda each: each.id not in votes)
             await self._add(node, is_new=node.id not in votes)
         elif not unwanted:
             return True
-        elif not await self._is_majority_alive(wanted):
+        elif not await self._is_majority_alive(sorted(names)):
             await self._report(f"waiting for a majority of {', '.join(sorted(names))} to answer")
-        elif followers:
-            await self._members.remove(followers[0])
+        elif followers:  # first those that may be switched off, or have changed their address
+            held = {node.id for node in records.nodes.values() if node.maintenance}
+            leaving = records.the_cluster().abandoned_managers[:1]
+            followers.sort(key=lambda a: (nodes[a] not in held, nodes[a] not in leaving))
+            await self._remove(followers[0], voters)
         else:
             log.info("handing the leadership over to a remaining manager")
             await self._supervisor.hand_over()
         return False
 
-    async def _is_majority_alive(self, nodes: list[Node]) -> bool:
+    async def _remove(self, address: str, voters: dict[str, NodeId]) -> None:
+        """Keeps the member while the others need its vote. That of a removed node is lost."""
+        if await self._is_majority_alive([voters[each] for each in voters if each != address]):
+            await self._members.remove(address)
+
+    async def _is_majority_alive(self, nodes: list[NodeId]) -> bool:
         """Pings the nodes, because the session of a dead host stays open for some seconds."""
-        calls = (self._peers.call(node.id, Ping(), self._limits.answer_s) for node in nodes)
+        calls = (self._peers.call(node, Ping(), self._limits.answer_s) for node in nodes)
         answers = await asyncio.gather(*calls, return_exceptions=True)
         return 2 * sum(not isinstance(each, BaseException) for each in answers) > len(nodes)
 

@@ -32,6 +32,7 @@ from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
 from vastskyd.manager.record_store import RecordStore
+from vastskyd.manager.rules.hosts.managers import displace
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
 from vastskyd.manager.rules.rest import RestJudge
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
@@ -500,11 +501,17 @@ class Manager:
             await self._begin()
         context = self._context()
         answer = change(context)
+        if node := next(iter(context.displaced), None):
+            context = self._context()
+            displace(context, node)
         try:
             await self._commit(context)
         finally:
             self._due.set()  # after an error, the next pass tries again or ends the manager
         self._push_changes()  # reports of the previous state are no longer current
+        if node:  # the client repeats the request, across the restarts that follow
+            hint = "`vastskyctl job list` shows the progress; repeat the command afterwards"
+            raise EndedError(f"{node} is still giving up the manager role", hint=hint)
         return answer
 
     async def _watch_job(self, request: requests.ShowJob) -> answers.JobList:

@@ -405,7 +405,7 @@ class ManagerSupervisor:
         if not isinstance(self._current, Standby) or not self._current.lacks_majority:
             raise ConflictError(
                 "the managers' records need no recovery",
-                hint="to replace a lost manager: `vastskyctl cluster set --manager NODE`",
+                hint="replace a lost manager, or keep one: `vastskyctl cluster set --manager NODE`",
             )
         await self._check_others()
         before = read(await shared.last_known())

@@ -5,6 +5,7 @@ The identity file is written last. An attempt that fails before that can simply 
 
 import asyncio
 import logging
+import math
 import shutil
 import socket
 from functools import partial
@@ -117,14 +118,24 @@ def database(config: Config) -> Path:
 class Authority(msgspec.Struct, frozen=True):
     """Issues certificates and tokens with the cluster's CA. Implements commands.join.Issuer."""
 
-    authority: CertificateAuthority
+    loaded: CertificateAuthority | NotFoundError | DamagedError
     clock: Clock
+
+    @property
+    def authority(self) -> CertificateAuthority:
+        if isinstance(self.loaded, CertificateAuthority):
+            return self.loaded
+        raise DamagedError(
+            f"the cluster's CA cannot be used: {self.loaded.message}",
+            hint="restore its directory from a backup of this host and restart vastskyd; without"
+            " it no host can join, but existing members keep working",
+        )
 
     def issue(
         self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False
     ) -> str:
-        now_s = self.clock.now_s()
-        return self.authority.issue(csr_pem, node, addresses, now_s, is_manager=is_manager)
+        authority, now_s = self.authority, self.clock.now_s()
+        return authority.issue(csr_pem, node, addresses, now_s, is_manager=is_manager)
 
     def key_of(self, csr_pem: str) -> str:
         return public_key_digest(csr_key(csr_pem))
@@ -152,49 +163,15 @@ class Authority(msgspec.Struct, frozen=True):
         ).encode()
 
 
-class LostAuthority(msgspec.Struct, frozen=True):
-    """Refuses new certificates, because the CA is lost. Existing ones remain valid."""
-
-    why: str
-
-    def issue(
-        self, csr_pem: str, node: NodeId, addresses: tuple[str, ...], *, is_manager: bool = False
-    ) -> str:
-        raise self._error()
-
-    def key_of(self, csr_pem: str) -> str:
-        raise self._error()
-
-    def ca_pem(self) -> str:
-        raise self._error()
-
-    def token(
-        self,
-        cluster: ClusterId,
-        manager: Node,
-        secret: str,
-        expires_s: float,
-        roles: tuple[Role, ...],
-    ) -> str:
-        raise self._error()
-
-    def _error(self) -> DamagedError:
-        return DamagedError(
-            f"the cluster's CA cannot be used: {self.why}",
-            hint="restore its directory from a backup of this host and restart vastskyd; without"
-            " it no host can join, but existing members keep working",
-        )
-
-
 def issuer(config: Config, clock: Clock, *, may_lack: bool = False) -> Issuer:
-    """Returns the cluster's CA, or a substitute that refuses all requests if the CA is lost.
+    """Returns the cluster's CA, which refuses to issue anything if its files are lost.
     `may_lack`: a standby manager may not have the CA until it leads."""
     try:
         return Authority(CertificateAuthority.load(ca_directory(config)), clock)
     except (NotFoundError, DamagedError) as error:
         if not may_lack:
             log.error("the cluster's CA cannot be used: %s", error.message)
-        return LostAuthority(error.message)
+        return Authority(error, clock)
 
 
 def init_cluster(
@@ -389,7 +366,8 @@ async def join_cluster(
         return identity
     key, began_s = _stored_key(config, credentials), asyncio.get_running_loop().time()
     attempt = partial(join, token, applicant, key, now_s=clock.now_s())
-    joined = await across_restarts(attempt, lambda: began_s)
+    # A node that is replaced may first have to give up the manager role.
+    joined = await across_restarts(attempt, lambda: math.inf if request.replace else began_s)
     key.save(
         tls_directory(config),
         joined.certificate_pem,

@@ -43,6 +43,7 @@ _SERVER_S = 5.0
 
 # After startup, connecting to the manager takes a moment.
 _FAILURES_SILENT = 3
+_FAILURES_SILENT_NEW_MANAGER = 12  # the leader restarts too, and then loads the CA
 
 Changed = Callable[[NodeId, bool], None]
 _REQUESTS = (peer_requests.RenewCertificate, peer_requests.TellTrust)
@@ -189,6 +190,7 @@ class Certificates:
         """Logs an error once a day, and whenever it changes."""
         now_s = self._clock.now_s()
         silent = isinstance(error, UnreachableError) and self._failures < _FAILURES_SILENT
+        silent |= self._is_awaited and self._failures < _FAILURES_SILENT_NEW_MANAGER
         if silent and not self.expiry_message():
             return
         if self._logged[0] == error.message and abs(now_s - self._logged[1]) < _LOG_INTERVAL_S:

@@ -15,7 +15,7 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.cluster.records import Role
+from vastskyd.model.cluster.records import Role, with_manager_role
 from vastskyd.model.errors import ConflictError, DeniedError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
@@ -261,9 +261,10 @@ class ClusterNode:
         """A new identity restarts the services, and the manager then sends the state again."""
         changed = managed = with_managers(self.identity, leader, desired.managers)
         if new := desired.settings:
-            roles = tuple(r for r in Role if r in (managed if r is Role.MANAGER else new).roles)
+            roles = with_manager_role(new.roles, Role.MANAGER in managed.roles)
             changed = msgspec.structs.replace(managed, rack=new.rack, roles=roles)
         if changed != self.identity:
+            self._manager_client.is_outdated = True
             self.identity_changed(changed)
         return changed == managed
 

@@ -352,7 +352,8 @@ class Host:
             raise
 
     def _since_s(self) -> float:
-        return asyncio.get_running_loop().time() if self._hub is None else self._hub.interrupted_s
+        hub = None if self._identity_changed.is_set() else self._hub
+        return asyncio.get_running_loop().time() if hub is None else hub.interrupted_s
 
     def _node(self) -> ClusterNode:
         if self._member is None:
@@ -423,10 +424,10 @@ class Host:
         now = self._identity
         return (
             now is not None
-            and Role.MANAGER not in now.roles
+            and (Role.MANAGER not in now.roles or bool(now.managers))  # the leader decides
             and parse_token(request.token).cluster == now.cluster
             and request.node in ("", now.node)
-            and request.roles in ((), now.roles)
+            and {*request.roles} in (set(), {*now.roles} - {Role.MANAGER})
         )
 
     async def _join_again(self, before: Identity, request: requests.JoinCluster) -> Identity:

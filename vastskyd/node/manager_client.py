@@ -62,6 +62,7 @@ class ManagerClient:
         self._managers = managers
         self._clock = clock
         self._slots = asyncio.Semaphore(most)
+        self.is_outdated = False  # the services restart, and the new client repeats the requests
 
     async def forward(self, request: Record) -> Record:
         try:
@@ -86,6 +87,8 @@ class ManagerClient:
         began_s = self._clock.monotonic_s()
         errors: dict[NodeId, VastskyError] = {}
         while (took_s := self._clock.monotonic_s() - began_s) < _ASK_TIMEOUT_S:
+            if self.is_outdated:
+                break
             if self._lacks_majority() and took_s > _MINORITY_TIMEOUT_S:
                 raise self._no_majority()
             for manager in self._candidates():
@@ -125,7 +128,8 @@ class ManagerClient:
         every, up = ", ".join(self._managers.hosts), ", ".join(self._candidates()) or "none"
         return UnreachableError(
             f"the managers have no quorum (reachable: {up}; all: {every})",
-            hint="attached volumes keep working; start the other manager hosts",
+            hint="attached volumes keep working; start the other manager hosts, or, if they are"
+            " lost, run `vastskyctl cluster recover --again` on a remaining one",
         )
 
     def _candidates(self) -> list[NodeId]:

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import msgspec
 
 from vastskyd.model.cluster.identity import Identity, ManagerHost
-from vastskyd.model.cluster.records import Role
+from vastskyd.model.cluster.records import Role, with_manager_role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.revisions import generation_of
@@ -54,12 +54,10 @@ def with_managers(
     known = {each.node: each for each in (*identity.managers, *managers)}
     if managers == identity.managers or leader not in known:
         return identity
-    roles = set(identity.roles) - {Role.MANAGER}
-    if identity.node in {each.node for each in managers} or identity.node == leader:
-        roles.add(Role.MANAGER)
+    is_manager = identity.node in {leader, *(each.node for each in managers)}
     return msgspec.structs.replace(
         identity,
-        roles=tuple(role for role in Role if role in roles),
+        roles=with_manager_role(identity.roles, is_manager),
         manager=leader,
         manager_addresses=known[leader].addresses,
         manager_port=known[leader].port,

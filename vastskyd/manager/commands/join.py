@@ -6,11 +6,12 @@ from typing import Protocol
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, check_ca_loaded, make_way
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import CreateToken, Token
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY, JoinSecret
 from vastskyd.model.cluster.network import ADDRESSES_MAX, free_export_port
-from vastskyd.model.cluster.records import JOINING_ROLES, Node, Role, Severity
+from vastskyd.model.cluster.records import JOINING_ROLES, Node, Role, Severity, with_manager_role
 from vastskyd.model.errors import ConflictError, DeniedError, ExistsError, InvalidError
 from vastskyd.model.host_names import whole_node_name
 from vastskyd.model.ids import ClusterId, NodeId, node_id
@@ -60,6 +61,7 @@ def create_token(context: PlanningContext, issuer: Issuer, request: CreateToken)
         raise InvalidError(
             "a token's lifetime must be above 0 and at most 30 days", hint="write for example 1h"
         )
+    check_ca_loaded(context)
     for secret in list(context.records.secrets.values()):
         if secret.expires_s + _EXPIRED_KEPT_S < context.wall_s:
             context.records.delete(secret)
@@ -74,7 +76,9 @@ def create_token(context: PlanningContext, issuer: Issuer, request: CreateToken)
 def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     """Adds the host as a node. A token admits any number of hosts until it expires."""
     secret = _secret(context, request)
-    roles = request.roles or secret.roles
+    check_ca_loaded(context)
+    asked = with_manager_role(request.roles, False) if request.replace else request.roles
+    roles = asked or secret.roles
     if not set(roles) <= set(secret.roles):
         raise DeniedError(
             f"the token is not for the roles {', '.join(roles)}",
@@ -93,6 +97,8 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     before = context.records.nodes.get(name)
     if before is not None:
         _check_roles(context, before, roles)
+        if not make_way(context, name) and Role.MANAGER in before.roles and before.key == key:
+            raise ConflictError(f"{name} is one of the managers", hint=OTHER_MANAGERS_HINT)
     node = add_node(context, name, roles, request.addresses, request.port, request.rack)
     replaces = before is not None and before.key != key
     host = before.host if before is not None and not (replaces or request.host) else request.host

@@ -3,9 +3,11 @@
 import msgspec
 
 from vastskyd.manager.rules.hosts.maintenance import bytes_on, end_maintenance
+from vastskyd.manager.rules.hosts.managers import make_way
 from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
 from vastskyd.manager.state.absences import is_released, stopped_nodes
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import MaintainNode, ResumeNode, StopCluster
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -29,6 +31,8 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
         )
     if not request.shutting_down:
         check_not_held(node)
+        if _is_another_manager_away(context, node):
+            make_way(context, node.id, for_good=False)
     if request.empty and only_copies(context, node):
         check_cluster(context, Capability.LAYOUT_CHANGES, "moving a single copy")
     if not (request.empty or request.force or request.shutting_down):
@@ -45,6 +49,13 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     if request.shutting_down:
         context.end_job(job, f"{node.id} is shutting down")
     return context.records.jobs[job.id]
+
+
+def _is_another_manager_away(context: PlanningContext, node: Node) -> bool:
+    cluster, awaited = context.records.the_cluster(), awaited_hosts(context)
+    others = {*cluster.managers, *cluster.new_managers} - {node.id}
+    nodes = [each for each in context.records.nodes.values() if each.id in others]
+    return any(n.maintenance or not (context.takes_extents(n.id) or n.id in awaited) for n in nodes)
 
 
 def _check_dispensable(context: PlanningContext, node: Node) -> None:

@@ -1,6 +1,6 @@
 """Chooses which hosts run the cluster's managers."""
 
-import msgspec
+from msgspec.structs import replace
 
 from vastskyd.manager.rules.hosts.managers import end_change, managers_of, start_change, undo_change
 from vastskyd.manager.state.context import PlanningContext
@@ -8,7 +8,7 @@ from vastskyd.manager.state.support import check_cluster, check_new_managers, ho
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import KeptCa
-from vastskyd.model.cluster.records import Cluster, Role, Severity
+from vastskyd.model.cluster.records import Cluster, Severity, with_manager_role
 from vastskyd.model.errors import TEXT_LENGTH_MAX, CancelledError, ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
@@ -17,18 +17,17 @@ from vastskyd.model.state.capabilities import Capability
 _NUMBERS = (1, 3, 5)
 
 
-def set_managers(context: PlanningContext, request: SetManagers) -> Job:
+def set_managers(context: PlanningContext, request: SetManagers, *, is_choice: bool = True) -> Job:
     """Starts a change of managers, which replaces a running one."""
-    cluster = _choose_manually(context)
+    cluster = _choose_manually(context) if is_choice else context.records.the_cluster()
     wanted = tuple(context.records.node(node).id for node in dict.fromkeys(request.managers))
     _check_set(context, cluster, wanted)
     check_new_managers(context, wanted)
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
-    for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
-        if is_same:
-            return job
-        why = f"a later request replaced this one, for the managers {', '.join(wanted)}"
-        context.fail_job(job, ConflictError(why))
+    if is_same and (running := context.all_running_jobs(JobKind.MANAGE)):
+        return running[0]
+    why = f"a later request replaced this one, for the managers {', '.join(wanted)}"
+    context.fail_jobs(cluster.id, ConflictError(why), JobKind.MANAGE)
     if is_same and not cluster.new_managers:
         names = ", ".join(managers_of(cluster))
         return context.instant_job(JobKind.MANAGE, cluster.id, names, f"the managers are {names}")
@@ -37,7 +36,7 @@ def set_managers(context: PlanningContext, request: SetManagers) -> Job:
 
 def _choose_manually(context: PlanningContext) -> Cluster:
     cluster = context.records.the_cluster()
-    context.records.put(msgspec.structs.replace(cluster, auto_managers=False, managers_error=""))
+    context.records.put(replace(cluster, auto_managers=False, managers_error=""))
     return context.records.the_cluster()
 
 
@@ -51,14 +50,14 @@ def cancel_change(context: PlanningContext, job: Job) -> None:
             f"job {job.id} cannot be cancelled now: the managers are {names} already",
             hint="to choose others: `vastskyctl cluster set --manager NODE`",
         )
-    undo_change(context, job, CancelledError, "it was cancelled")
+    undo_change(context, job, CancelledError("it was cancelled"), *present)
 
 
 def note_step(context: PlanningContext, request: NoteManagerStep) -> None:
     job = context.records.jobs.get(request.job)
     if job is not None and job.state is JobState.RUNNING:
         message, hint = request.message[:TEXT_LENGTH_MAX], request.hint[:TEXT_LENGTH_MAX]
-        context.records.put(msgspec.structs.replace(job, message=message, hint=hint))
+        context.records.put(replace(job, message=message, hint=hint))
 
 
 def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
@@ -117,11 +116,10 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     if wanted and set(request.managers) != wanted:
         return  # the change was replaced or cancelled during its last step
     managers = request.managers if len(request.managers) > 1 else ()
-    changed = msgspec.structs.replace(
-        cluster, managers=managers, new_managers=(), abandoned_managers=(), auto_managers=False
-    )
-    context.records.put(changed)
-    _set_roles(context, request.managers)
+    context.records.put(replace(cluster, managers=managers, new_managers=(), abandoned_managers=()))
+    for node in list(context.records.nodes.values()):
+        if (roles := with_manager_role(node.roles, node.id in request.managers)) != node.roles:
+            context.records.put(replace(node, roles=roles))
     names = ", ".join(request.managers)
     context.event(Severity.INFO, "managers-set", cluster.id, f"the managers are {names}")
     if hosts_without(context, Capability.AWAITING_HOSTS):  # they would never end the job
@@ -130,16 +128,6 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     if not managers:
         for kept in list(context.records.authority.values()):
             context.records.delete(kept)
-
-
-def _set_roles(context: PlanningContext, managers: tuple[NodeId, ...]) -> None:
-    for node in list(context.records.nodes.values()):
-        roles = set(node.roles) - {Role.MANAGER}
-        if node.id in managers:
-            roles.add(Role.MANAGER)
-        ordered = tuple(role for role in Role if role in roles)
-        if ordered != node.roles:
-            context.records.put(msgspec.structs.replace(node, roles=ordered))
 
 
 def keep_ca(context: PlanningContext, request: KeepCa) -> None:

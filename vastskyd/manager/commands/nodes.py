@@ -4,6 +4,7 @@ import re
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, displace, make_way
 from vastskyd.manager.rules.hosts.nodes import remove
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
@@ -61,6 +62,8 @@ def set_node(context: PlanningContext, request: SetNode) -> Job:
     for role in sorted(old - new):
         if hint := _role_obstacle(context, node.id, role):
             raise ConflictError(f"{node.id} cannot give up the {role} role now", hint=hint)
+    if Role.HEAD in old - new and Role.MANAGER not in request.roles:
+        make_way(context, node.id)
     if (rack, new) != (node.rack, old):
         roles = tuple(role for role in Role if role in new)
         context.records.put(msgspec.structs.replace(node, rack=rack, roles=roles, edited=True))
@@ -111,12 +114,12 @@ def set_storage_trust(context: PlanningContext, request: SetStorageTrust) -> Non
 
 def remove_node(context: PlanningContext, request: RemoveNode) -> None:
     node = context.records.node(request.node)
-    if context.records.the_cluster().managers and Role.MANAGER in node.roles:
-        raise ConflictError(
-            f"{node.id} is one of the managers",
-            hint="choose other managers first: `vastskyctl cluster set --manager NODE`",
-        )
-    if Role.MANAGER in node.roles:
+    if make_way(context, node.id):
+        if context.is_dead(node.id):  # after the change, it would not count as dead for a while
+            displace(context, context.displaced.pop())
+    elif context.records.the_cluster().managers and Role.MANAGER in node.roles:
+        raise ConflictError(f"{node.id} is one of the managers", hint=OTHER_MANAGERS_HINT)
+    elif Role.MANAGER in node.roles:
         others = "remove the other nodes, then " if len(context.records.nodes) > 1 else ""
         raise ConflictError(
             f"{node.id} is the manager; it cannot be removed",

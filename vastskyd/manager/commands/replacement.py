@@ -66,7 +66,7 @@ def _change_managers(context: PlanningContext, node: Node, first: NodeId | None)
         unable = list_names(set(ranked) - set(spare))
         why = unable and f": {unable} must be online, have etcd, and not be in maintenance"
         raise ConflictError(message + why, hint=_JOIN_HINT)
-    set_managers(context, requests.SetManagers(managers=tuple(wanted)))
+    set_managers(context, requests.SetManagers(managers=tuple(wanted)), is_choice=not others)
     return None if others else spare[0]
 
 

@@ -67,7 +67,7 @@ def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
         yield risk if cluster.new_managers else f"{risk}; choose three managers: {choose}"
     if error := cluster.managers_error:
         yield f"{error}; open TCP port 8887, see `journalctl -u vastsky-etcd`, and repeat: {choose}"
-    elif lacking and len(hosts) >= AUTO_MANAGERS:
+    elif lacking and not cluster.managers and len(hosts) >= AUTO_MANAGERS:
         yield f"for three managers, install etcd-server (Fedora: etcd) on {join_names(lacking)}"
 
 

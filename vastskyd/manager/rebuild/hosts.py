@@ -89,6 +89,7 @@ class HostRecords:
                 managers=(),
                 new_managers=(),
                 abandoned_managers=(),
+                auto_managers=False,  # `recover --again` needs a single manager
                 encryption=found.encryption,
             )
         self._transaction.put(found)

@@ -128,6 +128,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     warnings: list[str] = []
     new_volumes: list[VolumeId] = []  # those that have yet to get the settings of policies
     started: set[str] = set()
+    displaced: list[NodeId] = []  # managers that must give up the role before the command counts
     may_wait: bool = False
 
     def volumes(self) -> list[Volume]:

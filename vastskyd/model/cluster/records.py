@@ -36,6 +36,10 @@ JOINING_ROLES = (Role.STORAGE, Role.HEAD)
 """The roles with which a host can join. Managers are chosen among hosts that have joined."""
 
 
+def with_manager_role(roles: tuple[Role, ...], is_manager: bool) -> tuple[Role, ...]:
+    return tuple(role for role in Role if (is_manager if role is Role.MANAGER else role in roles))
+
+
 class Layout(StrEnum):
     """How the legs of a segment are combined."""
 
@@ -145,7 +149,7 @@ class Cluster(SparseRecord):
     abandoned_managers: tuple[NodeId, ...] = ()
     """The managers of replaced requests. They keep the role meanwhile, because they may vote."""
     auto_managers: bool = False
-    """The cluster is new, and gets three managers as soon as it has suitable hosts."""
+    """The administrator has not chosen the managers; the cluster keeps three if it can."""
     managers_error: str = ""
     """Why that failed."""
     cache: CacheMode = CacheMode.WRITE_THROUGH

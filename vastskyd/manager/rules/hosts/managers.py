@@ -1,4 +1,4 @@
-"""Gives a new cluster three managers, and follows the job of a change of managers."""
+"""Chooses the managers unless the administrator has, and follows the job of a change."""
 
 from msgspec.structs import replace
 
@@ -9,59 +9,107 @@ from vastskyd.manager.state.support import check_hosts, reported_hosts
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY
 from vastskyd.model.cluster.records import Cluster, Role
-from vastskyd.model.errors import FailedError, VastskyError
+from vastskyd.model.errors import CancelledError, FailedError, NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability
 
 AUTO_MANAGERS = 3
+OTHER_MANAGERS_HINT = "choose other managers first: `vastskyctl cluster set --manager NODE`"
 _GIVE_UP_S = 120.0
+# Longer than a client repeats the request that displaced a manager.
+_SETTLE_S = 60.0
 
 
 def managers_of(cluster: Cluster) -> tuple[NodeId, ...]:
     return cluster.managers or (cluster.manager,)
 
 
-def start_change(context: PlanningContext, wanted: tuple[NodeId, ...]) -> Job:
+def start_change(context: PlanningContext, wanted: tuple[NodeId, ...], *leaving: NodeId) -> Job:
     """Starts the change, which manager/manager_changes.py performs."""
     cluster = context.records.the_cluster()
     if cluster.new_managers and len(wanted) > 1:
         # Older releases neither keep abandoned managers nor notice that etcd was founded again.
         check_hosts(context, Capability.REPLACING_CHANGES, reported_hosts(context, wanted))
-    abandoned = tuple(dict.fromkeys((*cluster.abandoned_managers, *cluster.new_managers)))
+    abandoned = tuple(dict.fromkeys((*leaving, *cluster.abandoned_managers, *cluster.new_managers)))
     context.records.put(replace(cluster, new_managers=wanted, abandoned_managers=abandoned))
     return context.start_job(JobKind.MANAGE, cluster.id, ", ".join(wanted))
 
 
-def undo_change(context: PlanningContext, job: Job, error: type[VastskyError], why: str) -> None:
-    undo = start_change(context, managers_of(context.records.the_cluster()))
-    context.fail_job(job, error(f"{why}; job {undo.id} reverts to {undo.about}"))
+def undo_change(context: PlanningContext, job: Job, error: VastskyError, *to: NodeId) -> None:
+    undo = start_change(context, to)
+    context.fail_job(job, type(error)(f"{error.message}; job {undo.id} reverts to {undo.about}"))
 
 
 def add_managers(context: PlanningContext) -> None:
-    """Makes only one attempt, because a failed one restarts the services of all hosts twice."""
+    """A failed change restarts the services of all hosts twice, so it is repeated only if the cause
+    was an unreachable host."""
     cluster = next(iter(context.records.cluster.values()), None)
     if cluster is None or not cluster.auto_managers or cluster.managers_error:
         return
     for job in context.all_running_jobs(JobKind.MANAGE):
         # A job has a hint once it is overdue by the monotonic clock.
-        if job.hint and abs(context.wall_s - job.started_s) > _GIVE_UP_S:
-            error = f"{job.about} could not become the managers ({job.message})"
-            context.records.put(replace(cluster, managers_error=error))
-            undo_change(context, job, FailedError, job.message)
+        is_stuck = job.hint and abs(context.wall_s - job.started_s) > _GIVE_UP_S
+        if is_stuck and len(cluster.new_managers) > 1:
+            if all(context.node_status[node].online for node in cluster.new_managers):
+                error = f"{job.about} could not become the managers ({job.message})"
+                context.records.put(replace(cluster, managers_error=error))
+            undo_change(context, job, FailedError(job.message), cluster.manager)
         return
-    reports = {node: context.node_status[node].report for node in context.records.nodes}
-    able = {node for node, report in reports.items() if report and report.can_manage}
-    wanted = [node for node in candidates(context) if node in able and context.takes_extents(node)]
-    is_upgrading = len({report.version for report in reports.values() if report}) > 1
-    if len(wanted) >= AUTO_MANAGERS and cluster.manager in wanted and not is_upgrading:
-        start_change(context, tuple(wanted[:AUTO_MANAGERS]))
+    wanted = _choose(context)
+    if len(wanted) > 1 and wanted[0] not in cluster.managers:
+        ends_s = (j.ended_s for j in context.records.jobs.values() if j.kind is JobKind.MANAGE)
+        if all(abs(context.wall_s - end_s) > _SETTLE_S for end_s in ends_s):
+            start_change(context, wanted)
 
 
 def candidates(context: PlanningContext) -> list[NodeId]:
-    """Returns the manager, then the heads by age. Storage hosts are not trusted with the CA."""
+    """Returns the oldest host, on which scripts expect a manager, then the managers and the other
+    heads by age. Storage hosts are not trusted with the CA."""
     nodes = [node for node in context.records.nodes.values() if {*node.roles} != STORAGE_ONLY]
-    nodes.sort(key=lambda node: (Role.MANAGER not in node.roles, node.joined_s))
+    nodes.sort(key=lambda node: (node.joined_s, Role.MANAGER not in node.roles))
+    nodes[1:] = sorted(nodes[1:], key=lambda node: Role.MANAGER not in node.roles)
     return [node.id for node in nodes]
+
+
+def _choose(context: PlanningContext, leaving: str = "") -> tuple[NodeId, ...]:
+    """Returns three managers, else a current one, else none. A leader is succeeded by a current
+    manager, because hosts that are offline now would reject any other."""
+    cluster = context.records.the_cluster()
+    reports = {node: context.node_status[node].report for node in context.records.nodes}
+    able = {node for node, report in reports.items() if report and report.can_manage} - {leaving}
+    wanted = [node for node in candidates(context) if node in able and context.takes_extents(node)]
+    three, staying = wanted[:AUTO_MANAGERS], [n for n in wanted if n in managers_of(cluster)]
+    is_upgrading = len({report.version for report in reports.values() if report}) > 1
+    may_add = cluster.manager in wanted and not (is_upgrading or cluster.managers_error)
+    return tuple(three if may_add and len(three) == AUTO_MANAGERS else staying[:1])
+
+
+def make_way(context: PlanningContext, node: NodeId, *, for_good: bool = True) -> bool:
+    """Defers the command and returns True if the cluster made the node a manager and can do
+    without it. Like an only manager, the oldest host does not leave for good while it is online."""
+    cluster, plan = context.records.the_cluster(), context.records.nodes[node].maintenance
+    involved = (*cluster.managers, *cluster.new_managers, *cluster.abandoned_managers)
+    if not cluster.auto_managers or node not in involved or (plan and plan.replacing):
+        return False
+    stays = for_good and node in candidates(context)[:1] and context.node_status[node].online
+    if not stays and (node in cluster.abandoned_managers or _choose(context, node)):
+        context.displaced.append(node)
+    return node in context.displaced
+
+
+def displace(context: PlanningContext, node: NodeId) -> None:
+    """Starts to move the manager role off the node, unless that has begun."""
+    cluster = context.records.the_cluster()
+    if node in (cluster.new_managers or cluster.managers) and (wanted := _choose(context, node)):
+        context.fail_jobs(cluster.id, CancelledError(f"{node} gives up the role"), JobKind.MANAGE)
+        start_change(context, wanted, node)
+
+
+def check_ca_loaded(context: PlanningContext) -> None:
+    """A new leader's own files are missing or outdated until it has loaded the shared CA."""
+    kept = context.records.authority.get("ca")
+    if kept and kept.holder != context.records.the_cluster().manager:
+        raise NotLeadingError("the new leader has not loaded the CA yet", hint="try again")
 
 
 def finish_manager_changes(context: PlanningContext) -> None:
