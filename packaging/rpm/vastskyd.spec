@@ -303,6 +303,9 @@ done
 - Report missing protection and stalled work in status
 - Shorten write pauses in restarts, reboots and failures
 - Fix faults of the CSI driver, the Proxmox VE plugin and the object store
+- Give new clusters three managers; add node replace and cluster stop
+- Import and export disk images; show the load of volumes, hosts and disks
+- Add policies, deletion protection and atomic snapshots of several volumes
 - Include the manual as searchable HTML
 - Raise the peer protocol to level 4
 

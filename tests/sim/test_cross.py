@@ -63,6 +63,7 @@ DEFAULT_SAMPLE = {
 }
 # The rest of the sample: slow setups, and further combinations.
 LONG_SAMPLE = {
+    "two-hosts/healthy/snapshot-group": DONE,
     "two-hosts/mounted/compact": DONE,
     "two-hosts/mounted/replace-head": DONE,
     "three-managers/host-down/stop-cluster": DONE,

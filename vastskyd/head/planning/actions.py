@@ -31,7 +31,7 @@ class Connect(msgspec.Struct, frozen=True):
     `Connections` runs this in the background: an unresponsive host must not delay other legs.
 
     `cached` are the earlier write-back connections. If the disk has lost the cache of one, the leg
-    is not connected. `switches`: the leg works, and only its cache mode changes.
+    is not connected.
     """
 
     extent: ExtentId
@@ -44,7 +44,6 @@ class Connect(msgspec.Struct, frozen=True):
     port: int = 0
     write_back: bool = False
     cached: tuple[PathName, ...] = ()
-    switches: bool = False
 
 
 class DeviceAction(msgspec.Struct, frozen=True):

@@ -69,7 +69,6 @@ def connect(
         port=leg.port,
         write_back=leg.wants_write_back,
         cached=tuple(path.name for path in ours if path.name.is_cached),
-        switches=any(path.alive for path in ours),
     )
 
 
