@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from tests.contract.md_fixtures import ALL_S
+from tests.contract.md_fixtures import ALL_S, VOLUME
 from tests.contract.md_fixtures import PAUSE_S as CLEAN_S
 from tests.contract.parity_fixtures import assert_stays_paused, started
 from tests.contract.parity_stack import (
@@ -15,9 +15,11 @@ from tests.contract.parity_stack import (
     RAID6,
     UUID,
     ParityStack,
+    devices,
     is_settled,
 )
 from tests.contract.world import World
+from vastskyd.model.device_names import array_uuid
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.units import MIB
 from vastskyd.ports.md import MemberState, ParityGeometry
@@ -374,3 +376,15 @@ async def test_failing_all_legs_ends_a_read_of_a_degraded_array(world: World, mo
     await stack.restart_journal()
     await stack.assemble(stack.legs[1:])
     assert await stack.is_intact()
+
+
+async def test_a_stopped_mirror_is_assembled_beside_a_later_parity_array(world: World) -> None:
+    """mdadm remembers the mirror's device number, which must not be that of the parity array."""
+    stack, uuid = ParityStack(world), array_uuid(VOLUME, 0)
+    await stack.new_journal()
+    legs = devices(await stack.new_legs(2))
+    await stack.md.stop(await stack.md.create(uuid, "v-0", legs, 2, RAID5.leg_bytes))
+    stack.legs.clear()
+    await stack.start()
+    await stack.md.assemble(uuid, "v-0", legs)
+    assert {one.uuid for one in await stack.md.arrays()} == {uuid, UUID, JOURNAL_UUID}

@@ -196,7 +196,7 @@ class LinuxMd:
         what = f"write the superblocks of {name}"
         legs = await self._calls.call(prepare, MDADM_TIMEOUT_S, what, exclusive_key=f"md:{uuid}")
         async with self._numbering:
-            array = f"md{mdadm.free_number()}"
+            array = f"md{mdadm.free_number(mdadm.PARITY_OFFSET)}"
             await self._calls.call(partial(parity.allocate, array), CALL_TIMEOUT_S, f"add {array}")
             self._starting.add(array)
         try:

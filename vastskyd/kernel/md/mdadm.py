@@ -24,6 +24,10 @@ _commands = itertools.count()
 # Our arrays are numbered from here. Users begin at 0, mdadm at 127, and the kernel, for named
 # arrays, at 512; an older vastskyd counted down from 511.
 _FROM = 1024
+# mdadm's map file keeps the number of a stopped array until mdadm reuses it, and mdadm refuses to
+# assemble that array while another has the number (Assemble.c). Parity arrays are started without
+# mdadm, so they get other numbers.
+PARITY_OFFSET = 1 << 16
 _END = 1 << 20  # MINORBITS in include/linux/kdev_t.h
 _BEFORE = range(128, 512)
 
@@ -44,9 +48,9 @@ def uuid(digits: str) -> str:
     return ":".join(digits[at : at + 8] for at in range(0, 32, 8))
 
 
-def free_number() -> int:
+def free_number(offset: int = 0) -> int:
     taken = set(sysfs.names(sysfs.BLOCK))
-    for number in range(_FROM, _END):
+    for number in range(_FROM + offset, _END):
         # The unit of a stopped array would act on its successor.
         if f"md{number}" not in taken and not windows.is_moving(f"md{number}"):
             return number
