@@ -132,7 +132,7 @@ function summaryCard(node) {
             each => each.id !== node.id && each.state === "online" && !each.maintenance)))),
         button(_("Remove"), () => dialogs.remove(node), {
             kind: "danger",
-            blocker: node.roles.includes("manager") ? _("A manager cannot be removed") : refusalOf({ object: node.object, member: "Remove" }),
+            blocker: refusalOf({ object: node.object, member: "Remove" }),
         }),
     ];
     return card(format(_("Host $0"), node.id), { key: "host", actions },
