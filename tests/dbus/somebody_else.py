@@ -36,6 +36,7 @@ _PROGRAM = """
 import asyncio, os, vastskyd.dbus
 from dbus_next.aio.message_bus import MessageBus
 from dbus_next.message import Message
+from dbus_next.signature import Variant
 os.setgid({nobody}); os.setuid({nobody})
 async def main():
     bus = await MessageBus({address!r}).connect()
@@ -43,6 +44,8 @@ async def main():
         body = [dict() if kind == "a{{sv}}" else 0.0 if kind == "d" else 1 if kind in "tx" else
                 [] if kind == "as" else True if kind == "b" else {texts!r}.get(name, "m1")
                 for kind in signature]
+        if name == "CreatePolicy":
+            body[0] = dict(name=Variant("s", "all"))
         reply = await bus.call(Message(destination={bus_name!r}, path=path,
             interface=interface, member=name, signature="".join(signature), body=body))
         print(f"{{interface}}.{{name}}", reply.error_name or "ok", flush=True)

@@ -174,7 +174,8 @@ class Service:
         """
         if ref is None:
             members = ("store", "name", "backup", "volume")
-            names = (getattr(request, each, None) for each in members)
+            names = [getattr(request, each, None) for each in members]
+            names.append(", ".join(getattr(request, "volumes", ())))
             name = next(filter(None, names), getattr(request, "name", None))
             return "", {} if name is None else {"name": clean_detail(name)}
         if len(method.target) > 1:
