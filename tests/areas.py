@@ -46,7 +46,7 @@ AREAS = {
     "snapshots": Area(
         "pool snapshot clone volume/export volume/import vastskyd/stream/",
         "kernel[thin] /test_snapshots_ /test_thin_ /test_clones_ /test_exports_ /test_database_"
-        " /test_matrix_change_",
+        " /test_matrix_change_ /test_snapshot_groups_",
     ),
     "encryption": Area(
         "crypt.py encryption.py rules/creation.py luks.py key_files.py /keys.py /key.py",
@@ -77,11 +77,13 @@ AREAS = {
     ),
     "failover": Area(
         "vastskyd/head/ attachment quorum.py kill_writers.py maintenance.py",
-        "/test_matrix_head_ /test_matrix_two_ /test_matrix_maintenance_ /test_pause_table_",
+        "/test_matrix_head_ /test_full_head_ /test_matrix_two_ /test_matrix_maintenance_"
+        " /test_pause_table_",
     ),
     "managers": Area(
         "vastskyd/manager/ vastskyd/store/ vastsky-etcd",
-        "/test_managers_ /test_readme_managers_ /test_matrix_manager_ /test_site_",
+        "/test_managers_ /test_readme_managers_ /test_matrix_manager_ /test_site_"
+        " /test_replacement_",
     ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
     "systemd": Area(
