@@ -25,7 +25,7 @@ from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.network import ADDRESSES_MAX
 from vastskyd.model.cluster.object_services import SETS_MAX
 from vastskyd.model.cluster.parity import journal_copies, journal_length
-from vastskyd.model.cluster.pools import CLONES_MAX, SNAPSHOTS_MAX
+from vastskyd.model.cluster.pools import CLONES_MAX, GROUP_MAX, SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, Layout, LegState
 from vastskyd.model.cluster.shares import NETWORKS_MAX, USERS_MAX
 from vastskyd.model.cluster.store_checks import KEYS_MAX
@@ -59,6 +59,7 @@ SEGMENT_MAX_BYTES = Config().placement.segment_max_bytes
 EXPECTED = {
     "minimum volume size": format_size(VOLUME_MIN_BYTES),
     "minimum guest disk size": format_size(GUEST_DISK_MIN_BYTES),
+    "volumes with snapshots at one instant": str(GROUP_MAX),
     "labels per volume": str(LABELS_MAX),
     "maximum volume size": format_size(SEGMENTS_MAX * SEGMENT_MAX_BYTES),
     "replicas per volume": str(COPIES_MAX),

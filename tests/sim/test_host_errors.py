@@ -40,14 +40,17 @@ async def failed(cluster: SimCluster, request: requests.ChangeRequest) -> Job:
     [
         ("ext4 filesystem",
          f"on s1: to destroy its contents: `vastskyctl disk enrol {PATH} --wipe`"),
-        ("in use: mounted on /srv",
+        ("in use: held by md0",
          f"on s1: `lsblk -f {PATH}` shows what uses it; release it first"),
     ],
 )  # fmt: skip
 @simulated(lambda: SimCluster(84))
 async def test_refused_enrolment_has_a_hint(cluster: SimCluster, found: str, hint: str) -> None:
     media = await plugged_in(cluster)
-    media.found = found  # after the manager looked
+    if user := found.partition("in use: ")[2]:  # after the manager looked
+        cluster.world.hosts["s1"].kernel.find(PATH).open(user)
+    else:
+        media.found = found
     job = await failed(cluster, ENROL)
     assert (job.error_code, job.hint) == ("Conflict", hint)
     assert f"is not empty: {found}" in job.message

@@ -32,7 +32,7 @@ _PLURALS = {
 
 # Explanations for commands that do not exist.
 _ABSENT = {
-    "cluster": {"start": "it starts when all hosts have rebooted, or on `vastskyctl node resume`"},
+    "cluster": {"start": "reboot all hosts, or run `vastskyctl node resume NODE`"},
     "volume": {
         "shrink": "a volume cannot shrink: create a smaller one with `vastskyctl volume create NAME"
         " SIZE`, copy the data, then delete the old one",

@@ -19,6 +19,7 @@ from vastskyd.cli.output.text import format_interval
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.policies import VolumePolicy
+from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
 
 
 @group
@@ -30,7 +31,8 @@ def policy() -> None:
 @click.argument("name")
 @option("--label", "labels", field=VolumePolicy.labels, multiple=True, metavar="LABEL")
 @option("--snapshot-every", "snapshot_every_s", field=VolumePolicy.snapshot_every_s, **DURATION)
-@option("--keep", "snapshot_keep", field=VolumePolicy.snapshot_keep, type=int, metavar="N")
+@option("--keep", "snapshot_keep", field=VolumePolicy.snapshot_keep, metavar="N",
+        type=click.IntRange(1, SNAPSHOTS_MAX // 2))  # fmt: skip
 @option("--backup-every", "backup_every_s", field=VolumePolicy.backup_every_s, **DURATION)
 @to_option
 @option("--at", field=VolumePolicy.at, metavar="'[DAY] HH:MM'")
@@ -50,7 +52,7 @@ def create(replace: bool, options: RequestOptions, as_json: bool, **settings: An
 
     \b
     Example:
-      vastskyctl policy create prod --label env=prod --backup-every 1d --keep-daily 7 --protect
+      vastskyctl policy create prod --label env=prod --backup-every 1d --protect
 
     With --json: Done.
     """

@@ -61,7 +61,7 @@ def _problems(context: PlanningContext) -> Iterator[Problem]:
             _checked(context, policy)
         except errors.VastskyError as error:
             message = f"policy {policy.name} cannot be applied: {error.message}"
-            hint = f"correct it: `vastskyctl policy create {policy.name} --replace OPTION...`"
+            hint = f"repeat its options with `vastskyctl policy create {policy.name} --replace`"
             yield Problem(kind="bad-policy", severity=Severity.WARNING, message=message, hint=hint)
 
 

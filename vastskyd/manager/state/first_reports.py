@@ -28,7 +28,8 @@ def first_report_left_s(context: PlanningContext, node: NodeId) -> float:
 
 
 def awaited_hosts(context: PlanningContext) -> list[NodeId]:
-    return sorted(node for node in context.records.nodes if first_report_left_s(context, node))
+    unseen = [node for node in context.records.nodes if not context.node_status[node].seen]
+    return sorted(node for node in unseen if first_report_left_s(context, node))
 
 
 def absence_limit_s(context: PlanningContext, node: NodeId, delay_s: float) -> float:

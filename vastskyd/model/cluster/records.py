@@ -419,8 +419,8 @@ VOLUME_FIELDS: Final = {
     "identity": VolumeField(4, Kept.ALWAYS, stored=True),
     "crowded_racks": VolumeField(4, Kept.NEVER),
     "lost_standby": VolumeField(4, Kept.ALWAYS),
-    "applied": VolumeField(4, Kept.ALWAYS),
     "protected": VolumeField(4, Kept.COMPACTED, stored=True, shown=True),
+    "applied": VolumeField(4, Kept.ALWAYS),
 }
 
 

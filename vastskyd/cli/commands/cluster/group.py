@@ -245,7 +245,7 @@ def stop(yes: bool, options: RequestOptions, **output: bool) -> None:
     """Take all volumes offline, so that the hosts can be shut down in any order.
 
     Close the volumes first; a shared one that is still open blocks its programs. The volumes return
-    when all hosts have rebooted, or on `vastskyctl node resume` for any of them.
+    when all hosts have rebooted, or on `vastskyctl node resume NODE` for any of them.
 
     \b
     Example:
