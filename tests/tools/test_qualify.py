@@ -55,7 +55,7 @@ def test_successive_seeds_cover_all_guest_tests(inventory):
     [
         ("tests/cluster/test_a_lab.py::test", [], "uml", "stable"),
         ("tests/cluster/test_a_lab.py::test", ["qemu"], "stable", "stable"),
-        ("tests/smoke/test_a_lab.py::test", ["smoke"], "stable backports", "stable backports"),
+        ("tests/smoke/test_a_lab.py::test", ["smoke"], "stable uml", "stable backports"),
         ("tests/contract/test_a.py::test[md]", [], "stable uml", "stable backports"),
     ],
 )
@@ -63,6 +63,14 @@ def test_kernels_follow_the_needs_of_a_test(test, markers, with_uml, without):
     for has_uml, expected in ((True, with_uml), (False, without)):
         jobs = plan.guest_jobs({test: markers}, [test], has_uml)
         assert {job.environment["VASTSKY_LAB_KERNEL"] for job in jobs} == set(expected.split())
+
+
+def test_two_successive_seeds_run_all_contracts_on_the_stable_kernel():
+    stable = {f"contract-{suite}@stable" for suite in SUITES}
+    jobs = [Job(name, ["true"], 1) for name in (*stable, "contract-md@uml", "smoke@stable")]
+    first, second = (set(plan.postponed_contracts(jobs, seed)) for seed in (7, 8))
+    assert first | second == stable
+    assert not first & second
 
 
 def test_fallback_to_qemu_is_reported(monkeypatch):

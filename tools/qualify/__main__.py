@@ -121,10 +121,14 @@ def main() -> int:
         *plan.guest_jobs(inventory, tests, has_uml),
         Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], plan.HOST_CORES),
     ]
+    postponed = plan.postponed_contracts(jobs, options.seed) if has_uml else []
+    if options.only == ["*"]:
+        jobs = [job for job in jobs if job.name not in postponed]
     jobs = matching(jobs, [*options.first, "*"])
     chosen = matching(jobs, options.only)
     if chosen == jobs:
         print_coverage(inventory, options.seed, has_uml)
+        print("left to the next seed:", *postponed or ["nothing"])
     if options.list:
         print("jobs:", *(job.name for job in chosen))
         return 0

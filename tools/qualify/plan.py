@@ -4,9 +4,11 @@ import math
 import posixpath
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from fnmatch import fnmatch
+from itertools import chain
 
 from tools.lab.kernels import BACKPORTS, STABLE, UML
-from tools.qualify.scenarios import FEATURES, MIXED_KERNELS
+from tools.qualify.scenarios import FEATURES, FULL_HEAD, MIXED_KERNELS
 from tools.qualify.scheduler import Job
 from tools.qualify.shares import SHARED_CLUSTER, file_of, guest_share, uses_shared_cluster
 from tools.releases.history import RELEASES
@@ -24,6 +26,7 @@ UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 HEAVY_UML_CORES, HEAVY_QEMU_CORES = 1.3, 2.0
 """On two cores, a heavy job does not run beside QEMU, and runs alone if it uses QEMU itself."""
 HEAVY_ON_UML = ("mixed-kernels", "site")
+ALONE = (FAULT_MATRIX, "full-head")  # they measure reaction times
 HEAVY_ON_QEMU = ("contract-thin",)  # three busy guests; the other contracts have two
 
 
@@ -38,7 +41,7 @@ def select(inventory: Inventory, scenario: str) -> list[str]:
 
 def fixed_tests(inventory: Inventory) -> set[str]:
     """Returns the guest tests of every run."""
-    scenarios = [MIXED_KERNELS, *(each for listed in FEATURES.values() for each in listed)]
+    scenarios = [MIXED_KERNELS, FULL_HEAD, *chain(*FEATURES.values())]
     tests = {test for scenario in scenarios for test in select(inventory, scenario)}
     versions = tuple(f"[{version}]" for version in UPGRADED_RELEASES)
     tests |= {test for test in inventory if test.startswith(UPGRADES) and test.endswith(versions)}
@@ -52,16 +55,14 @@ def rotating_tests(inventory: Inventory, seed: int) -> list[str]:
 def kernels_for(test: str, markers: Sequence[str], has_uml: bool) -> list[str]:
     """Returns the kernels to run a test on. User Mode Linux is built from the backports' source."""
     on_uml = has_uml and "qemu" not in markers
-    if "smoke" in markers:
-        return [STABLE, BACKPORTS]
-    if test.startswith(CONTRACTS):
+    if "smoke" in markers or test.startswith(CONTRACTS):
         return [STABLE, UML if on_uml else BACKPORTS]
     return [UML if on_uml else STABLE]
 
 
 def _cores(name: str, kernel: str) -> float:
-    if name == FAULT_MATRIX:
-        return math.inf  # it measures reaction times
+    if name in ALONE:
+        return math.inf
     if kernel == UML:
         return HEAVY_UML_CORES if name in HEAVY_ON_UML else UML_CORES
     return HEAVY_QEMU_CORES if name in HEAVY_ON_QEMU else QEMU_CORES
@@ -94,3 +95,10 @@ def guest_jobs(inventory: Inventory, tests: Iterable[str], has_uml: bool) -> lis
         for (name, kernel), group in sorted(groups.items(), key=lambda each: -len(each[1]))
     ]
     return sorted(jobs, key=lambda job: -job.cores)
+
+
+def postponed_contracts(jobs: Iterable[Job], seed: int) -> list[str]:
+    """Returns half of the contract jobs on Debian's kernel; the next seed returns the others. They
+    are the slowest jobs without KVM."""
+    names = sorted(job.name for job in jobs if fnmatch(job.name, f"contract-*@{STABLE}"))
+    return names[seed % 2 :: 2]

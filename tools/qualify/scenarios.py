@@ -42,3 +42,4 @@ FEATURES = {
 """For each line of the README's feature list: scenarios with a fault and a verifying writer."""
 
 MIXED_KERNELS = "apart/test_mixed_kernels_lab.py"
+FULL_HEAD = "apart/test_full_head_lab.py"
