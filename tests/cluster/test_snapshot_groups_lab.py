@@ -38,9 +38,9 @@ def test_nested_file_systems_and_a_raw_log_are_consistent(cluster: Cluster) -> N
         return number
 
     with (
-        cluster.new_volume("db", 32, HEAD) as db,
-        cluster.new_volume("nested", 32, HEAD) as nested,
-        cluster.new_volume("log", 32, HEAD),
+        cluster.new_volume("db", 16, HEAD, copies=1) as db,
+        cluster.new_volume("nested", 16, HEAD, copies=1) as nested,
+        cluster.new_volume("log", 16, HEAD),
     ):
         for device, place in ((db, "/mnt"), (nested, "/mnt/in")):
             head.run(f"mkfs.ext4 -qF {device} && mkdir -p {place} && mount {device} {place}", 60)

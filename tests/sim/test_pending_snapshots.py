@@ -22,6 +22,7 @@ from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 from vastskyd.simulator.loop import EPOCH_S
 
 
@@ -166,3 +167,22 @@ async def test_snapshot_keeps_its_time_when_the_manager_learns_of_it_late(
     await cluster.job(job)
     made_s = (await cluster.volume("v")).snapshots[1].made_s
     assert requested_s + 5 <= made_s < requested_s + 10
+
+
+@simulated(spacious)
+async def test_attach_of_a_snapshot_waits_for_its_link(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await attach_idle(cluster)
+    await make(cluster, "s")
+    create, linked = FakeThinPools.ensure_thin, []
+
+    async def with_slow_udev(*arguments, **options):
+        device = await create(*arguments, **options)
+        await asyncio.sleep(3)
+        linked.append(device)
+        return device
+
+    monkeypatch.setattr(FakeThinPools, "ensure_thin", with_slow_udev)
+    await cluster.do(requests.AttachSnapshot(volume="v", snapshot="s"))
+    assert linked

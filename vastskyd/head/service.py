@@ -35,7 +35,7 @@ from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.leg_paths import free_releases, leg_keys, legs_changed, new_paths
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
-from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
+from vastskyd.head.planning.pool_actions import CloneOverflowError, MapSnapshot, TakeStep
 from vastskyd.head.planning.rest import not_at_rest
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
@@ -52,7 +52,7 @@ from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.changes import without
 from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.device_names import LegName
+from vastskyd.model.device_names import LegName, SnapshotDeviceName
 from vastskyd.model.errors import BusyError, LateError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.memo import Memo
@@ -79,13 +79,15 @@ class _Act(msgspec.Struct, frozen=True):
     """The running actions of a volume, planned from the desired state `revision`.
 
     `exposes`: the volume's device is being created, so the volume is not reported as active until
-    udev has created its link. `legs` are the legs whose multipath devices the actions change.
+    udev has created its link. `snapshots` are the thin device ids that wait likewise. `legs` are
+    the legs whose multipath devices the actions change.
     """
 
     task: asyncio.Task[None]
     revision: int
     legs: frozenset[LegName]
     exposes: bool
+    snapshots: frozenset[int | None]
 
 
 class HeadRole:
@@ -383,6 +385,8 @@ class HeadRole:
         act = self._acts.get(spec.id)
         if act is not None and act.exposes:
             plan = plan.assembling("its device is being created")
+        if act is not None and plan.status and (pool := plan.status.pool):
+            plan = plan.with_pool(snapshots=tuple(sorted(set(pool.snapshots) - act.snapshots)))
         if users := self._snapshot_users.get(spec.id):
             plan = plan.with_pool(users=users)
         problem = self._problems.get(spec.id)
@@ -403,8 +407,8 @@ class HeadRole:
                 batch.append(action)
         if batch and volume not in self._acts:
             task = asyncio.create_task(self._act(volume, batch), name=f"volume {volume}")
-            exposes = any(map(_exposes, batch))
-            self._acts[volume] = _Act(task, revision, legs_changed(batch), exposes)
+            exposes, snapshots = any(map(_exposes, batch)), frozenset(map(_snapshot_of, batch))
+            self._acts[volume] = _Act(task, revision, legs_changed(batch), exposes, snapshots)
 
     def _unblock(self, volume: VolumeId, plan: Plan, observed: ObservedDevices) -> None:
         """Releases legs, or gives them their new paths, while the volume's last batch is still
@@ -551,3 +555,10 @@ def _exposes(action: DeviceAction) -> bool:
     if isinstance(action, MapCrypt):
         return action.table.writable  # else it is a snapshot's
     return isinstance(action, MapVolume | MapThinVolume)
+
+
+def _snapshot_of(action: DeviceAction) -> int | None:
+    """Returns the thin device id of the snapshot whose device the action creates."""
+    if isinstance(action, MapCrypt) and (name := SnapshotDeviceName.parse(action.uuid)):
+        return name.device
+    return action.name.device if isinstance(action, MapSnapshot) else None
