@@ -13,6 +13,7 @@ from tests.contract.parity_stack import (
     JOURNAL_UUID,
     RAID5,
     RAID6,
+    SEGMENT,
     UUID,
     ParityStack,
     devices,
@@ -380,11 +381,11 @@ async def test_failing_all_legs_ends_a_read_of_a_degraded_array(world: World, mo
 
 async def test_a_stopped_mirror_is_assembled_beside_a_later_parity_array(world: World) -> None:
     """mdadm remembers the mirror's device number, which must not be that of the parity array."""
-    stack, uuid = ParityStack(world), array_uuid(VOLUME, 0)
+    stack, uuid = ParityStack(world), array_uuid(VOLUME, SEGMENT)
     await stack.new_journal()
     legs = devices(await stack.new_legs(2))
-    await stack.md.stop(await stack.md.create(uuid, "v-0", legs, 2, RAID5.leg_bytes))
+    await stack.md.stop(await stack.md.create(uuid, "v-5", legs, 2, RAID5.leg_bytes))
     stack.legs.clear()
     await stack.start()
-    await stack.md.assemble(uuid, "v-0", legs)
+    await stack.md.assemble(uuid, "v-5", legs)
     assert {one.uuid for one in await stack.md.arrays()} == {uuid, UUID, JOURNAL_UUID}
