@@ -47,7 +47,6 @@ MENDED_LIMIT_S = 150
 RESTART_S = REQUEST_TIMEOUT_S
 REBOOT_S = 2.0
 CRASH_S = 8.0
-PARITY_CRASH_S = 12.0
 LIMITS_S: dict[str, float] = {
     "storage-daemon-killed": RESTART_S,
     "head-daemon-killed": RESTART_S,
