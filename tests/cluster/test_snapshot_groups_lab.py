@@ -37,23 +37,24 @@ def test_nested_file_systems_and_a_raw_log_are_consistent(cluster: Cluster) -> N
         head.run(f"vastskyctl volume detach {name}", 90)
         return number
 
-    with (
-        cluster.new_volume("db", 16, HEAD, copies=1) as db,
-        cluster.new_volume("nested", 16, HEAD, copies=1) as nested,
-        cluster.new_volume("log", 16, HEAD),
-    ):
-        for device, place in ((db, "/mnt"), (nested, "/mnt/in")):
-            head.run(f"mkfs.ext4 -qF {device} && mkdir -p {place} && mount {device} {place}", 60)
-        head.put("/run/chain.py", WRITER.encode())
-        head.run("mkdir -p /run/old && systemd-run --unit chain python3 /run/chain.py")
-        last = 0
-        for snapshot in ("first", "second"):  # the first one creates the pools
-            eventually("the writer continues", lambda last=last: count() > last + 2, 120)
-            names = [f"{volume}@{snapshot}" for volume in VOLUMES]
-            said = head.run(f"vastskyctl snapshot create --atomic {' '.join(names)}", 240).stdout
-            assert said == f"snapshots {', '.join(names)} are created\n"
-            numbers = [read(name) for name in names]
-            assert last < numbers[2] <= numbers[1] <= numbers[0] <= numbers[2] + 1, numbers
-            last = count()
-        eventually("the writer continues", lambda: count() > last + 2, 120)
-        head.run("systemctl stop chain && umount /mnt/in /mnt", 60)
+    for name, copies in zip(VOLUMES, (1, 1, 2), strict=True):  # the disks have space for these
+        cluster.ctl(f"volume create {name} 16M --copies {copies} --layout raid1", 90)
+        cluster.ctl(f"volume attach {name} {HEAD}", 90)
+    for name, place in (("db", "/mnt"), ("nested", "/mnt/in")):
+        device = f"/dev/vastsky/{name}"
+        head.run(f"mkfs.ext4 -qF {device} && mkdir -p {place} && mount {device} {place}", 60)
+    head.put("/run/chain.py", WRITER.encode())
+    head.run("mkdir -p /run/old && systemd-run --unit chain python3 /run/chain.py")
+    last = 0
+    for snapshot in ("first", "second"):  # the first one creates the pools
+        eventually("the writer continues", lambda last=last: count() > last + 2, 120)
+        names = [f"{volume}@{snapshot}" for volume in VOLUMES]
+        said = head.run(f"vastskyctl snapshot create --atomic {' '.join(names)}", 240).stdout
+        assert said == f"snapshots {', '.join(names)} are created\n"
+        numbers = [read(name) for name in names]
+        assert last < numbers[2] <= numbers[1] <= numbers[0] <= numbers[2] + 1, numbers
+        last = count()
+    eventually("the writer continues", lambda: count() > last + 2, 120)
+    head.run("systemctl stop chain && umount /mnt/in /mnt", 60)
+    cluster.delete_all()
+    cluster.clean()
