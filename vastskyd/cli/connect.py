@@ -1,20 +1,71 @@
-"""Imports the D-Bus client lazily, so that --help does not load it."""
+"""Connects a command to vastskyd, and notes the results of its requests."""
 
-from typing import TYPE_CHECKING
+from contextlib import AbstractContextManager, suppress
+from typing import Protocol, TypeVar
 
 import click
 
-from vastskyd.cli.outcome import observe
+from vastskyd.cli.outcome import absent, excused, outcome
+from vastskyd.model.api import requests, views
+from vastskyd.model.errors import ExistsError, NotFoundError, VastskyError
+from vastskyd.model.record import Record
 
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
+R = TypeVar("R", bound=Record)
+
+_CHANGES = (requests.ChangeRequest, requests.InitCluster, requests.JoinCluster, requests.LoadKey)
+# NotFound from these may mean that the target is not mounted.
+_ON_TARGETS = (requests.ListBackups, requests.DeleteBackup)
 
 
-def connect(timeout_s: float | None = None) -> "Client":
-    """Returns a client for this host's vastskyd, to be used in a `with` statement. `timeout_s`
-    limits each request, if it is shorter than the default."""
-    from vastskyd.cli.client import CALL_TIMEOUT_S, Client  # noqa: PLC0415
+class Client(Protocol):
+    """The interface of the D-Bus client in cli/client.py, which --help must not load."""
+
+    def ask(self, request: Record, answer: type[R], *, quietly: bool = False) -> R: ...
+
+
+def connect(timeout_s: float | None = None) -> AbstractContextManager[Client]:
+    """Returns a client for this host's vastskyd. `timeout_s` limits each request, if it is shorter
+    than the default."""
+    from vastskyd.cli import client  # noqa: PLC0415
 
     ask_password = not click.get_current_context().find_root().params["no_ask_password"]
-    limit_s = min(timeout_s or CALL_TIMEOUT_S, CALL_TIMEOUT_S)
-    return Client(timeout_s=limit_s, ask_password=ask_password, observe=observe)
+    limit_s = min(timeout_s or client.CALL_TIMEOUT_S, client.CALL_TIMEOUT_S)
+    return client.Client(timeout_s=limit_s, ask_password=ask_password, observe=_observe)
+
+
+def _observe(client: Client, request: Record, result: Record | VastskyError) -> None:
+    """Notes the result of each request. Dry runs that only validate one are no change."""
+    if isinstance(result, NotFoundError) and not isinstance(request, _ON_TARGETS):
+        absent(result)
+    elif isinstance(result, ExistsError) and outcome().if_not_exists:
+        with suppress(NotFoundError):
+            if _exists(client, request):
+                excused(result)
+    elif isinstance(result, Record) and isinstance(request, _CHANGES):
+        is_dry_run = click.get_current_context().params.get("dry_run")
+        if is_dry_run or not getattr(request, "dry_run", False):
+            outcome().changed = outcome().changed or getattr(result, "changed", True)
+            for each in getattr(result, "warnings", ()):
+                if each not in outcome().warnings:
+                    outcome().warnings.append(each)
+                    click.echo(f"warning: {each}", err=True)
+
+
+def _exists(client: Client, request: Record) -> bool:
+    """Tells the requested object from another one in its way, such as a plain volume."""
+    match request:
+        case requests.CreateShare(name=name) | requests.ShareVolume(volume=name):
+            client.ask(requests.ListShares(share=name), views.ShareList)
+        case requests.CreateVolume() | requests.CloneVolume() | requests.RestoreBackup():
+            (old,) = client.ask(requests.ListVolumes(volume=request.name), views.VolumeList).volumes
+            wants_standby = bool(getattr(request, "every_s", 0))
+            return not old.deleting and (old.origin is not None) == wants_standby
+        case requests.NewStore(name=name):
+            client.ask(requests.ListStores(store=name), views.StoreList)
+        case requests.AddStoreKey(store=store, name=name):
+            (found,) = client.ask(requests.ListStores(store=store), views.StoreList).stores
+            return any(key.name == name for key in found.keys)
+        case requests.AddBackupTarget(name=name):
+            targets = client.ask(requests.ListBackupTargets(), views.BackupTargetList).targets
+            return not request.replace and any(each.name == name for each in targets)
+    return isinstance(request, requests.ChangeRequest)

@@ -5,11 +5,11 @@ import sys
 import time
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from vastskyd.cli.batch import Batch
+from vastskyd.cli.connect import Client
 from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.validation import validate, validate_names
@@ -19,9 +19,6 @@ from vastskyd.model.errors import DeniedError, UnreachableError, VastskyError, f
 from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
 
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
-
 WAIT_S = 5.0  # the manager answers earlier if the job has changed
 STALLED_S = 4.0
 QUICK_S = 0.5  # no progress bar for shorter jobs
@@ -30,7 +27,7 @@ RECONNECT_S = 60.0  # long enough for the manager or vastskyd to restart
 
 
 def start_job(
-    client: "Client", request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
+    client: Client, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
 ) -> None:
     """Starts a job and waits for it, unless `no_wait`. A dry run only validates the request."""
     if request.dry_run:
@@ -46,7 +43,7 @@ def start_job(
         _print_started(job)
 
 
-def check_request(client: "Client", request: requests.ChangeRequest) -> None:
+def check_request(client: Client, request: requests.ChangeRequest) -> None:
     """Validates the request with a dry run, so that the user is not asked to confirm a request that
     would be refused. Skips the check if polkit would prompt for a password."""
     dry_run = msgspec.structs.replace(request, dry_run=True, idempotency_key="")
@@ -55,7 +52,7 @@ def check_request(client: "Client", request: requests.ChangeRequest) -> None:
 
 
 def start_jobs(
-    client: "Client",
+    client: Client,
     changes: Mapping[str, requests.ChangeRequest],
     *,
     as_json: bool,
@@ -105,7 +102,7 @@ def start_jobs(
 
 
 def run_in_sequence(
-    client: "Client", changes: Sequence[requests.ChangeRequest], *, as_json: bool
+    client: Client, changes: Sequence[requests.ChangeRequest], *, as_json: bool
 ) -> None:
     """Runs jobs one at a time and stops at the first failure. The JSON output is a JobList."""
     jobs: list[Job] = []
@@ -120,7 +117,7 @@ def run_in_sequence(
 
 
 def change_now(
-    client: "Client",
+    client: Client,
     request: requests.ChangeRequest,
     text: str,
     *,
@@ -132,7 +129,7 @@ def change_now(
 
 
 def change_settings(
-    client: "Client",
+    client: Client,
     changes: Mapping[str, requests.ChangeRequest],
     text: str,
     *,
@@ -151,7 +148,7 @@ def change_settings(
 
 
 def send_settings(
-    client: "Client", changes: Mapping[str, requests.ChangeRequest], dependent: Container[str]
+    client: Client, changes: Mapping[str, requests.ChangeRequest], dependent: Container[str]
 ) -> None:
     """Validates all requests, then sends them in order. The `dependent` ones become valid only
     through earlier ones, so the caller has checked them."""
@@ -165,7 +162,7 @@ def send_settings(
 
 
 def change_each(
-    client: "Client",
+    client: Client,
     changes: Mapping[str, requests.ChangeRequest],
     verb: str,
     participle: str,
@@ -188,7 +185,7 @@ def change_each(
         print_json(requests.Done())
 
 
-def run_quietly(client: "Client", request: requests.ChangeRequest) -> None:
+def run_quietly(client: Client, request: requests.ChangeRequest) -> None:
     """Runs a job without output. Raises the job's error if it fails."""
     job = _wait_for_end(client, client.ask(request, requests.JobStarted).job)
     if job.state is JobState.FAILED:
@@ -206,7 +203,7 @@ def print_accepted(*, as_json: bool) -> None:
         say("dry run: the request would be accepted; nothing was changed")
 
 
-def finish_job(client: "Client", job: Job, *, as_json: bool) -> None:
+def finish_job(client: Client, job: Job, *, as_json: bool) -> None:
     """Waits for the job and prints its result. Raises the job's error if it failed."""
     job = wait_visibly(client, job, as_json=as_json)
     try:
@@ -217,7 +214,7 @@ def finish_job(client: "Client", job: Job, *, as_json: bool) -> None:
 
 
 def wait_visibly(
-    client: "Client",
+    client: Client,
     job: Job,
     *,
     as_json: bool,
@@ -258,11 +255,11 @@ def job_error(job: Job) -> VastskyError:
     return from_code(job.error_code, message, job.hint)
 
 
-def ask_job(client: "Client", job: JobId) -> Job:
+def ask_job(client: Client, job: JobId) -> Job:
     return client.ask(requests.ShowJob(job=job), views.JobList).jobs[0]
 
 
-def _wait(client: "Client", job: Job, until: Callable[[], bool] | None, *, quiet: bool) -> Job:
+def _wait(client: Client, job: Job, until: Callable[[], bool] | None, *, quiet: bool) -> Job:
     if job.state is JobState.RUNNING:
         job = _next(client, job, QUICK_S)
     if job.state is not JobState.RUNNING or (until is not None and until()):
@@ -321,7 +318,7 @@ def _with_hint(show: Callable[[Job], None]) -> Callable[[Job], None]:
 
 
 def _wait_for_end(
-    client: "Client",
+    client: Client,
     job: Job,
     show: Callable[[Job], None] | None = None,
     until: Callable[[], bool] | None = None,
@@ -335,7 +332,7 @@ def _wait_for_end(
     return job
 
 
-def _next(client: "Client", job: Job, wait_s: float) -> Job:
+def _next(client: Client, job: Job, wait_s: float) -> Job:
     """Returns the job when it changes, or after `wait_s`. Retries for RECONNECT_S while vastskyd or
     the manager is unreachable."""
     give_up = time.monotonic() + RECONNECT_S

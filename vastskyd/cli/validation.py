@@ -2,17 +2,14 @@
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 import msgspec
 
 from vastskyd.cli.batch import Batch
+from vastskyd.cli.connect import Client
 from vastskyd.cli.outcome import outcome
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import DeniedError, NotFoundError, UnreachableError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 Changes = Mapping[str, requests.ChangeRequest]
 
@@ -23,7 +20,7 @@ _WITHOUT_PASSWORD = (
 )  # fmt: skip
 
 
-def validate(client: "Client", request: requests.ChangeRequest) -> None:
+def validate(client: Client, request: requests.ChangeRequest) -> None:
     """Sends a dry run. It keeps the idempotency key, so that a retried request is valid."""
     dry_run = msgspec.structs.replace(request, dry_run=True)
     if not isinstance(request, _WITHOUT_PASSWORD):
@@ -34,7 +31,7 @@ def validate(client: "Client", request: requests.ChangeRequest) -> None:
 
 
 def validate_names(
-    client: "Client", changes: Changes, look_up: Callable[[str], None] = lambda _: None
+    client: Client, changes: Changes, look_up: Callable[[str], None] = lambda _: None
 ) -> None:
     """Raises an error if one of several names is mistaken. `look_up` checks a name further."""
     if len(changes) < 2 and not outcome().if_exists:
@@ -56,7 +53,7 @@ def validate_names(
         batch.validate(check)
 
 
-def _hint(client: "Client", request: requests.ChangeRequest) -> str:
+def _hint(client: Client, request: requests.ChangeRequest) -> str:
     """Recognizes the value of an option that was written as a further volume."""
     if isinstance(request, requests.DetachVolume):
         nodes = client.ask(requests.ListNodes(), views.NodeList).nodes

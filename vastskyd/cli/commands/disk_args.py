@@ -2,30 +2,27 @@
 
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from vastskyd.cli.connect import Client
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import SHORT_ID_DIGITS
 
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
-
 _ID = re.compile(rf"[0-9a-f]{{{SHORT_ID_DIGITS}}}")
 
 
-def nodes_and_paths(client: "Client", typed: Sequence[str]) -> list[tuple[str, str]]:
+def nodes_and_paths(client: Client, typed: Sequence[str]) -> list[tuple[str, str]]:
     """Returns the node and path of each disk, which may not be enrolled yet."""
     return [_node_and_path(client, _by_serial(client, each)) for each in _joined(typed)]
 
 
-def disks(client: "Client", typed: Sequence[str]) -> list[str]:
+def disks(client: Client, typed: Sequence[str]) -> list[str]:
     """Returns the NODE:PATH or id of each disk, without duplicates."""
     names = dict.fromkeys(_by_serial(client, each) for each in _joined(typed))
     return [f"{_here(client)}:{each}" if each.startswith("/") else each for each in names]
 
 
-def _by_serial(client: "Client", word: str) -> str:
+def _by_serial(client: Client, word: str) -> str:
     """Returns NODE:PATH if the word is a disk's serial number, and otherwise the word."""
     if _names_disk(word):
         return word
@@ -47,7 +44,7 @@ def _names_disk(word: str) -> bool:
     return not word or "/" in word or ":" in word or _ID.fullmatch(word) is not None
 
 
-def _node_and_path(client: "Client", where: str) -> tuple[str, str]:
+def _node_and_path(client: Client, where: str) -> tuple[str, str]:
     if where.startswith("/"):
         return _here(client), where
     node, colon, path = where.partition(":")
@@ -59,5 +56,5 @@ def _node_and_path(client: "Client", where: str) -> tuple[str, str]:
     )
 
 
-def _here(client: "Client") -> str:
+def _here(client: Client) -> str:
     return client.ask(requests.ShowLocal(), views.LocalView).node

@@ -4,12 +4,11 @@ import time
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 import msgspec
 
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.options import choice, duration_s, json_option, option
 from vastskyd.cli.output.text import cell, format_time, heading, paint, print_json, say
 from vastskyd.cli.output.wrap import width
@@ -17,9 +16,6 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import UnreachableError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 INTERVAL_S = 1.0
 BATCH = 1000
@@ -110,7 +106,7 @@ def events(
                 _print(event, as_json)
 
 
-def _ask(client: "Client", request: requests.ListEvents) -> tuple[Event, ...]:
+def _ask(client: Client, request: requests.ListEvents) -> tuple[Event, ...]:
     try:
         return client.ask(request, views.EventList).events
     except UnreachableError:  # retried at the next poll

@@ -1,13 +1,13 @@
 """Defines the commands of `vastskyctl node`."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.completion import node_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_each, start_job
 from vastskyd.cli.options import (
     RequestOptions,
@@ -30,9 +30,6 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 _COLUMNS = (
     Column("NODE"), Column("STATE"), Column("ROLES", spare=2), Column("RACK", spare=1),
@@ -103,7 +100,7 @@ def show(name: str, watch: bool, as_json: bool) -> None:
         print_answer(ask, show, as_json=as_json, watch=watch)
 
 
-def _volumes_on(client: "Client", node: NodeId) -> Sequence[views.VolumeView]:
+def _volumes_on(client: Client, node: NodeId) -> Sequence[views.VolumeView]:
     try:
         request = requests.ListVolumes(head=node, brief=True)
         return client.ask(request, views.VolumeList).volumes

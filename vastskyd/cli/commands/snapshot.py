@@ -1,7 +1,5 @@
 """Defines the commands of `vastskyctl snapshot`."""
 
-from typing import TYPE_CHECKING
-
 import click
 import msgspec
 
@@ -16,7 +14,7 @@ from vastskyd.cli.commands.volume.arguments import (
 )
 from vastskyd.cli.commands.volume.delete import delete_all
 from vastskyd.cli.completion import volume_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, print_accepted, start_job, start_jobs
 from vastskyd.cli.options import RequestOptions, change_options, job_options, not_empty, yes_option
 from vastskyd.cli.output.text import format_time, print_json, say
@@ -24,9 +22,6 @@ from vastskyd.cli.output.volume import print_snapshots
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 
 @group
@@ -81,7 +76,7 @@ def _group(names: tuple[str, ...]) -> requests.CreateSnapshotGroup:
     return requests.CreateSnapshotGroup(volumes=volumes, snapshot=snapshots[0])
 
 
-def _require_volume(client: "Client", first: str, second: str) -> None:
+def _require_volume(client: Client, first: str, second: str) -> None:
     """Catches `snapshot create data monday` before it creates an unnamed snapshot of data."""
     try:
         ask_volume(client, second)
@@ -91,7 +86,7 @@ def _require_volume(client: "Client", first: str, second: str) -> None:
 
 
 def create_all(
-    client: "Client",
+    client: Client,
     names: tuple[str, ...],
     options: RequestOptions,
     *,
@@ -129,7 +124,7 @@ def list_(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
         )  # fmt: skip
 
 
-def _ask_snapshots(client: "Client", names: tuple[str, ...]) -> views.SnapshotList:
+def _ask_snapshots(client: Client, names: tuple[str, ...]) -> views.SnapshotList:
     if names:
         volumes = tuple(dict.fromkeys(ask_volume(client, name) for name in names))
     else:
@@ -194,7 +189,7 @@ def rollback(name: str, yes: bool, options: RequestOptions, as_json: bool) -> No
         _report_rollback(view, target)
 
 
-def _confirm_rollback(client: "Client", name: str, request: requests.RollBackVolume) -> None:
+def _confirm_rollback(client: Client, name: str, request: requests.RollBackVolume) -> None:
     created = format_time(ask_snapshot(client, name).made_s)
     check_request(client, request)
     click.confirm(

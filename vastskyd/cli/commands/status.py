@@ -1,10 +1,8 @@
 """Defines `vastskyctl status`."""
 
-from typing import TYPE_CHECKING
-
 import click
 
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.options import option
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import cell, paint, print_json, print_list, print_properties, say
@@ -13,10 +11,6 @@ from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import UnreachableError, VastskyError
 from vastskyd.model.units import format_size
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
-
 
 CHECK_TIMEOUT_S = 30.0
 _CHECK_STATES = ("OK", "WARNING", "CRITICAL", "UNKNOWN")  # by exit code
@@ -77,10 +71,10 @@ def status(watch: bool, local: bool, check: bool, as_json: bool) -> None:
 
 def _check(as_json: bool) -> int:
     """Prints the state with the worst problem, then the other problems. Returns the exit code."""
-    from vastskyd.cli.client import Client  # noqa: PLC0415 - slow to load
+    from vastskyd.cli.client import Client as BusClient  # noqa: PLC0415 - slow to load
 
     try:
-        with Client(timeout_s=CHECK_TIMEOUT_S, may_start=False) as client:
+        with BusClient(timeout_s=CHECK_TIMEOUT_S, may_start=False) as client:
             view = client.ask(requests.ShowStatus(brief=not as_json), views.ClusterStatus)
     except VastskyError as error:
         code, lines = 2 if isinstance(error, UnreachableError) else 3, [error.message]
@@ -96,7 +90,7 @@ def _check(as_json: bool) -> int:
     return code
 
 
-def _local(client: "Client") -> views.LocalView:
+def _local(client: Client) -> views.LocalView:
     return client.ask(requests.ShowLocal(), views.LocalView)
 
 

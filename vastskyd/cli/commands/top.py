@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.options import choice, json_option, option
 from vastskyd.cli.output.load import ask_load
 from vastskyd.cli.output.text import has_screen, print_json
@@ -14,7 +14,6 @@ from vastskyd.model.errors import UnreachableError
 from vastskyd.model.times import format_duration
 
 if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
     from vastskyd.cli.output.dashboard import Sample
 
 PAUSE_S = 1.0  # measuring the load takes another second
@@ -47,7 +46,7 @@ def top(sort: str, as_json: bool) -> None:
             _run(client, sort)
 
 
-def _run(client: "Client", sort: str) -> None:
+def _run(client: Client, sort: str) -> None:
     from rich.console import Console  # noqa: PLC0415 - rich is slow to load
     from rich.live import Live  # noqa: PLC0415
 
@@ -70,7 +69,7 @@ def _run(client: "Client", sort: str) -> None:
                 note = f"{error.message}; last updated {age} ago"
 
 
-def _ask(client: "Client", sort: str) -> "Sample":
+def _ask(client: Client, sort: str) -> "Sample":
     from vastskyd.cli.output.dashboard import Sample  # noqa: PLC0415
 
     return Sample(

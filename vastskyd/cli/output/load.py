@@ -1,20 +1,18 @@
 """Requests and formats the I/O load for tables."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
+from vastskyd.cli.connect import Client
 from vastskyd.cli.output.table import Column, Row
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import FailedError, InvalidError
 from vastskyd.model.units import format_size
 
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
-
 T = TypeVar("T", views.VolumeView, views.NodeView, views.DiskView)
 
 
-def ask_load(client: "Client", sort: str) -> views.ClusterLoad:
+def ask_load(client: Client, sort: str) -> views.ClusterLoad:
     try:
         return client.ask(requests.ShowLoad(sort=requests.LoadOrder(sort)), views.ClusterLoad)
     except (FailedError, InvalidError) as error:  # how older releases refuse the request

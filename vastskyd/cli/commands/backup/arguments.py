@@ -2,17 +2,15 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import click
 
 from vastskyd.cli.completion import backup_target_names, volume_names
+from vastskyd.cli.connect import Client
 from vastskyd.cli.options import not_empty, option
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError, VastskyError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 F = TypeVar("F", bound=Callable[..., Any])
 N = TypeVar("N", str, tuple[str, ...], str | None)
@@ -34,7 +32,7 @@ label_option = option(
 )  # fmt: skip
 
 
-def selected(client: "Client", names: tuple[str, ...], labels: tuple[str, ...]) -> dict[str, bool]:
+def selected(client: Client, names: tuple[str, ...], labels: tuple[str, ...]) -> dict[str, bool]:
     """Returns the volumes with these names or labels, and whether each is the index of a store.
     A store stands for its index and then its sets, unless a volume has its name."""
     if not (names or labels):
@@ -51,7 +49,7 @@ def selected(client: "Client", names: tuple[str, ...], labels: tuple[str, ...]) 
     return dict(sorted(found.items(), key=lambda each: not each[1]))
 
 
-def _parts(client: "Client", name: str) -> dict[str, bool]:
+def _parts(client: Client, name: str) -> dict[str, bool]:
     with suppress(VastskyError):  # the request for the name reports it
         try:
             client.ask(requests.ListVolumes(volume=name), views.VolumeList)

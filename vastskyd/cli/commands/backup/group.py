@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 from functools import cache, partial, reduce
-from typing import TYPE_CHECKING
 
 import click
 
@@ -24,7 +23,7 @@ from vastskyd.cli.commands.backup.target import ask_targets
 from vastskyd.cli.commands.backup.target import target as target_group
 from vastskyd.cli.commands.volume.arguments import ask_volume, attach_option, create_and_attach
 from vastskyd.cli.completion import backup_names, head_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import ask_job, check_request, start_jobs, wait_visibly
 from vastskyd.cli.options import (
     RequestOptions,
@@ -45,9 +44,6 @@ from vastskyd.model.api.paging import joined
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.errors import NotFoundError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 _STANDBY_EVERY_S = 300.0
 
@@ -146,7 +142,7 @@ def list_(volume: str | None, target: str | None, as_json: bool) -> None:
     batch.end("the backups on the other targets are listed")
 
 
-def _ask_backups(client: "Client", volume: str, target: str) -> views.VolumeBackupList:
+def _ask_backups(client: Client, volume: str, target: str) -> views.VolumeBackupList:
     request = requests.ListBackups(target=target, volume=volume)
     return client.ask(request, views.VolumeBackupList)
 
@@ -177,7 +173,7 @@ def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
                 say(f"volumes without a backup schedule: {', '.join(names)}", err=True)
 
 
-def _ask_volumes(client: "Client", names: tuple[str, ...]) -> views.BackupOverview:
+def _ask_volumes(client: Client, names: tuple[str, ...]) -> views.BackupOverview:
     retained = [each for target in ask_targets(client).targets for each in target.retained]
     if not names:
         found = client.ask(requests.ListVolumes(with_backups=True), views.VolumeList)
@@ -357,7 +353,7 @@ def delete(
         start_jobs(client, changes, as_json=as_json, no_wait=no_wait, batch=batch)
 
 
-def _validated(client: "Client", changes: Changes, target: str | None) -> Batch:
+def _validated(client: Client, changes: Changes, target: str | None) -> Batch:
     """Looks for each VOLUME[@TIME] on its target, whose contents a dry run does not know."""
     listed = cache(partial(_ask_backups, client))
 
@@ -380,6 +376,6 @@ def _validated(client: "Client", changes: Changes, target: str | None) -> Batch:
     return Batch(tuple(changes))
 
 
-def _was_deleted(client: "Client", name: str) -> bool:
+def _was_deleted(client: Client, name: str) -> bool:
     jobs = client.ask(requests.ListJobs(), views.JobList).jobs
     return any(each.about == name and not each.error_code for each in jobs)

@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import click
 import msgspec
@@ -15,7 +15,7 @@ from vastskyd.cli.commands.backup.arguments import (
     volumes_argument,
 )
 from vastskyd.cli.commands.volume.arguments import ask_volume
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import print_accepted, send_settings
 from vastskyd.cli.options import DURATION, RequestOptions, change_options, option
 from vastskyd.cli.output.backup import describe_schedule
@@ -23,9 +23,6 @@ from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.backups import KEEP_MEMBERS
 from vastskyd.model.errors import InvalidError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -117,7 +114,7 @@ def schedule(
 
 
 def _with_settings(
-    client: "Client", request: requests.SetBackupSchedule, given: dict[str, Any]
+    client: Client, request: requests.SetBackupSchedule, given: dict[str, Any]
 ) -> requests.SetBackupSchedule:
     """Returns the request with the given settings, and the current values of the others."""
     current = _status(ask_volume(client, request.volume), request.target)

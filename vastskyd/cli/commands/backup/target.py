@@ -1,14 +1,13 @@
 """Defines the commands of `vastskyctl backup target`."""
 
 import sys
-from typing import TYPE_CHECKING
 
 import click
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.backup.access import AccessOptions, access_options
 from vastskyd.cli.completion import backup_target_names, head_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.options import (
     RequestOptions,
@@ -23,9 +22,6 @@ from vastskyd.cli.output.text import say
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.secrets import ask_secret, secret_from
 from vastskyd.model.api import requests, views
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 _ALPHABET = "abcdefghjkmnpqrstuvwxyz23456789"  # without characters that are confused on paper
 
@@ -132,7 +128,7 @@ def list_(watch: bool, as_json: bool) -> None:
         print_answer(lambda: ask_targets(client), print_targets, as_json=as_json, watch=watch)
 
 
-def ask_targets(client: "Client") -> views.BackupTargetList:
+def ask_targets(client: Client) -> views.BackupTargetList:
     return client.ask(requests.ListBackupTargets(), views.BackupTargetList)
 
 

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -14,7 +14,7 @@ from vastskyd.cli.commands.cluster.key import key
 from vastskyd.cli.commands.cluster.rebalance import rebalance
 from vastskyd.cli.commands.cluster.recover import recover
 from vastskyd.cli.completion import node_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, change_settings, check_request, start_job
 from vastskyd.cli.options import (
     RequestOptions,
@@ -42,10 +42,6 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.errors import ExistsError, VastskyError
 from vastskyd.model.ids import NodeId
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
-
 
 _CONFIGURED = "from vastskyd.toml"
 
@@ -202,7 +198,7 @@ def _settings(
     return changes
 
 
-def _warn_without_space(client: "Client") -> None:
+def _warn_without_space(client: Client) -> None:
     """Prints a note if no volume can be created under the new rule, as with a single host."""
     from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES  # noqa: PLC0415 - slow
 
@@ -340,7 +336,7 @@ def join(token: str, roles: tuple[str, ...], as_json: bool, **fields: Any) -> No
         _report(client.ask(request, views.Initialised), as_json, dry_run=request.dry_run)
 
 
-def _skip_member(client: "Client", is_wanted: Callable[[views.LocalView], bool]) -> None:
+def _skip_member(client: Client, is_wanted: Callable[[views.LocalView], bool]) -> None:
     """With --if-not-exists, ends the command if this host is in the wanted cluster already."""
     if outcome().if_not_exists:
         here = client.ask(requests.ShowLocal(), views.LocalView)

@@ -1,20 +1,16 @@
 """Defines `vastskyctl cluster recover`."""
 
 import time
-from typing import TYPE_CHECKING
 
 import click
 
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.options import json_option, option, yes_option
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import confirm, print_json, print_list, print_properties, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import format_size
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 REPORTS_WITHIN_S = 20.0  # all connected hosts have sent their inventories by then
 POLL_S = 2.0
@@ -70,7 +66,7 @@ def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool, as_jso
         say(f"the manager's database was rebuilt{kept}")
 
 
-def _begin(client: "Client", *, again: bool, yes: bool) -> views.RecoveryView:
+def _begin(client: Client, *, again: bool, yes: bool) -> views.RecoveryView:
     if not again:
         raise ConflictError(
             _INTACT,
@@ -82,7 +78,7 @@ def _begin(client: "Client", *, again: bool, yes: bool) -> views.RecoveryView:
     return _await_hosts(client, view, REPORTS_WITHIN_S)
 
 
-def _await_hosts(client: "Client", view: views.RecoveryView, within_s: float) -> views.RecoveryView:
+def _await_hosts(client: Client, view: views.RecoveryView, within_s: float) -> views.RecoveryView:
     """Polls until nothing is missing, for at most `within_s`, and returns the latest view."""
     end_s = time.monotonic() + within_s
     while view.missing and time.monotonic() < end_s:

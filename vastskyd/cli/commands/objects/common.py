@@ -1,12 +1,12 @@
 """Defines the arguments and steps that the commands of `vastskyctl objects` have in common."""
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, quote, urlsplit
 
 import click
 
 from vastskyd.cli.completion import store_names
+from vastskyd.cli.connect import Client
 from vastskyd.cli.job_wait import job_error, start_job, wait_visibly
 from vastskyd.cli.options import not_empty, option
 from vastskyd.cli.output.objects import note_outage
@@ -17,9 +17,6 @@ from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.cluster.stores import LOCATIONS_MAX
 from vastskyd.model.errors import VastskyError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 LOCATIONS = click.IntRange(1, LOCATIONS_MAX)
 
@@ -62,18 +59,18 @@ def index_url(url: str | None, password_file: str | None) -> str:
     return parts._replace(netloc=f"{user}:{password}@{host}").geturl()
 
 
-def ask_store(client: "Client", name: str) -> views.StoreView:
+def ask_store(client: Client, name: str) -> views.StoreView:
     return client.ask(requests.ListStores(store=name), views.StoreList).stores[0]
 
 
-def ask_statistics(client: "Client", store: views.StoreView) -> views.StoreStatistics:
+def ask_statistics(client: Client, store: views.StoreView) -> views.StoreStatistics:
     """Returns no counters if they cannot be read, so that the rest can still be shown."""
     with suppress(VastskyError):
         return client.ask(requests.ShowStoreStatistics(store=store.id), views.StoreStatistics)
     return views.StoreStatistics(parts=())
 
 
-def wait_for(client: "Client", job: Job, *, as_json: bool) -> None:
+def wait_for(client: Client, job: Job, *, as_json: bool) -> None:
     """Waits for the job without printing its result. Raises its error."""
     job = wait_visibly(client, job, as_json=as_json)
     if job.state is JobState.FAILED:
@@ -81,7 +78,7 @@ def wait_for(client: "Client", job: Job, *, as_json: bool) -> None:
 
 
 def change_store(
-    client: "Client", name: str, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
+    client: Client, name: str, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
 ) -> views.StoreView | None:
     """Runs the request's job, and returns the store if it remains to be shown. After a dry run,
     with `no_wait` or with `as_json`, prints the answer instead and returns None."""

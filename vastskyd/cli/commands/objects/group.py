@@ -1,7 +1,6 @@
 """Defines the commands of `vastskyctl objects`."""
 
 import time
-from typing import TYPE_CHECKING
 
 import click
 
@@ -15,7 +14,7 @@ from vastskyd.cli.commands.objects.common import (
     index_url,
     store_argument,
 )
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import (
@@ -32,9 +31,6 @@ from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 ONCE_S = 6.0  # heads read their gateways' counters every 5 s
 
@@ -100,7 +96,7 @@ def show(store: str, watch: bool, as_json: bool) -> None:
         )  # fmt: skip
 
 
-def _show(client: "Client", store: views.StoreView) -> None:
+def _show(client: Client, store: views.StoreView) -> None:
     show_store(store, ask_statistics(client, store))
 
 
@@ -257,7 +253,7 @@ def locate(store: str, name: tuple[str, str], as_json: bool) -> None:
         print_answer(lambda: _versions(client, request), show_versions, as_json=as_json)
 
 
-def _versions(client: "Client", request: requests.LocateObject) -> views.ObjectVersionList:
+def _versions(client: Client, request: requests.LocateObject) -> views.ObjectVersionList:
     hint = "list the buckets and objects with an S3 client, such as `aws s3 ls`"
     try:
         found = client.ask(request, views.ObjectVersionList)

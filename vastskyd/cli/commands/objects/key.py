@@ -2,14 +2,13 @@
 
 import os
 from base64 import b32encode
-from typing import TYPE_CHECKING
 
 import click
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.objects.common import ask_store, change_store, store_argument, wait_for
 from vastskyd.cli.completion import store_key_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import start_job
 from vastskyd.cli.options import RequestOptions, job_options, json_option, not_empty, option
 from vastskyd.cli.output.objects import note_outage, show_access, show_keys
@@ -17,9 +16,6 @@ from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.secrets import CommandWithSecret, file_option, secret_from
 from vastskyd.model.api import requests, views
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 
 @group
@@ -113,7 +109,7 @@ def new_secret() -> str:
 
 
 def add_key(
-    client: "Client",
+    client: Client,
     store: views.StoreView,
     request: requests.AddStoreKey,
     *,

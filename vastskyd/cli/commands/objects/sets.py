@@ -1,7 +1,7 @@
 """Defines the commands of `vastskyctl objects set`."""
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -17,7 +17,7 @@ from vastskyd.cli.commands.objects.common import (
 from vastskyd.cli.commands.share.common import head_options
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import store_set_ids
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_job
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
 from vastskyd.cli.output.objects import contents, show_parts
@@ -25,9 +25,6 @@ from vastskyd.cli.output.text import say
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.stores import SET_ID_MAX, WEIGHT_DEFAULT, WEIGHT_MAX
 from vastskyd.model.errors import VastskyError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 
 def _set_id(ctx: click.Context, param: click.Parameter, value: str) -> int:
@@ -121,7 +118,7 @@ def weight(
             show_parts(found, ask_statistics(client, found))
 
 
-def _say_loss(client: "Client", store: str, set_id: int) -> None:
+def _say_loss(client: Client, store: str, set_id: int) -> None:
     count = size = ""
     with suppress(VastskyError):  # the request itself reports a missing store
         parts = ask_statistics(client, ask_store(client, store)).parts

@@ -3,19 +3,16 @@
 import re
 from collections.abc import Callable
 from functools import wraps
-from typing import TYPE_CHECKING
 
 import click
 
 from vastskyd.cli.completion import head_names, share_names, standby_names
+from vastskyd.cli.connect import Client
 from vastskyd.cli.job_wait import report_end, start_job, wait_visibly
 from vastskyd.cli.options import not_empty, option
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.ids import NodeId
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 _NFS_OPTIONS = (("rw", "ro"), ("root_squash", "no_root_squash"))
 
@@ -68,12 +65,12 @@ def head_options(command: Callable[..., None]) -> Callable[..., None]:
     return with_heads
 
 
-def ask_share(client: "Client", name: str) -> views.ShareView:
+def ask_share(client: Client, name: str) -> views.ShareView:
     return client.ask(requests.ListShares(share=name), views.ShareList).shares[0]
 
 
 def change_share(
-    client: "Client", request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
+    client: Client, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
 ) -> views.ShareView | None:
     """Runs the request's job, and returns the share without printing anything. After a dry run or
     with `no_wait`, prints the answer instead and returns None."""

@@ -1,7 +1,5 @@
 """Defines the commands of `vastskyctl share`."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from vastskyd.cli.aliases import group
@@ -14,7 +12,7 @@ from vastskyd.cli.commands.share.common import (
 )
 from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.completion import standby_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import NETWORK, RequestOptions, job_options, not_empty, option, yes_option
@@ -22,9 +20,6 @@ from vastskyd.cli.output.share import show_share, show_shares
 from vastskyd.cli.output.text import print_json
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 
 @group
@@ -177,7 +172,7 @@ def delete(
             start_job(client, request, as_json=as_json, no_wait=no_wait)
 
 
-def _question(client: "Client", found: views.ShareView, *, keep_volume: bool) -> str:
+def _question(client: Client, found: views.ShareView, *, keep_volume: bool) -> str:
     count = found.clients
     clients = f"{count} client{' is' if count == 1 else 's are'} connected. " if count else ""
     if keep_volume:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import click
 
@@ -12,6 +12,7 @@ from vastskyd.cli.completion import (
     volume_and_snapshot_names,
     volume_names,
 )
+from vastskyd.cli.connect import Client
 from vastskyd.cli.job_wait import run_in_sequence, start_job
 from vastskyd.cli.options import RequestOptions, not_empty, option
 from vastskyd.cli.outcome import outcome
@@ -20,9 +21,6 @@ from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, ExistsError, InvalidError, NotFoundError
 from vastskyd.model.ids import NodeId
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 N = TypeVar("N", str, tuple[str, ...])
 
@@ -86,7 +84,7 @@ until_argument = click.argument(
 )
 
 
-def ask_volume(client: "Client", name: str) -> views.VolumeView:
+def ask_volume(client: Client, name: str) -> views.VolumeView:
     found = client.ask(requests.ListVolumes(volume=name), views.VolumeList).volumes
     if len(found) != 1:
         raise NotFoundError(
@@ -96,7 +94,7 @@ def ask_volume(client: "Client", name: str) -> views.VolumeView:
     return found[0]
 
 
-def ask_snapshot(client: "Client", name: str) -> views.SnapshotView:
+def ask_snapshot(client: Client, name: str) -> views.SnapshotView:
     volume, snapshot = split_name(name)
     view = ask_volume(client, volume)
     found = next((each for each in view.snapshots if each.name == snapshot), None)
@@ -117,7 +115,7 @@ attach_option = option(
 
 @contextmanager
 def or_attach(
-    client: "Client", name: str, head: str | None, *, as_json: bool, dry_run: bool
+    client: Client, name: str, head: str | None, *, as_json: bool, dry_run: bool
 ) -> Iterator[None]:
     """Attaches a volume whose creation --if-not-exists skips, unless it has another head."""
     try:
@@ -133,7 +131,7 @@ def or_attach(
 
 
 def create_and_attach(
-    client: "Client",
+    client: Client,
     request: requests.CreateVolume | requests.RestoreBackup,
     attach: str | None,
     options: RequestOptions,
@@ -156,7 +154,7 @@ def create_and_attach(
             run_in_sequence(client, (options.apply(request), then), as_json=as_json)
 
 
-def this_head(client: "Client") -> NodeId:
+def this_head(client: Client) -> NodeId:
     """Returns this host's name. Raises InvalidError if it is not a head."""
     here = client.ask(requests.ShowLocal(), views.LocalView)
     if here.node and Role.HEAD not in here.roles:
@@ -170,7 +168,7 @@ def this_head(client: "Client") -> NodeId:
 
 
 def check_head(
-    client: "Client", head: str, key_id: str = "", settings: tuple[object, ...] = ()
+    client: Client, head: str, key_id: str = "", settings: tuple[object, ...] = ()
 ) -> None:
     """Checks a head for a volume or settings that do not exist yet, which a dry run cannot do."""
     for node in client.ask(requests.ListNodes(node=head), views.NodeList).nodes:

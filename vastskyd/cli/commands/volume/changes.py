@@ -1,7 +1,5 @@
 """Defines `vastskyctl volume changes`, and the queries that export and import share with it."""
 
-from typing import TYPE_CHECKING
-
 import click
 
 from vastskyd.cli.commands.volume.arguments import (
@@ -10,15 +8,12 @@ from vastskyd.cli.commands.volume.arguments import (
     split_name,
     until_argument,
 )
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.options import json_option
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ConflictError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 _COLUMNS = (Column("OFFSET"), Column("BYTES"))
 
@@ -59,7 +54,7 @@ def changes(name: str, until: str, as_json: bool) -> None:
         say(f"no changes between {name} and {until}", err=True)
 
 
-def volume_here(client: "Client", name: str) -> views.VolumeView:
+def volume_here(client: Client, name: str) -> views.VolumeView:
     """Returns the volume if it is attached to this host, or raises ConflictError."""
     view = ask_volume(client, name)
     here = client.ask(requests.ShowLocal(), views.LocalView).node
@@ -76,6 +71,6 @@ def volume_here(client: "Client", name: str) -> views.VolumeView:
     return view
 
 
-def ask_changes(client: "Client", volume: str, since: str, snapshot: str) -> views.ChangeList:
+def ask_changes(client: Client, volume: str, since: str, snapshot: str) -> views.ChangeList:
     request = requests.ListChanges(volume=volume, since=since, snapshot=snapshot, limit=500)
     return client.ask(request, views.ChangeList)

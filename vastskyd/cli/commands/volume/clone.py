@@ -1,7 +1,7 @@
 """Defines `vastskyctl volume clone` and `volume compact`."""
 
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -17,7 +17,7 @@ from vastskyd.cli.commands.volume.arguments import (
     this_head,
 )
 from vastskyd.cli.completion import class_names, node_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly
 from vastskyd.cli.options import (
     RequestOptions,
@@ -34,9 +34,6 @@ from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.errors import NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 OBSTACLE_S = 60.0  # long enough for a failover of the source
 
@@ -160,7 +157,7 @@ def compact(name: str, wait: bool, options: RequestOptions, no_wait: bool, as_js
         say(f"volume {job.about} can be attached; its space returns when job {job.id} ends")
 
 
-def _announce_compaction(client: "Client", volume: views.VolumeView) -> None:
+def _announce_compaction(client: Client, volume: views.VolumeView) -> None:
     announce_new_id(volume)
     if volume.backups and volume.identity in ("", volume.id):
         nodes = client.ask(requests.ListNodes(), views.NodeList).nodes
@@ -172,7 +169,7 @@ def _announce_compaction(client: "Client", volume: views.VolumeView) -> None:
 class _PendingSnapshot:
     """The wait for a clone's snapshot. `obstacle` is the source's fault at the last poll."""
 
-    def __init__(self, client: "Client", clone: str) -> None:
+    def __init__(self, client: Client, clone: str) -> None:
         self._client = client
         self._request = requests.ListVolumes(volume=clone)
         self._unobstructed_s = time.monotonic()

@@ -1,7 +1,6 @@
 """Defines `vastskyctl volume delete`, for volumes and snapshots."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 import click
 
@@ -12,15 +11,12 @@ from vastskyd.cli.commands.volume.arguments import (
     ask_volume,
     split_name,
 )
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_jobs
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 
 @click.command()
@@ -81,9 +77,7 @@ def _request(name: str, *, when_unused: bool) -> requests.ChangeRequest:
     return requests.DeleteVolume(volume=volume, when_unused=when_unused)
 
 
-def _delete_snapshots(
-    client: "Client", changes: Changes, batch: Batch, *, as_json: bool
-) -> Changes:
+def _delete_snapshots(client: Client, changes: Changes, batch: Batch, *, as_json: bool) -> Changes:
     """Deletes the snapshots, which needs no job, and returns the remaining volume requests."""
     snapshots = [name for name, each in changes.items() if _targets_snapshot(each)]
     for name in batch.each(snapshots, lambda name: client.ask(changes[name], requests.Done)):
@@ -96,7 +90,7 @@ def _targets_snapshot(request: requests.ChangeRequest) -> bool:
     return isinstance(request, requests.DeleteSnapshot)
 
 
-def _describe(client: "Client", name: str, request: requests.ChangeRequest) -> str:
+def _describe(client: Client, name: str, request: requests.ChangeRequest) -> str:
     """Validates the request, and returns a description of its target for the prompt."""
     if _targets_snapshot(request):
         ask_snapshot(client, name)

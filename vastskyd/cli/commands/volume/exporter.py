@@ -4,12 +4,13 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 import click
 
 from vastskyd.cli.commands.volume.arguments import ask_snapshot, ask_volume, split_name
 from vastskyd.cli.commands.volume.changes import ask_changes
+from vastskyd.cli.connect import Client
 from vastskyd.cli.job_wait import run_quietly, show_progress
 from vastskyd.cli.new_file import new_file
 from vastskyd.cli.output.text import confirm, say
@@ -21,12 +22,9 @@ from vastskyd.stream import images
 from vastskyd.stream.device_writer import open_device, open_exclusive
 from vastskyd.stream.format import DATA_MAX_BYTES, StreamWriter
 
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
-
 
 def export(
-    client: "Client", name: str, since: str, file: str, image_format: str
+    client: Client, name: str, since: str, file: str, image_format: str
 ) -> tuple[views.VolumeCopy, int]:
     """Writes an image, or else a stream. Returns its source, and the disk's or stream's size."""
     with _snapshot_of(client, name) as snapshot:
@@ -39,7 +37,7 @@ def export(
                 return copy, _export_stream(client, copy, fd, output)
 
 
-def _describe(client: "Client", name: str, since: str) -> views.VolumeCopy:
+def _describe(client: Client, name: str, since: str) -> views.VolumeCopy:
     """Returns the stream's header. `since` is SNAPSHOT or VOLUME@SNAPSHOT."""
     volume, _ = split_name(name)
     if "@" in since:
@@ -68,7 +66,7 @@ def _describe(client: "Client", name: str, since: str) -> views.VolumeCopy:
 
 
 @contextmanager
-def _snapshot_of(client: "Client", name: str) -> Iterator[str]:
+def _snapshot_of(client: Client, name: str) -> Iterator[str]:
     """Yields the name if it is a snapshot's. A volume may be in use, and gets a temporary one."""
     if "@" in name:
         yield name
@@ -83,7 +81,7 @@ def _snapshot_of(client: "Client", name: str) -> Iterator[str]:
 
 
 @contextmanager
-def _snapshot_device(client: "Client", name: str) -> Iterator[str]:
+def _snapshot_device(client: Client, name: str) -> Iterator[str]:
     """Yields the snapshot's device, attaching the snapshot temporarily if necessary."""
     volume, snapshot = split_name(name)
     if ask_snapshot(client, name).device:
@@ -102,7 +100,7 @@ def _snapshot_device(client: "Client", name: str) -> Iterator[str]:
                 say(f"vastskyctl: {name} is still attached: {error.message}", err=True)
 
 
-def _ranges(client: "Client", copy: views.VolumeCopy) -> list[tuple[int, int]]:
+def _ranges(client: Client, copy: views.VolumeCopy) -> list[tuple[int, int]]:
     found = ask_changes(client, copy.volume, copy.since, copy.snapshot).changes
     # If the volume was once larger, changed ranges can lie beyond the snapshot's end.
     return [
@@ -125,7 +123,7 @@ def check_output(file: str, format_: str, *, confirmed: bool) -> None:
 
 
 def _export_image(
-    client: "Client", copy: views.VolumeCopy, source: images.Image, file: str, format_: str
+    client: Client, copy: views.VolumeCopy, source: images.Image, file: str, format_: str
 ) -> None:
     size_bytes = copy.size_bytes
     with show_progress(f"export to {file}", size_bytes) as show:
@@ -142,7 +140,7 @@ def _export_image(
             images.write_device(source, size_bytes, target, show)
 
 
-def _export_stream(client: "Client", copy: views.VolumeCopy, fd: int, output: IO[bytes]) -> int:
+def _export_stream(client: Client, copy: views.VolumeCopy, fd: int, output: IO[bytes]) -> int:
     """Writes the stream and returns its length in bytes."""
     ranges = _ranges(client, copy)
     total_bytes = sum(end - begin for begin, end in ranges)

@@ -1,6 +1,6 @@
 """Defines the commands of `vastskyctl volume`."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -20,7 +20,7 @@ from vastskyd.cli.commands.volume.arguments import (
 )
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import class_names, head_names, node_names, standby_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_job, start_jobs
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import (
@@ -51,9 +51,6 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 # Takes several words, so that "10 G" is accepted.
 size_argument = click.argument("size", nargs=-1, required=True, metavar="SIZE", callback=size_bytes)
@@ -401,7 +398,7 @@ def failover(
         start_job(client, request, as_json=as_json, no_wait=no_wait)
 
 
-def _confirm_fencing(client: "Client", request: requests.FailoverVolume) -> None:
+def _confirm_fencing(client: Client, request: requests.FailoverVolume) -> None:
     """Asks for confirmation if the volume's head is online, where programs may be using it."""
     name = request.volume
     view = ask_volume(client, name)

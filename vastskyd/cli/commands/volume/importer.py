@@ -7,13 +7,14 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 import click
 from msgspec.structs import replace
 
 from vastskyd.cli.commands.volume.arguments import this_head
 from vastskyd.cli.commands.volume.changes import ask_changes, volume_here
+from vastskyd.cli.connect import Client
 from vastskyd.cli.job_wait import check_request, run_quietly, show_progress
 from vastskyd.cli.output.text import confirm, say
 from vastskyd.model.api import requests, views
@@ -25,9 +26,6 @@ from vastskyd.model.units import MIB, SECTOR_BYTES
 from vastskyd.stream import images
 from vastskyd.stream.device_writer import VolumeWriter, open_device, open_exclusive
 from vastskyd.stream.format import StreamReader, is_zeros
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 _BLKSSZGET = 0x1268
 
@@ -55,7 +53,7 @@ def format_of(file: str, given: str | None) -> str:
 
 
 def import_image(
-    client: "Client", file: str, format_: str, new: requests.CreateVolume, *, confirmed: bool
+    client: Client, file: str, format_: str, new: requests.CreateVolume, *, confirmed: bool
 ) -> None:
     """Writes an image to the volume `new`, which is created with the image's size if necessary."""
     with open_device(file, file, os.O_RDONLY | os.O_EXCL) as fd:
@@ -78,7 +76,7 @@ def import_image(
 
 
 def _target(
-    client: "Client", new: requests.CreateVolume, size_bytes: int
+    client: Client, new: requests.CreateVolume, size_bytes: int
 ) -> tuple[views.VolumeView, bool]:
     """Returns the volume, and whether it had to be created."""
     with suppress(NotFoundError):
@@ -91,7 +89,7 @@ def _target(
 
 
 def import_stream(
-    client: "Client", content: IO[bytes], name: str, create_snapshot: bool, *, confirmed: bool
+    client: Client, content: IO[bytes], name: str, create_snapshot: bool, *, confirmed: bool
 ) -> views.VolumeCopy:
     """Writes the stream to the volume, optionally snapshots the result, and returns the header."""
     reader = StreamReader(content)
@@ -154,7 +152,7 @@ def _check_target(view: views.VolumeView, origin: str, size_bytes: int, sector_b
 
 
 def _check_snapshot(
-    client: "Client", view: views.VolumeView, snapshot: requests.CreateSnapshot
+    client: Client, view: views.VolumeView, snapshot: requests.CreateSnapshot
 ) -> None:
     if any(each.name == snapshot.name for each in view.snapshots):
         raise ExistsError(
@@ -166,7 +164,7 @@ def _check_snapshot(
         check_request(client, snapshot)
 
 
-def _check_base(client: "Client", view: views.VolumeView, copy: views.VolumeCopy) -> None:
+def _check_base(client: Client, view: views.VolumeView, copy: views.VolumeCopy) -> None:
     """Raises an error unless the volume's contents equal the incremental stream's base snapshot."""
     bases = [each.name for each in view.snapshots if each.content == copy.since_content]
     if not bases:
@@ -193,7 +191,7 @@ def _confirm(fd: int, view: views.VolumeView) -> None:
 
 
 @contextmanager
-def _writing(client: "Client", view: views.VolumeView, origin: str) -> Iterator[images.Show]:
+def _writing(client: Client, view: views.VolumeView, origin: str) -> Iterator[images.Show]:
     """Shows the progress, and labels the volume meanwhile. The label outlasts a killed import."""
     mark = (INCOMPLETE_IMPORT,)
     client.ask(requests.SetLabels(volume=view.id, add=mark, remove=()), requests.Done)

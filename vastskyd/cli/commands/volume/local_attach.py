@@ -5,13 +5,13 @@ Both wait for an unreachable manager, and neither changes a volume attached to a
 
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import click
 
 from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.completion import volume_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import ask_job, job_error
 from vastskyd.cli.options import duration_s, json_option, not_empty, option
 from vastskyd.cli.output.text import print_json, say
@@ -20,9 +20,6 @@ from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import AttachmentState, VolumeState
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 T = TypeVar("T")
 
@@ -89,7 +86,7 @@ def leave(name: str, within_s: float, as_json: bool) -> None:
         say(f"volume {name} is not attached to this host")
 
 
-def _take(client: "Client", name: str, deadline_s: float) -> views.LocalVolume:
+def _take(client: Client, name: str, deadline_s: float) -> views.LocalVolume:
     """Waits until the volume can be mounted. The manager is needed only if it is not attached
     yet."""
     job: Job | None = None
@@ -108,7 +105,7 @@ def _take(client: "Client", name: str, deadline_s: float) -> views.LocalVolume:
         _wait(deadline_s, f"volume {name} was not attached in time: {why}")
 
 
-def _attach(client: "Client", name: str, me: str) -> Job | None:
+def _attach(client: Client, name: str, me: str) -> Job | None:
     """Starts an attach job. Returns None if the volume is attached to, or detaching from, this
     host."""
     view = _view(client, name)
@@ -141,7 +138,7 @@ def _check_user(view: views.VolumeView, me: str) -> None:
     )
 
 
-def _leave(client: "Client", name: str, deadline_s: float) -> None:
+def _leave(client: Client, name: str, deadline_s: float) -> None:
     job: Job | None = None
     while True:
         try:
@@ -162,7 +159,7 @@ def _leave(client: "Client", name: str, deadline_s: float) -> None:
         _wait(deadline_s, f"volume {name} was not detached in time: {why}")
 
 
-def _refresh(client: "Client", job: Job) -> Job | None:
+def _refresh(client: Client, job: Job) -> Job | None:
     """Returns the job's current state, or raises its error if it failed. Returns None if the job
     was lost with the manager's database."""
     try:
@@ -174,7 +171,7 @@ def _refresh(client: "Client", job: Job) -> Job | None:
     return now
 
 
-def _view(client: "Client", name: str) -> views.VolumeView:
+def _view(client: Client, name: str) -> views.VolumeView:
     return _ask_manager(lambda: ask_volume(client, name))
 
 
@@ -187,7 +184,7 @@ def _ask_manager(query: Callable[[], T]) -> T:
         raise UnreachableError(error.message, hint=error.hint) from error
 
 
-def _local(client: "Client") -> views.LocalView:
+def _local(client: Client) -> views.LocalView:
     local = client.ask(requests.ShowLocal(), views.LocalView)
     if not local.node:
         raise UnreachableError("this host is not in a cluster")

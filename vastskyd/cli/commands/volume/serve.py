@@ -1,21 +1,18 @@
 """Defines `vastskyctl volume serve`."""
 
 import time
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from vastskyd.cli.completion import unit_names, volume_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, print_accepted
 from vastskyd.cli.options import RequestOptions, change_options, not_empty, option
 from vastskyd.cli.output.text import print_json, print_properties, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.errors import BusyError, ConflictError, FailedError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 START_WAIT_S = 300.0
 _PAUSE_S = 0.25
@@ -102,7 +99,7 @@ def _check_mount_options(mount: bool, initiators: tuple[str, ...], values: dict[
             raise click.UsageError(f"{parameter.opts[0]} requires --mount")
 
 
-def _export(client: "Client", request: requests.ServeVolume, *, as_json: bool) -> None:
+def _export(client: Client, request: requests.ServeVolume, *, as_json: bool) -> None:
     found = client.ask(request, views.ServedAt)
     if request.dry_run:
         print_accepted(as_json=as_json)
@@ -119,7 +116,7 @@ def _export(client: "Client", request: requests.ServeVolume, *, as_json: bool) -
         )
 
 
-def _mount(client: "Client", request: requests.ServeMount, *, wait: bool, as_json: bool) -> None:
+def _mount(client: Client, request: requests.ServeMount, *, wait: bool, as_json: bool) -> None:
     client.ask(request, requests.Done)
     if request.dry_run:
         print_accepted(as_json=as_json)
@@ -139,7 +136,7 @@ def _mount(client: "Client", request: requests.ServeMount, *, wait: bool, as_jso
         say(_outcome(view, service))
 
 
-def _service(client: "Client", volume: str) -> tuple[views.VolumeView, views.ServiceView]:
+def _service(client: Client, volume: str) -> tuple[views.VolumeView, views.ServiceView]:
     (view,) = client.ask(requests.ListVolumes(volume=volume, brief=True), views.VolumeList).volumes
     if view.service is None:
         raise ConflictError(

@@ -1,7 +1,7 @@
 """Defines `vastskyctl volume set`."""
 
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 import msgspec
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, name_argument
 from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
 from vastskyd.cli.completion import class_names, standby_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_settings, send_settings, start_job
 from vastskyd.cli.options import DURATION, RequestOptions, choice, job_options, not_empty, option
 from vastskyd.cli.validation import validate
@@ -18,9 +18,6 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transport
 from vastskyd.model.errors import ConflictError, FailedError, InvalidError
-
-if TYPE_CHECKING:
-    from vastskyd.cli.client import Client
 
 # How a running vastskyd, a manager of 0.2.0 or 0.3.0, and a later one refuse SetVolume.
 _UNKNOWN = ("the running vastskyd does not understand", "there is no request", "unknown request")
@@ -134,7 +131,7 @@ def _request(name: str, reshaped: bool, scheduled: bool, **given: Any) -> reques
 
 
 def _with_schedule(
-    client: "Client", request: requests.SetVolume, every_s: float | None, keep: int | None
+    client: Client, request: requests.SetVolume, every_s: float | None, keep: int | None
 ) -> requests.SetVolume:
     """Options of the schedule that were not given keep their current values."""
     if every_s is None or keep is None:
@@ -147,7 +144,7 @@ def _with_schedule(
 
 
 def _send(
-    client: "Client",
+    client: Client,
     request: requests.SetVolume,
     options: RequestOptions,
     *,
@@ -178,7 +175,7 @@ def _send(
     return start_job(client, job, as_json=as_json, no_wait=no_wait)
 
 
-def _check_combination(client: "Client", request: requests.SetVolume) -> tuple[str, ...]:
+def _check_combination(client: Client, request: requests.SetVolume) -> tuple[str, ...]:
     """Checks what the separate dry runs of an older release do not see. Returns the parts whose
     dry run would fail only because an earlier part is not applied yet."""
     settings = (request.layout, request.transport, request.shared and "shared")
