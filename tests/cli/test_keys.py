@@ -41,7 +41,7 @@ def test_key_that_cannot_be_saved_is_not_used(
     def full(*_: object, **__: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
-    monkeypatch.setattr("vastskyd.cli.commands.cluster.key.say", full)
+    monkeypatch.setattr("vastskyd.cli.commands.cluster.key.print_result", full)
     assert "cannot write the key" in run("cluster", "key", "create").stderr
     assert not set_keys(cluster)
 

@@ -3,19 +3,20 @@
 import re
 import sys
 import time
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 import msgspec
 
 from vastskyd.cli.batch import Batch
 from vastskyd.cli.connect import Client
-from vastskyd.cli.outcome import outcome
-from vastskyd.cli.output.text import print_json, say
-from vastskyd.cli.validation import validate, validate_names
+from vastskyd.cli.options import RequestOptions
+from vastskyd.cli.outcome import outcome, wants_json
+from vastskyd.cli.output.text import print_json, print_result, say
+from vastskyd.cli.validation import Changes, validate, validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import KINDS, Job, JobKind, JobState
-from vastskyd.model.errors import DeniedError, UnreachableError, VastskyError, from_code
+from vastskyd.model.errors import DeniedError, UnreachableError, from_code
 from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
 
@@ -26,21 +27,18 @@ PAUSE_S = 0.2
 RECONNECT_S = 60.0  # long enough for the manager or vastskyd to restart
 
 
-def start_job(
-    client: Client, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
-) -> None:
-    """Starts a job and waits for it, unless `no_wait`. A dry run only validates the request."""
-    if request.dry_run:
+def start_job(client: Client, request: requests.ChangeRequest, options: RequestOptions) -> None:
+    """Starts a job and waits for it, unless --no-wait. A dry run only validates the request."""
+    request = options.apply(request)
+    if options.dry_run:
         client.ask(request, requests.Done)
-        print_accepted(as_json=as_json)
+        print_accepted()
         return
     job = client.ask(request, requests.JobStarted).job
-    if not no_wait:
-        finish_job(client, job, as_json=as_json)
-    elif as_json:
-        print_json(job)
+    if options.no_wait:
+        print_result(job, _started(job))
     else:
-        _print_started(job)
+        finish_job(client, job)
 
 
 def check_request(client: Client, request: requests.ChangeRequest) -> None:
@@ -53,10 +51,9 @@ def check_request(client: Client, request: requests.ChangeRequest) -> None:
 
 def start_jobs(
     client: Client,
-    changes: Mapping[str, requests.ChangeRequest],
+    changes: Changes,
+    options: RequestOptions,
     *,
-    as_json: bool,
-    no_wait: bool,
     batch: Batch | None = None,
     always_list: bool = False,
     started: Callable[[str, Job], None] = lambda *_: None,
@@ -66,16 +63,17 @@ def start_jobs(
     A caller that has validated the names passes `batch`, with any earlier failures. The JSON output
     is a JobList of the started jobs, or the Job for a single name unless `always_list`.
     """
+    changes = options.apply_each(changes)
     if batch is None:
         validate_names(client, changes)
         batch = Batch(tuple(changes))
     if batch.is_single and not always_list:
-        start_job(client, *changes.values(), as_json=as_json, no_wait=no_wait)
+        start_job(client, next(iter(changes.values())), options)
         return
-    if any(request.dry_run for request in changes.values()):
+    if options.dry_run:
         batch.each(changes, lambda name: client.ask(changes[name], requests.Done))
         batch.end("each of the other requests would be accepted individually")
-        print_accepted(as_json=as_json)
+        print_accepted()
         return
 
     def start(name: str) -> Job:
@@ -86,70 +84,66 @@ def start_jobs(
 
     def finish(name: str) -> None:
         running = [job for job in jobs.values() if job.state is JobState.RUNNING]
-        jobs[name] = wait_visibly(client, jobs[name], as_json=as_json, running=running)
-        report_end(jobs[name], as_json=as_json)
+        jobs[name] = wait_visibly(client, jobs[name], running=running)
+        report_end(jobs[name])
 
     try:
-        if not no_wait:
+        if not options.no_wait:
             batch.each(tuple(jobs), finish)
-        elif not as_json:
+        elif not wants_json():
             for job in jobs.values():
-                _print_started(job)
-        batch.end("the others have started" if no_wait else "the others are done")
+                say(_started(job))
+        batch.end("the others have started" if options.no_wait else "the others are done")
     finally:
-        if as_json and jobs:
+        if wants_json() and jobs:
             print_json(views.JobList(jobs=tuple(jobs.values())))
 
 
-def run_in_sequence(
-    client: Client, changes: Sequence[requests.ChangeRequest], *, as_json: bool
-) -> None:
+def run_in_sequence(client: Client, changes: Sequence[requests.ChangeRequest]) -> None:
     """Runs jobs one at a time and stops at the first failure. The JSON output is a JobList."""
     jobs: list[Job] = []
     try:
         for request in changes:
             jobs.append(client.ask(request, requests.JobStarted).job)
-            jobs[-1] = wait_visibly(client, jobs[-1], as_json=as_json)
-            report_end(jobs[-1], as_json=as_json)
+            jobs[-1] = wait_visibly(client, jobs[-1])
+            report_end(jobs[-1])
     finally:
-        if as_json and jobs:
+        if wants_json() and jobs:
             print_json(views.JobList(jobs=tuple(jobs)))
 
 
 def change_now(
     client: Client,
     request: requests.ChangeRequest,
+    options: RequestOptions,
     text: str,
     *,
-    as_json: bool,
     view: Callable[[], Record] = requests.Done,
 ) -> None:
     """Sends a request that starts no job, then prints `text`, or the result of `view` as JSON."""
-    change_settings(client, {"": request}, text, as_json=as_json, view=view)
+    change_settings(client, {"": request}, options, text, view=view)
 
 
 def change_settings(
     client: Client,
-    changes: Mapping[str, requests.ChangeRequest],
+    changes: Changes,
+    options: RequestOptions,
     text: str,
     *,
-    as_json: bool,
     view: Callable[[], Record] = requests.Done,
     dependent: Container[str] = (),
 ) -> None:
     """Sends several requests like `change_now`. See `send_settings`."""
-    send_settings(client, changes, dependent)
-    if any(request.dry_run for request in changes.values()):
-        print_accepted(as_json=as_json)
-    elif as_json:
+    send_settings(client, options.apply_each(changes), dependent)
+    if options.dry_run:
+        print_accepted()
+    elif wants_json():
         print_json(view())
     else:
         say(text if outcome().changed else f"{text} (nothing changed)")
 
 
-def send_settings(
-    client: Client, changes: Mapping[str, requests.ChangeRequest], dependent: Container[str]
-) -> None:
+def send_settings(client: Client, changes: Changes, dependent: Container[str]) -> None:
     """Validates all requests, then sends them in order. The `dependent` ones become valid only
     through earlier ones, so the caller has checked them."""
     independent = [each for name, each in changes.items() if name not in dependent]
@@ -162,54 +156,44 @@ def send_settings(
 
 
 def change_each(
-    client: Client,
-    changes: Mapping[str, requests.ChangeRequest],
-    verb: str,
-    participle: str,
-    *,
-    as_json: bool,
+    client: Client, changes: Changes, options: RequestOptions, verb: str, participle: str
 ) -> None:
     """Sends one request per name, for requests that start no job. `verb` and `participle` name the
     operation, for example "remove" and "removed"."""
+    changes, dry_run = options.apply_each(changes), options.dry_run
     validate_names(client, changes)
     batch = Batch(tuple(changes))
-    dry_run = any(request.dry_run for request in changes.values())
     done = batch.each(changes, lambda name: client.ask(changes[name], requests.Done))
-    if not (dry_run or as_json):
+    if not (dry_run or wants_json()):
         for name in done:
             say(f"{verb} {name}: done")
     batch.end(f"the others {'can be' if dry_run else 'were'} {participle}")
     if dry_run:
-        print_accepted(as_json=as_json)
-    elif as_json:
+        print_accepted()
+    elif wants_json():
         print_json(requests.Done())
 
 
 def run_quietly(client: Client, request: requests.ChangeRequest) -> None:
     """Runs a job without output. Raises the job's error if it fails."""
-    job = _wait_for_end(client, client.ask(request, requests.JobStarted).job)
-    if job.state is JobState.FAILED:
-        raise job_error(job)
+    check_job(_wait_for_end(client, client.ask(request, requests.JobStarted).job))
 
 
-def _print_started(job: Job) -> None:
-    say(f"{job.kind} {job.about}: job {job.id} has started")
+def _started(job: Job) -> str:
+    return f"{job.kind} {job.about}: job {job.id} has started"
 
 
-def print_accepted(*, as_json: bool) -> None:
-    if as_json:
-        print_json(requests.Done())
-    else:
-        say("dry run: the request would be accepted; nothing was changed")
+def print_accepted() -> None:
+    print_result(requests.Done(), "dry run: the request would be accepted; nothing was changed")
 
 
-def finish_job(client: Client, job: Job, *, as_json: bool) -> None:
+def finish_job(client: Client, job: Job) -> None:
     """Waits for the job and prints its result. Raises the job's error if it failed."""
-    job = wait_visibly(client, job, as_json=as_json)
+    job = wait_visibly(client, job)
     try:
-        report_end(job, as_json=as_json)
+        report_end(job)
     finally:
-        if as_json:
+        if wants_json():
             print_json(job)
 
 
@@ -217,14 +201,13 @@ def wait_visibly(
     client: Client,
     job: Job,
     *,
-    as_json: bool,
     running: Sequence[Job] = (),
     until: Callable[[], bool] | None = None,
 ) -> Job:
     """Waits for the job, or for `until` to be true, and returns the job. On Ctrl-C, prints how to
     resume waiting for it, or for all `running` jobs."""
     try:
-        return _wait(client, job, until, quiet=as_json)
+        return _wait(client, job, until, quiet=wants_json())
     except KeyboardInterrupt:
         say(err=True)
         for each in running or (job,):
@@ -235,11 +218,10 @@ def wait_visibly(
         raise
 
 
-def report_end(job: Job, *, as_json: bool) -> None:
+def report_end(job: Job) -> None:
     """Prints the job's result, or raises its error."""
-    if job.state is JobState.FAILED:
-        raise job_error(job)
-    if not as_json:
+    check_job(job)
+    if not wants_json():
         say(_outcome(job))
 
 
@@ -250,9 +232,11 @@ def _outcome(job: Job) -> str:
     return f"{job.kind} {job.about}: done" + (f" ({job.message})" if job.message else "")
 
 
-def job_error(job: Job) -> VastskyError:
-    message = f"{job.kind} {job.about} failed: {job.message}"
-    return from_code(job.error_code, message, job.hint)
+def check_job(job: Job) -> Job:
+    """Returns the job, or raises its error if it has failed."""
+    if job.state is JobState.FAILED:
+        raise from_code(job.error_code, f"{job.kind} {job.about} failed: {job.message}", job.hint)
+    return job
 
 
 def ask_job(client: Client, job: JobId) -> Job:

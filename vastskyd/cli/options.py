@@ -5,7 +5,6 @@ import sys
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
 from functools import partial, wraps
-from inspect import getfullargspec
 from typing import Any, TypeVar
 
 import click
@@ -16,7 +15,6 @@ from vastskyd.cli.field_docs import option_text
 from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import require_terminal, say
 from vastskyd.model.api.requests import ChangeRequest
-from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.units import UNGROUPED_HINT, may_be_grouped, parse_duration_s, parse_size
 
@@ -102,8 +100,15 @@ def option(*names: str, old_name: str = "", **attributes: Any) -> Callable[[F], 
     return click.option(*spellings, cls=Option, old_name=old_name, **attributes)
 
 
-def choice(values: Iterable[StrEnum]) -> "click.Choice[str]":
-    return click.Choice([each.value for each in values], case_sensitive=False)
+class Choice(click.Choice):  # type: ignore[type-arg]
+    """Accepts the values of these members of an enum, in any case, and returns the member."""
+
+    def __init__(self, members: Iterable[StrEnum]) -> None:
+        self._members = {each.value: each for each in members}
+        super().__init__(list(self._members), case_sensitive=False)
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        return self._members[super().convert(value, param, ctx)]
 
 
 def _unambiguous(parse: Callable[[str], N], text: str) -> N:
@@ -165,10 +170,10 @@ def json_option(command: F) -> F:
         flag("--if-not-exists", callback=_note, help=text)(command)
     if verb in _DELETING:
         flag("--if-exists", callback=_note, help="Skip names that do not exist.")(command)
-        if "yes" not in command.__annotations__ and not getfullargspec(command).varkw:
+        if "yes" not in command.__annotations__:
             flag("-y", "--yes", help="Ignored: this command never asks for confirmation.")(command)
     text = "Print the result as JSON; with --json-errors, also an error."
-    return flag("--json", "--json-errors", "as_json", expose_value=True, help=text)(command)
+    return flag("--json", "--json-errors", "as_json", callback=_note, help=text)(command)
 
 
 def _note(ctx: click.Context, param: click.Parameter, value: bool) -> None:
@@ -186,15 +191,17 @@ no_wait_option = click.option(
 
 
 class RequestOptions(msgspec.Struct, frozen=True):
-    """The values of --dry-run and --idempotency-key."""
+    """The values of --dry-run, --idempotency-key and --no-wait."""
 
     dry_run: bool = False
     key: str = ""
+    no_wait: bool = False
 
     def apply(self, request: A, part: str = "") -> A:
         """Returns the request with these options. A command that sends several requests passes a
-        different `part` for each, so that their keys differ."""
+        different `part` for each, so that their keys differ. An existing key stays."""
         key = f"{self.key}:{part}" if self.key and part else self.key
+        key = request.idempotency_key or key
         return msgspec.structs.replace(request, dry_run=self.dry_run, idempotency_key=key)
 
     def is_confirmed(self, yes: bool) -> bool:
@@ -224,8 +231,8 @@ def change_options(command: Callable[..., None]) -> Callable[..., None]:
     @option("--idempotency-key", "key", field=ChangeRequest.idempotency_key, default="",
             metavar="KEY", callback=_key)  # fmt: skip
     @wraps(json_option(command))
-    def with_options(*args: object, dry_run: bool, key: str, **others: object) -> None:
-        command(*args, options=RequestOptions(dry_run, key), **others)
+    def with_options(*, dry_run: bool, key: str, no_wait: bool = False, **others: object) -> None:
+        command(options=RequestOptions(dry_run, key, no_wait), **others)
 
     return with_options
 
@@ -233,7 +240,3 @@ def change_options(command: Callable[..., None]) -> Callable[..., None]:
 def job_options(command: Callable[..., None]) -> Callable[..., None]:
     """Adds `change_options` and --no-wait."""
     return change_options(no_wait_option(command))
-
-
-def parse_roles(words: tuple[str, ...]) -> tuple[Role, ...]:
-    return tuple(map(Role, words))

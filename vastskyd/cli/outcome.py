@@ -1,4 +1,4 @@
-"""Tracks what the running command has changed, and which errors --if-[not-]exists excuses."""
+"""Tracks the running command: its output format, its changes, and the errors that it excuses."""
 
 from typing import TypeVar
 
@@ -13,6 +13,7 @@ E = TypeVar("E", bound=VastskyError)
 class Outcome(msgspec.Struct):
     """`changed` is None for a command that only reads. `skipped` has the names of excused ones."""
 
+    as_json: bool = False
     if_exists: bool = False
     if_not_exists: bool = False
     changed: bool | None = None
@@ -25,6 +26,10 @@ class Outcome(msgspec.Struct):
 def outcome() -> Outcome:
     ctx = click.get_current_context(silent=True)
     return Outcome() if ctx is None else ctx.find_root().ensure_object(Outcome)
+
+
+def wants_json() -> bool:
+    return outcome().as_json
 
 
 def excused(error: E) -> E:

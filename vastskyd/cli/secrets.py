@@ -51,7 +51,8 @@ def secret_from(file: str | None, what: str, *, confirm: bool = False) -> str:
     otherwise. `what` names the secret, as in "password"."""
     if file in (None, STDIN) and sys.stdin.isatty():
         return ask_secret(what, confirm=confirm)
-    return read_secret(file or STDIN, what)
+    file = file or STDIN
+    return _only_line(read_text(file, what), f"the {what} {_origin(file)}")
 
 
 def ask_secret(what: str, *, confirm: bool = False, optional: bool = False) -> str:
@@ -67,12 +68,6 @@ def ask_secret(what: str, *, confirm: bool = False, optional: bool = False) -> s
 
 def _prompt(text: str, default: str | None) -> str:
     return str(click.prompt(text, default, hide_input=True, show_default=False, err=True))
-
-
-def read_secret(file: str, what: str) -> str:
-    """Returns the only line of a file. Like restic's --password-file, it ignores surrounding white
-    space."""
-    return _only_line(read_text(file, what), f"the {what} {_origin(file)}")
 
 
 def read_text(file: str, what: str) -> str:
@@ -114,7 +109,7 @@ def _origin(file: str) -> str:
 
 
 def _only_line(text: str, subject: str) -> str:
-    secret = text.strip()
+    secret = text.strip()  # like restic's --password-file
     if not secret:
         raise InvalidError(f"{subject} is empty", hint="give it in a file, or on a terminal")
     if "\n" in secret:

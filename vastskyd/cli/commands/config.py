@@ -27,7 +27,7 @@ def config() -> None:
 @option("--config", "file", type=click.Path(path_type=Path), metavar="FILE",
         help="Read this file and its drop-ins instead of the default configuration.")  # fmt: skip
 @json_option
-def show(keys: tuple[str, ...], file: Path | None, as_json: bool) -> None:
+def show(keys: tuple[str, ...], file: Path | None) -> None:
     """Show each setting's value, where it is set, and when a change takes effect.
 
     A change takes effect after `systemctl reload vastskyd` (reload), after a restart (restart), or
@@ -45,7 +45,7 @@ def show(keys: tuple[str, ...], file: Path | None, as_json: bool) -> None:
     """
     if file is None:
         refuse_in_simulation("config show", "configuration")
-    print_answer(lambda: _view(file, keys), _show, as_json=as_json)
+    print_answer(lambda: _view(file, keys), _show)
 
 
 def _view(file: Path | None, keys: tuple[str, ...]) -> "ConfigView":

@@ -24,6 +24,12 @@ _COLUMNS = (
 )  # fmt: skip
 
 
+_disks_argument = click.argument(
+    "words", nargs=-1, required=True, metavar="NODE PATH | [NODE:]PATH... | ID...",
+    callback=not_empty, shell_complete=disk_names,
+)  # fmt: skip
+
+
 @group
 def disk() -> None:
     """Manage the disks that store volumes."""
@@ -36,7 +42,7 @@ def disk() -> None:
 @option("--match", field=requests.ListDisks.match, default="", metavar="TEXT")
 @option("--state", field=requests.ListDisks.state, default="", metavar="STATE")
 @watch_options
-def list_(all_: bool, node: str, match: str, state: str, watch: bool, as_json: bool) -> None:
+def list_(all_: bool, node: str, match: str, state: str, watch: bool) -> None:
     """List enrolled disks.
 
     \b
@@ -64,7 +70,7 @@ def list_(all_: bool, node: str, match: str, state: str, watch: bool, as_json: b
             if free and interactive():
                 say(f"\n{free} more can be enrolled: `vastskyctl disk list --all`")
 
-        print_answer(ask, show, as_json=as_json, watch=watch)
+        print_answer(ask, show, watch=watch)
 
 
 def _row(view: views.DiskView) -> tuple[str, ...]:
@@ -82,7 +88,7 @@ def _row(view: views.DiskView) -> tuple[str, ...]:
 @click.argument("words", nargs=-1, required=True, metavar="NODE PATH | [NODE:]PATH | ID",
                 callback=not_empty, shell_complete=disk_names)  # fmt: skip
 @watch_options
-def show(words: tuple[str, ...], watch: bool, as_json: bool) -> None:
+def show(words: tuple[str, ...], watch: bool) -> None:
     """Show a disk's volumes and SMART health.
 
     A path without NODE refers to this host.
@@ -98,10 +104,8 @@ def show(words: tuple[str, ...], watch: bool, as_json: bool) -> None:
         name, *more = disks(client, words)
         if more:
             raise click.UsageError("specify one disk; `vastskyctl disk list` lists all disks")
-        print_answer(
-            lambda: client.ask(requests.ListDisks(disk=name), views.DiskList).disks[0], show_disk,
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+        request = requests.ListDisks(disk=name)
+        print_answer(lambda: client.ask(request, views.DiskList).disks[0], show_disk, watch=watch)
 
 
 @disk.command()
@@ -111,14 +115,7 @@ def show(words: tuple[str, ...], watch: bool, as_json: bool) -> None:
 @option("--ignore-smart", "failing", old_name="--failing", field=requests.EnrolDisk.failing,
         is_flag=True)  # fmt: skip
 @job_options
-def enrol(
-    where: tuple[str, ...],
-    wipe: bool,
-    failing: bool,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def enrol(where: tuple[str, ...], wipe: bool, failing: bool, options: RequestOptions) -> None:
     """Add disks to the cluster.
 
     A disk can be a whole drive, a partition, or a file set up with vastsky-file@.service. A path
@@ -141,16 +138,13 @@ def enrol(
             )
             for node, path in nodes_and_paths(client, where)
         }
-        start_jobs(
-            client, options.apply_each(changes), as_json=as_json, no_wait=no_wait, always_list=True
-        )
+        start_jobs(client, changes, options, always_list=True)
 
 
 @disk.command()
-@click.argument("words", nargs=-1, required=True, metavar="NODE PATH | [NODE:]PATH... | ID...",
-                callback=not_empty, shell_complete=disk_names)  # fmt: skip
+@_disks_argument
 @job_options
-def retire(words: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def retire(words: tuple[str, ...], options: RequestOptions) -> None:
     """Move the data off disks and remove them from the cluster.
 
     Volumes stay online. The job completes when the disk is empty; cancelling it keeps the disk in
@@ -165,21 +159,16 @@ def retire(words: tuple[str, ...], options: RequestOptions, no_wait: bool, as_js
     With --json: Job; JobList for several disks.
     """
     with connect() as client:
-        changes = options.apply_each(
-            {name: requests.RetireDisk(disk=name) for name in disks(client, words)}
-        )
-        start_jobs(client, changes, as_json=as_json, no_wait=no_wait)
+        changes = {name: requests.RetireDisk(disk=name) for name in disks(client, words)}
+        start_jobs(client, changes, options)
 
 
 @disk.command()
-@click.argument("words", nargs=-1, required=True, metavar="NODE PATH | [NODE:]PATH... | ID...",
-                callback=not_empty, shell_complete=disk_names)  # fmt: skip
+@_disks_argument
 @option("--reason", field=requests.FailDisk.reason, default="", metavar="TEXT")
 @option("--undo", field=requests.FailDisk.undo, is_flag=True)
 @change_options
-def fail(
-    words: tuple[str, ...], reason: str, undo: bool, options: RequestOptions, as_json: bool
-) -> None:
+def fail(words: tuple[str, ...], reason: str, undo: bool, options: RequestOptions) -> None:
     """Mark disks as failing, so that their data is moved to other disks.
 
     The disks stay in use until they are empty. vastskyd monitors SMART itself; use this command for
@@ -195,23 +184,20 @@ def fail(
     if undo and reason:
         raise click.UsageError("--undo cannot be combined with --reason")
     with connect() as client:
-        changes = options.apply_each(
-            {
-                name: requests.FailDisk(disk=name, reason=reason, undo=undo)
-                for name in disks(client, words)
-            }
-        )
+        changes = {
+            name: requests.FailDisk(disk=name, reason=reason, undo=undo)
+            for name in disks(client, words)
+        }
         verb, participle = ("unmark", "unmarked") if undo else ("fail", "marked")
-        change_each(client, changes, verb, participle, as_json=as_json)
+        change_each(client, changes, options, verb, participle)
 
 
 @disk.command("set")
-@click.argument("words", nargs=-1, required=True, metavar="NODE PATH | [NODE:]PATH... | ID...",
-                callback=not_empty, shell_complete=disk_names)  # fmt: skip
+@_disks_argument
 @option("--class", "disk_class", field=requests.SetDiskClass.disk_class, required=True,
         metavar="CLASS", shell_complete=class_names)  # fmt: skip
 @change_options
-def set_(words: tuple[str, ...], disk_class: str, options: RequestOptions, as_json: bool) -> None:
+def set_(words: tuple[str, ...], disk_class: str, options: RequestOptions) -> None:
     """Change the class of disks.
 
     A disk is enrolled as `hdd` if the kernel reports that it rotates, and otherwise as `ssd`. No
@@ -225,10 +211,8 @@ def set_(words: tuple[str, ...], disk_class: str, options: RequestOptions, as_js
     With --json: Done.
     """
     with connect() as client:
-        changes = options.apply_each(
-            {
-                name: requests.SetDiskClass(disk=name, disk_class=disk_class)
-                for name in disks(client, words)
-            }
-        )
-        change_each(client, changes, "set", "changed", as_json=as_json)
+        changes = {
+            name: requests.SetDiskClass(disk=name, disk_class=disk_class)
+            for name in disks(client, words)
+        }
+        change_each(client, changes, options, "set", "changed")

@@ -9,7 +9,8 @@ import click
 import msgspec
 
 from vastskyd.cli.connect import Client, connect
-from vastskyd.cli.options import choice, duration_s, json_option, option
+from vastskyd.cli.options import Choice, duration_s, json_option, option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import cell, format_time, heading, paint, print_json, say
 from vastskyd.cli.output.wrap import width
 from vastskyd.model.api import requests, views
@@ -41,7 +42,7 @@ def _since_s(ctx: click.Context, param: click.Parameter, value: str | None) -> f
         default_text="20, or all with --since", help="The number of past events.")  # fmt: skip
 @option("--subject", "about", old_name="--about", field=requests.ListEvents.subject, default="",
         metavar="NAME")  # fmt: skip
-@option("--severity", field=requests.ListEvents.severity, type=choice(Severity), default="info")
+@option("--severity", field=requests.ListEvents.severity, type=Choice(Severity), default="info")
 @option("--exec", "program", metavar="PROGRAM",
         type=click.Path(exists=True, dir_okay=False, executable=True, path_type=Path),
         help="Run PROGRAM for each new event and lasting problem, until Ctrl-C.")  # fmt: skip
@@ -55,11 +56,10 @@ def events(
     since: float,
     lines: int | None,
     about: str,
-    severity: str,
+    severity: Severity,
     program: Path | None,
     cursor_file: Path | None,
     test: bool,
-    as_json: bool,
 ) -> None:
     """Print the cluster's recent events, oldest first.
 
@@ -80,30 +80,30 @@ def events(
     if program:
         from vastskyd.cli.notify import Notifier  # noqa: PLC0415 - slow to load
 
-        wanted = requests.ListEvents(severity=Severity(severity), limit=BATCH)
+        wanted = requests.ListEvents(severity=severity, limit=BATCH)
         notifier = Notifier(program, wanted, cursor_file)
         (notifier.test if test else notifier.run)()
         return
     with connect() as client:
-        wanted = requests.ListEvents(subject=about, severity=Severity(severity))
+        wanted = requests.ListEvents(subject=about, severity=severity)
         # At least one: --follow continues after its number.
         first = msgspec.structs.replace(wanted, limit=max(lines, 1))
         found = client.ask(first, views.EventList).events
         after = max((each.number for each in found), default=0)
         found = tuple(each for each in found[-lines:] if lines and each.time_s >= since)
-        if as_json and not follow:
+        if wants_json() and not follow:
             print_json(views.EventList(events=found))
             return
-        if not as_json:
+        if not wants_json():
             say("  ".join(map(heading, ("TIME".ljust(_TIME_WIDTH), "SEVERITY", "MESSAGE"))))
         for event in found:
-            _print(event, as_json)
+            _print(event)
         while follow:
             time.sleep(INTERVAL_S)
             newer = msgspec.structs.replace(wanted, after=after, limit=BATCH)
             for event in _ask(client, newer):
                 after = max(after, event.number)
-                _print(event, as_json)
+                _print(event)
 
 
 def _ask(client: Client, request: requests.ListEvents) -> tuple[Event, ...]:
@@ -113,8 +113,8 @@ def _ask(client: Client, request: requests.ListEvents) -> tuple[Event, ...]:
         return ()
 
 
-def _print(event: Event, as_json: bool) -> None:
-    if as_json:
+def _print(event: Event) -> None:
+    if wants_json():
         print_json(event, one_line=True)
         return
     blanks = " " * (len("SEVERITY") - len(event.severity))

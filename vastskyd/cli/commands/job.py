@@ -1,5 +1,7 @@
 """Defines the commands of `vastskyctl job`."""
 
+from functools import partial
+
 import click
 
 from vastskyd.cli.aliases import group
@@ -9,7 +11,7 @@ from vastskyd.cli.job_wait import ask_job, change_now, finish_job
 from vastskyd.cli.options import RequestOptions, change_options, json_option, option
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import format_share, format_time, paint, print_properties
-from vastskyd.cli.output.watch import print_answer, watch_options
+from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.ids import JobId
@@ -29,7 +31,7 @@ def job() -> None:
 @job.command("list")
 @option("--running", field=requests.ListJobs.running, is_flag=True)
 @watch_options
-def list_(running: bool, watch: bool, as_json: bool) -> None:
+def list_(running: bool, watch: bool) -> None:
     """List jobs and their progress.
 
     \b
@@ -38,11 +40,7 @@ def list_(running: bool, watch: bool, as_json: bool) -> None:
 
     With --json: JobList.
     """
-    with connect() as client:
-        print_answer(
-            lambda: client.ask(requests.ListJobs(running=running), views.JobList), _show_list,
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+    print_query(requests.ListJobs(running=running), _show_list, watch=watch)
 
 
 def _show_list(found: views.JobList) -> None:
@@ -58,7 +56,7 @@ def _row(each: Job) -> tuple[str, ...]:
 @job.command()
 @click.argument("job_id", metavar="ID", shell_complete=job_ids)
 @json_option
-def show(job_id: str, as_json: bool) -> None:
+def show(job_id: str) -> None:
     """Show a job's state and progress.
 
     \b
@@ -68,7 +66,7 @@ def show(job_id: str, as_json: bool) -> None:
     With --json: Job.
     """
     with connect() as client:
-        print_answer(lambda: ask_job(client, JobId(job_id)), _show, as_json=as_json)
+        print_answer(lambda: ask_job(client, JobId(job_id)), _show)
 
 
 def _show(found: Job) -> None:
@@ -94,7 +92,7 @@ def _show(found: Job) -> None:
 @job.command()
 @click.argument("job_id", metavar="ID", shell_complete=running_job_ids)
 @json_option
-def wait(job_id: str, as_json: bool) -> None:
+def wait(job_id: str) -> None:
     """Wait for a job to finish, and exit with an error if it fails.
 
     \b
@@ -104,13 +102,13 @@ def wait(job_id: str, as_json: bool) -> None:
     With --json: Job.
     """
     with connect() as client:
-        finish_job(client, ask_job(client, JobId(job_id)), as_json=as_json)
+        finish_job(client, ask_job(client, JobId(job_id)))
 
 
 @job.command()
 @click.argument("job_id", metavar="ID", shell_complete=running_job_ids)
 @change_options
-def cancel(job_id: str, options: RequestOptions, as_json: bool) -> None:
+def cancel(job_id: str, options: RequestOptions) -> None:
     """Cancel a running job.
 
     A partly created or restored volume is deleted, a partly attached one is detached, and a partial
@@ -125,8 +123,7 @@ def cancel(job_id: str, options: RequestOptions, as_json: bool) -> None:
 
     With --json: Job.
     """
+    request = requests.CancelJob(job=JobId(job_id))
     with connect() as client:
-        change_now(
-            client, options.apply(requests.CancelJob(job=JobId(job_id))),
-            f"cancel {job_id}: done", as_json=as_json, view=lambda: ask_job(client, JobId(job_id)),
-        )  # fmt: skip
+        view = partial(ask_job, client, request.job)
+        change_now(client, request, options, f"cancel {job_id}: done", view=view)

@@ -10,21 +10,20 @@ from vastskyd.cli.completion import node_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_each, start_job
 from vastskyd.cli.options import (
+    Choice,
     RequestOptions,
     change_options,
-    choice,
     duration_s,
     job_options,
     not_empty,
     option,
-    parse_roles,
 )
 from vastskyd.cli.output.disk import short_name
 from vastskyd.cli.output.node import node_state
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import paint, print_properties, say
 from vastskyd.cli.output.volume import health
-from vastskyd.cli.output.watch import print_answer, watch_options
+from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError
@@ -48,7 +47,7 @@ def node() -> None:
 
 @node.command("list")
 @watch_options
-def list_(watch: bool, as_json: bool) -> None:
+def list_(watch: bool) -> None:
     """List all nodes and their states.
 
     \b
@@ -57,13 +56,7 @@ def list_(watch: bool, as_json: bool) -> None:
 
     With --json: NodeList.
     """
-    with connect() as client:
-        print_answer(
-            lambda: client.ask(requests.ListNodes(), views.NodeList),
-            _show,
-            as_json=as_json,
-            watch=watch,
-        )
+    print_query(requests.ListNodes(), _show, watch=watch)
 
 
 def _show(found: views.NodeList) -> None:
@@ -79,7 +72,7 @@ def _show(found: views.NodeList) -> None:
 @node.command()
 @click.argument("name", metavar="NODE", callback=not_empty, shell_complete=node_names)
 @watch_options
-def show(name: str, watch: bool, as_json: bool) -> None:
+def show(name: str, watch: bool) -> None:
     """Show a node with its disks and attached volumes.
 
     \b
@@ -97,7 +90,7 @@ def show(name: str, watch: bool, as_json: bool) -> None:
         _show_one(view, disks, _volumes_on(client, view.id))
 
     with connect() as client:
-        print_answer(ask, show, as_json=as_json, watch=watch)
+        print_answer(ask, show, watch=watch)
 
 
 def _volumes_on(client: Client, node: NodeId) -> Sequence[views.VolumeView]:
@@ -157,7 +150,7 @@ def _show_one(
 @node.command()
 @click.argument("names", nargs=-1, required=True, metavar="NODE...", shell_complete=node_names)
 @change_options
-def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None:
+def remove(names: tuple[str, ...], options: RequestOptions) -> None:
     """Remove nodes from the cluster.
 
     An online node must have no disks and no attached volumes, and be no volume's only standby head.
@@ -172,9 +165,9 @@ def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
 
     With --json: Done.
     """
-    changes = options.apply_each({name: requests.RemoveNode(node=NodeId(name)) for name in names})
+    changes = {name: requests.RemoveNode(node=NodeId(name)) for name in names}
     with connect() as client:
-        change_each(client, changes, "remove", "removed", as_json=as_json)
+        change_each(client, changes, options, "remove", "removed")
 
 
 @node.command()
@@ -182,7 +175,7 @@ def remove(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
 @option("--with", "successor", field=requests.ReplaceNode.successor, metavar="NODE",
         callback=not_empty, shell_complete=node_names)  # fmt: skip
 @job_options
-def replace(name: str, successor: str | None, options: RequestOptions, **output: bool) -> None:
+def replace(name: str, successor: str | None, options: RequestOptions) -> None:
     """Move everything off a node, and remove it.
 
     Its legs, services, idle attachments, standby entries and manager role go to other nodes, and
@@ -196,7 +189,7 @@ def replace(name: str, successor: str | None, options: RequestOptions, **output:
     """
     request = requests.ReplaceNode(node=NodeId(name), successor=successor or "")
     with connect() as client:
-        start_job(client, options.apply(request), **output)
+        start_job(client, request, options)
 
 
 @node.command()
@@ -208,7 +201,7 @@ def replace(name: str, successor: str | None, options: RequestOptions, **output:
 @option("--evacuate", "empty", old_name="--empty", field=requests.MaintainNode.empty, is_flag=True)
 @option("--force", field=requests.MaintainNode.force, is_flag=True)
 @job_options
-def maintain(name: str, options: RequestOptions, no_wait: bool, as_json: bool, **plan: Any) -> None:
+def maintain(name: str, options: RequestOptions, **plan: Any) -> None:
     """Put a node into maintenance, and wait until it is safe to shut down.
 
     Idle volumes attached to the node move to their standby heads; volumes in use are reported.
@@ -229,13 +222,13 @@ def maintain(name: str, options: RequestOptions, no_wait: bool, as_json: bool, *
     """
     request = requests.MaintainNode(node=NodeId(name), **plan)
     with connect() as client:
-        start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+        start_job(client, request, options)
 
 
 @node.command()
 @click.argument("names", nargs=-1, required=True, metavar="NODE...", shell_complete=node_names)
 @change_options
-def resume(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None:
+def resume(names: tuple[str, ...], options: RequestOptions) -> None:
     """Take nodes out of maintenance.
 
     \b
@@ -244,15 +237,15 @@ def resume(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> No
 
     With --json: Done.
     """
-    changes = options.apply_each({name: requests.ResumeNode(node=NodeId(name)) for name in names})
+    changes = {name: requests.ResumeNode(node=NodeId(name)) for name in names}
     with connect() as client:
-        change_each(client, changes, "resume", "resumed", as_json=as_json)
+        change_each(client, changes, options, "resume", "resumed")
 
 
 @node.command()
 @click.argument("names", nargs=-1, required=True, metavar="NODE...", shell_complete=node_names)
 @change_options
-def fail(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None:
+def fail(names: tuple[str, ...], options: RequestOptions) -> None:
     """Declare unreachable nodes lost, instead of waiting for them to return.
 
     Their volumes fail over to standby heads, and their legs are rebuilt immediately. If such a
@@ -264,19 +257,17 @@ def fail(names: tuple[str, ...], options: RequestOptions, as_json: bool) -> None
 
     With --json: Done.
     """
-    changes = options.apply_each({name: requests.FailNode(node=NodeId(name)) for name in names})
+    changes = {name: requests.FailNode(node=NodeId(name)) for name in names}
     with connect() as client:
-        change_each(client, changes, "fail", "declared lost", as_json=as_json)
+        change_each(client, changes, options, "fail", "declared lost")
 
 
 @node.command("set")
 @click.argument("name", metavar="NODE", callback=not_empty, shell_complete=node_names)
 @option("--rack", field=requests.SetNode.rack, metavar="RACK")
-@option("--role", "roles", field=requests.SetNode.roles, multiple=True, type=choice(Role))
+@option("--role", "roles", field=requests.SetNode.roles, multiple=True, type=Choice(Role))
 @job_options
-def set_(
-    name: str, rack: str | None, roles: tuple[str, ...], options: RequestOptions, **output: bool
-) -> None:
+def set_(name: str, rack: str | None, roles: tuple[Role, ...], options: RequestOptions) -> None:
     """Change a node's rack or roles.
 
     Volumes stay online, and no data is moved. A role that is in use cannot be removed.
@@ -289,6 +280,6 @@ def set_(
     """
     if rack is None and not roles:
         raise click.UsageError("specify --rack or --role")
-    request = requests.SetNode(node=NodeId(name), rack=rack, roles=parse_roles(roles))
+    request = requests.SetNode(node=NodeId(name), rack=rack, roles=roles)
     with connect() as client:
-        start_job(client, options.apply(request), **output)
+        start_job(client, request, options)

@@ -1,6 +1,5 @@
 """Defines the commands of `vastskyctl policy`."""
 
-from functools import partial
 from typing import Any
 
 import click
@@ -16,7 +15,7 @@ from vastskyd.cli.options import DURATION, RequestOptions, change_options, optio
 from vastskyd.cli.output.backup import describe_schedule
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import format_interval
-from vastskyd.cli.output.watch import print_answer, watch_options
+from vastskyd.cli.output.watch import print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
@@ -44,7 +43,7 @@ def policy() -> None:
 @option("--protect/--no-protect", "protected", field=VolumePolicy.protected, default=None)
 @option("--replace", field=requests.CreatePolicy.replace, is_flag=True)
 @change_options
-def create(replace: bool, options: RequestOptions, as_json: bool, **settings: Any) -> None:
+def create(replace: bool, options: RequestOptions, **settings: Any) -> None:
     """Create a policy for new volumes, clones and restores.
 
     Each setting comes from the volume's own options, or else from the matching policy with the most
@@ -60,14 +59,14 @@ def create(replace: bool, options: RequestOptions, as_json: bool, **settings: An
     if settings["at"] and not settings["time_zone"]:
         settings["time_zone"] = local_time_zone()
     new = VolumePolicy(**{name: each for name, each in settings.items() if each is not None})
-    request = options.apply(requests.CreatePolicy(policy=new, replace=replace))
+    request = requests.CreatePolicy(policy=new, replace=replace)
     with connect() as client:
-        change_now(client, request, f"policy {new.name} applies to new volumes", as_json=as_json)
+        change_now(client, request, options, f"policy {new.name} applies to new volumes")
 
 
 @policy.command("list")
 @watch_options
-def list_(watch: bool, as_json: bool) -> None:
+def list_(watch: bool) -> None:
     """List the policies, in order of precedence.
 
     \b
@@ -76,9 +75,7 @@ def list_(watch: bool, as_json: bool) -> None:
 
     With --json: PolicyList.
     """
-    with connect() as client:
-        ask = partial(client.ask, requests.ListPolicies(), views.PolicyList)
-        print_answer(ask, _show, as_json=as_json, watch=watch)
+    print_query(requests.ListPolicies(), _show, watch=watch)
 
 
 def _show(found: views.PolicyList) -> None:
@@ -100,7 +97,7 @@ def _row(each: VolumePolicy) -> tuple[str, ...]:
 @policy.command()
 @click.argument("name", shell_complete=policy_names)
 @change_options
-def delete(name: str, options: RequestOptions, as_json: bool) -> None:
+def delete(name: str, options: RequestOptions) -> None:
     """Delete a policy. Existing volumes keep their settings.
 
     \b
@@ -110,5 +107,5 @@ def delete(name: str, options: RequestOptions, as_json: bool) -> None:
     With --json: Done.
     """
     with connect() as client:
-        request = options.apply(requests.DeletePolicy(name=name))
-        change_now(client, request, f"deleted policy {name}", as_json=as_json)
+        request = requests.DeletePolicy(name=name)
+        change_now(client, request, options, f"deleted policy {name}")

@@ -8,7 +8,8 @@ import click
 
 from vastskyd.cli.new_file import new_file
 from vastskyd.cli.options import json_option
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.outcome import wants_json
+from vastskyd.cli.output.text import print_result, say
 from vastskyd.model.api.views import ReportView
 from vastskyd.model.errors import DeviceError
 
@@ -16,7 +17,7 @@ from vastskyd.model.errors import DeviceError
 @click.command()
 @click.argument("target", metavar="[FILE|DIRECTORY|-]", default=".", type=click.Path())
 @json_option
-def report(target: str, as_json: bool) -> None:
+def report(target: str) -> None:
     """Write an archive for a bug report, without secrets.
 
     It has the cluster's state, and this host's configuration, logs and devices. Run it as root on
@@ -32,7 +33,7 @@ def report(target: str, as_json: bool) -> None:
     """
     from vastskyd.cli.report import write_report  # noqa: PLC0415 - slow to load
 
-    if target == "-" and (as_json or os.isatty(1)):
+    if target == "-" and (wants_json() or os.isatty(1)):
         raise click.UsageError("with -, redirect the output to a file, and omit --json")
     name = f"vastsky-report-{os.uname().nodename}-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
     file = str(Path(target, f"{name}.tar.gz")) if Path(target).is_dir() else target
@@ -44,7 +45,5 @@ def report(target: str, as_json: bool) -> None:
         raise DeviceError(f"cannot write {file}: {error.strerror}", hint=hint) from error
     for each in missing:
         say(f"warning: not collected: {each}", err=True)
-    if as_json:
-        print_json(ReportView(file=file, missing=missing))
-    else:
-        say(f"wrote {file}; it has names and addresses, so read it before sharing it", err=True)
+    text = f"wrote {file}; it has names and addresses, so read it before sharing it"
+    print_result(ReportView(file=file, missing=missing), text, err=True)

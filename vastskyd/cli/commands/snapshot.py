@@ -17,6 +17,7 @@ from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, print_accepted, start_job, start_jobs
 from vastskyd.cli.options import RequestOptions, change_options, job_options, not_empty, yes_option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.cli.output.volume import print_snapshots
 from vastskyd.cli.output.watch import print_answer, watch_options
@@ -38,9 +39,7 @@ def snapshot() -> None:
                 callback=complete_name, shell_complete=volume_names)  # fmt: skip
 @click.option("--atomic", is_flag=True, help="Create all snapshots at one instant, or none.")
 @job_options
-def create(
-    names: tuple[str, ...], atomic: bool, options: RequestOptions, no_wait: bool, as_json: bool
-) -> None:
+def create(names: tuple[str, ...], atomic: bool, options: RequestOptions) -> None:
     """Create a snapshot of one or more volumes.
 
     The volumes may be in use. Without @SNAPSHOT, the snapshot is named after the current UTC time.
@@ -64,9 +63,9 @@ def create(
         if len(names) == 2 and "@" not in "".join(names):
             _require_volume(client, *names)
         if atomic:
-            start_job(client, options.apply(_group(names)), as_json=as_json, no_wait=no_wait)
+            start_job(client, _group(names), options)
         else:
-            create_all(client, names, options, no_wait=no_wait, as_json=as_json)
+            create_all(client, names, options)
 
 
 def _group(names: tuple[str, ...]) -> requests.CreateSnapshotGroup:
@@ -85,26 +84,19 @@ def _require_volume(client: Client, first: str, second: str) -> None:
         raise NotFoundError(error.message, hint=hint) from None
 
 
-def create_all(
-    client: Client,
-    names: tuple[str, ...],
-    options: RequestOptions,
-    *,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def create_all(client: Client, names: tuple[str, ...], options: RequestOptions) -> None:
     changes = {}
     for name in names:
         volume, snapshot_name = split_name(name)
         changes[name] = requests.CreateSnapshot(volume=volume, name=snapshot_name)
-    start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
+    start_jobs(client, changes, options)
 
 
 @snapshot.command("list")
 @click.argument("volumes", nargs=-1, metavar="[VOLUME]...", callback=not_empty,
                 shell_complete=volume_names)  # fmt: skip
 @watch_options
-def list_(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
+def list_(volumes: tuple[str, ...], watch: bool) -> None:
     """List the snapshots of the given volumes, or of all volumes.
 
     Each volume's snapshots are listed oldest first.
@@ -120,8 +112,8 @@ def list_(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
         print_answer(
             lambda: _ask_snapshots(client, volumes),
             lambda found: print_snapshots((each.volume, each) for each in found.snapshots),
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+            watch=watch,
+        )
 
 
 def _ask_snapshots(client: Client, names: tuple[str, ...]) -> views.SnapshotList:
@@ -142,7 +134,7 @@ def _ask_snapshots(client: Client, names: tuple[str, ...]) -> views.SnapshotList
 @snapshots_argument
 @yes_option
 @change_options
-def delete(names: tuple[str, ...], yes: bool, options: RequestOptions, as_json: bool) -> None:
+def delete(names: tuple[str, ...], yes: bool, options: RequestOptions) -> None:
     """Delete snapshots.
 
     The snapshots must be detached. The volume and its other snapshots are not affected.
@@ -153,14 +145,14 @@ def delete(names: tuple[str, ...], yes: bool, options: RequestOptions, as_json: 
 
     With --json: Done.
     """
-    delete_all(names, options, yes=yes, no_wait=False, as_json=as_json)
+    delete_all(names, options, yes=yes)
 
 
 @snapshot.command()
 @snapshot_argument
 @yes_option
 @change_options
-def rollback(name: str, yes: bool, options: RequestOptions, as_json: bool) -> None:
+def rollback(name: str, yes: bool, options: RequestOptions) -> None:
     """Roll a volume back to a snapshot.
 
     The volume must be detached. Its current contents are saved as the snapshot before-SNAPSHOT, so
@@ -180,10 +172,10 @@ def rollback(name: str, yes: bool, options: RequestOptions, as_json: bool) -> No
             _confirm_rollback(client, name, request)
         client.ask(request, requests.Done)
         if options.dry_run:
-            print_accepted(as_json=as_json)
+            print_accepted()
             return
         view = ask_volume(client, volume)
-    if as_json:
+    if wants_json():
         print_json(view)
     else:
         _report_rollback(view, target)

@@ -1,9 +1,12 @@
 """Defines `vastskyctl status`."""
 
+from functools import partial
+
 import click
 
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.options import option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import cell, paint, print_json, print_list, print_properties, say
 from vastskyd.cli.output.volume import may_fail
@@ -23,14 +26,14 @@ class _Plugin(click.Command):
     """With --check, a usage error is UNKNOWN: a monitoring system shows status 2 as CRITICAL."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        is_check, as_json = "--check" in args, "--json" in args
+        is_check, has_json = "--check" in args, "--json" in args
         try:
             if is_check and {"--watch", "--local"} & {*args} and not ctx.resilient_parsing:
                 ctx.fail("--check cannot be combined with --watch or --local")
             return super().parse_args(ctx, args)
         except click.UsageError as error:
             if is_check:
-                say(f"VASTSKY UNKNOWN: {cell(error.format_message())}", err=as_json)
+                say(f"VASTSKY UNKNOWN: {cell(error.format_message())}", err=has_json)
                 ctx.exit(_CHECK_STATES.index("UNKNOWN"))
             raise
 
@@ -40,7 +43,7 @@ class _Plugin(click.Command):
 @option("--check", is_flag=True, help="Exit like a monitoring plugin: 0 OK, 1 warning, 2 critical"
         " or unreachable, 3 unknown.")  # fmt: skip
 @watch_options
-def status(watch: bool, local: bool, check: bool, as_json: bool) -> None:
+def status(watch: bool, local: bool, check: bool) -> None:
     """Show the cluster's health, problems and capacity.
 
     If the manager is unreachable, the state of this host and its volumes is shown instead.
@@ -53,40 +56,38 @@ def status(watch: bool, local: bool, check: bool, as_json: bool) -> None:
     With --json: ClusterStatus; LocalView with --local.
     """
     if check:
-        click.get_current_context().exit(_check(as_json))
+        click.get_current_context().exit(_check())
     with connect() as client:
         if local:
-            print_answer(lambda: _local(client), _show_local, as_json=as_json, watch=watch)
+            print_answer(lambda: _local(client), _show_local, watch=watch)
             return
         try:
-            print_answer(
-                lambda: client.ask(requests.ShowStatus(), views.ClusterStatus),
-                lambda found: _show(found, _local(client)), as_json=as_json, watch=watch,
-            )  # fmt: skip
+            ask = partial(client.ask, requests.ShowStatus(), views.ClusterStatus)
+            print_answer(ask, lambda found: _show(found, _local(client)), watch=watch)
         except UnreachableError:
-            if not as_json:
+            if not wants_json():
                 _show_local(_local(client))
             raise
 
 
-def _check(as_json: bool) -> int:
+def _check() -> int:
     """Prints the state with the worst problem, then the other problems. Returns the exit code."""
     from vastskyd.cli.client import Client as BusClient  # noqa: PLC0415 - slow to load
 
     try:
         with BusClient(timeout_s=CHECK_TIMEOUT_S, may_start=False) as client:
-            view = client.ask(requests.ShowStatus(brief=not as_json), views.ClusterStatus)
+            view = client.ask(requests.ShowStatus(brief=not wants_json()), views.ClusterStatus)
     except VastskyError as error:
         code, lines = 2 if isinstance(error, UnreachableError) else 3, [error.message]
     else:
         severities = {each.severity.value for each in view.worst_problems}
         code = 2 if "error" in severities else int("warning" in severities)
         lines = [each.message for each in view.worst_problems] or [f"volumes: {_volumes(view)}"]
-        if as_json:
+        if wants_json():
             print_json(view)
             return code
     text = "\n".join(map(cell, lines)).replace("|", "/")  # a bar starts performance data
-    click.echo(f"VASTSKY {_CHECK_STATES[code]}: {text}", err=as_json)
+    click.echo(f"VASTSKY {_CHECK_STATES[code]}: {text}", err=wants_json())
     return code
 
 

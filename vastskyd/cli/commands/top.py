@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING
 import click
 
 from vastskyd.cli.connect import Client, connect
-from vastskyd.cli.options import choice, json_option, option
+from vastskyd.cli.options import Choice, json_option, option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.load import ask_load
 from vastskyd.cli.output.text import has_screen, print_json
 from vastskyd.model.api import requests, views
@@ -21,9 +22,9 @@ EVENTS = 50  # more than a screen shows
 
 
 @click.command()
-@option("--sort", field=requests.ShowLoad.sort, type=choice(requests.LoadOrder), default="iops")
+@option("--sort", field=requests.ShowLoad.sort, type=Choice(requests.LoadOrder), default="iops")
 @json_option
-def top(sort: str, as_json: bool) -> None:
+def top(sort: requests.LoadOrder) -> None:
     """Show a live overview of volumes, jobs, nodes, disks and events, with their I/O load.
 
     The screen is refreshed every two seconds until Ctrl-C. Each table lists the rows that need
@@ -37,16 +38,16 @@ def top(sort: str, as_json: bool) -> None:
 
     With --json: ClusterLoad.
     """
-    if not (as_json or has_screen()):
+    if not (wants_json() or has_screen()):
         raise click.UsageError("top needs a terminal; without one use `vastskyctl status --watch`")
     with connect() as client:
-        if as_json:
+        if wants_json():
             print_json(ask_load(client, sort))
         else:
             _run(client, sort)
 
 
-def _run(client: Client, sort: str) -> None:
+def _run(client: Client, sort: requests.LoadOrder) -> None:
     from rich.console import Console  # noqa: PLC0415 - rich is slow to load
     from rich.live import Live  # noqa: PLC0415
 
@@ -69,7 +70,7 @@ def _run(client: Client, sort: str) -> None:
                 note = f"{error.message}; last updated {age} ago"
 
 
-def _ask(client: Client, sort: str) -> "Sample":
+def _ask(client: Client, sort: requests.LoadOrder) -> "Sample":
     from vastskyd.cli.output.dashboard import Sample  # noqa: PLC0415
 
     return Sample(

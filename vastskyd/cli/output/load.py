@@ -12,9 +12,9 @@ from vastskyd.model.units import format_size
 T = TypeVar("T", views.VolumeView, views.NodeView, views.DiskView)
 
 
-def ask_load(client: Client, sort: str) -> views.ClusterLoad:
+def ask_load(client: Client, sort: requests.LoadOrder) -> views.ClusterLoad:
     try:
-        return client.ask(requests.ShowLoad(sort=requests.LoadOrder(sort)), views.ClusterLoad)
+        return client.ask(requests.ShowLoad(sort=sort), views.ClusterLoad)
     except (FailedError, InvalidError) as error:  # how older releases refuse the request
         return views.ClusterLoad(unknown=(f"{error.message}; {error.hint}",))
 

@@ -92,6 +92,16 @@ def print_json(record: Record, *, one_line: bool = False, changed: bool | None =
     click.echo(encoded if one_line else msgspec.json.format(encoded, indent=2))
 
 
+def print_result(
+    record: Record, text: str, *, changed: bool | None = None, err: bool = False
+) -> None:
+    """Prints the record if --json was given, and otherwise the text."""
+    if outcome().as_json:
+        print_json(record, changed=changed)
+    else:
+        say(text, err=err)
+
+
 def columns(rows: Sequence[Sequence[str]]) -> list[str]:
     if not rows:
         return []

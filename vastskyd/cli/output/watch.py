@@ -5,13 +5,16 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import redirect_stdout
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import click
 
+from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import format_time, has_screen, plain, print_json, say
 from vastskyd.cli.output.wrap import terminal_size, width
+from vastskyd.model.api.requests import UserRequest
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.record import Record
 
@@ -27,12 +30,10 @@ def watch_options(command: Callable[..., None]) -> Callable[..., None]:
     return watch(json_option(command))
 
 
-def print_answer(
-    ask: Callable[[], A], show: Print[A], *, as_json: bool, watch: bool = False
-) -> None:
+def print_answer(ask: Callable[[], A], show: Print[A], *, watch: bool = False) -> None:
     """Prints the result of `ask`, with `show` or as JSON. With `watch` it repeats, even while the
     manager is unreachable, and prints one JSON object per line."""
-    if as_json:
+    if as_json := wants_json():
         show = _print_json_line if watch else print_json
     if not watch:
         show(ask())
@@ -41,6 +42,12 @@ def print_answer(
     else:
         click.clear()
         _repeat(ask, _drawn(show), lambda error: _draw([plain(f"vastskyctl: {error.message}")]))
+
+
+def print_query(request: UserRequest, show: Print[Any], *, watch: bool = False) -> None:
+    """Connects to vastskyd, and prints its answer to the request like `print_answer`."""
+    with connect() as client:
+        print_answer(lambda: client.ask(request, request.ANSWER), show, watch=watch)
 
 
 def _repeat(

@@ -11,7 +11,7 @@ from vastskyd.cli.commands.backup.arguments import backup_name
 from vastskyd.cli.job_wait import show_progress
 from vastskyd.cli.options import json_option, not_empty, option
 from vastskyd.cli.output.backup import print_backups, report_unreadable
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.text import print_result
 from vastskyd.cli.output.watch import print_answer
 from vastskyd.cli.secrets import secret_from
 from vastskyd.model.api import views
@@ -31,12 +31,7 @@ if TYPE_CHECKING:
 @access_options
 @json_option
 def extract(
-    url: str,
-    name: str | None,
-    file: str | None,
-    list_only: bool,
-    access: AccessOptions,
-    as_json: bool,
+    url: str, name: str | None, file: str | None, list_only: bool, access: AccessOptions
 ) -> None:
     """Write a backup to a new image file, without a cluster.
 
@@ -54,7 +49,7 @@ def extract(
     """
     if list_only and not name:
         found = _list(_open(url, access), url)
-        print_answer(lambda: found, print_backups, as_json=as_json)
+        print_answer(lambda: found, print_backups)
         report_unreadable(found)
         return
     if list_only or not name or not file:
@@ -67,10 +62,8 @@ def extract(
     backup = target.find(name)
     with show_progress(f"extract {backup.name}") as show:
         target.extract(backup, Path(file), show)
-    if as_json:
-        print_json(views.VolumeBackup.of(backup, url))
-    else:
-        say(f"extracted {backup.name} to {file} ({format_size(backup.size_bytes)})")
+    text = f"extracted {backup.name} to {file} ({format_size(backup.size_bytes)})"
+    print_result(views.VolumeBackup.of(backup, url), text)
 
 
 def _open(url: str, access: AccessOptions) -> "Target":

@@ -34,9 +34,9 @@ from vastskyd.cli.options import (
     optional_duration_s,
     yes_option,
 )
-from vastskyd.cli.outcome import absent
+from vastskyd.cli.outcome import absent, wants_json
 from vastskyd.cli.output.backup import print_backups, print_statuses, report_unreadable
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.text import say
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests, views
@@ -74,8 +74,6 @@ def create(
     full: bool,
     labels: tuple[str, ...],
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Back up one or more volumes or object stores now.
 
@@ -101,19 +99,17 @@ def create(
 
         def await_index(name: str, job: Job) -> None:
             if found[name]:
-                wait_visibly(client, job, as_json=as_json,
-                             until=lambda: ask_job(client, job.id).total_bytes > 0)  # fmt: skip
+                wait_visibly(client, job, until=lambda: ask_job(client, job.id).total_bytes > 0)
 
-        changes = options.apply_each({name: request(volume=name) for name in found})
-        start_jobs(client, changes, as_json=as_json, no_wait=no_wait, always_list=bool(labels),
-                   started=await_index)  # fmt: skip
+        changes = {name: request(volume=name) for name in found}
+        start_jobs(client, changes, options, always_list=bool(labels), started=await_index)
 
 
 @backup.command("list")
 @volume_argument(required=False)
 @target_option("--from", "all targets")
 @json_option
-def list_(volume: str | None, target: str | None, as_json: bool) -> None:
+def list_(volume: str | None, target: str | None) -> None:
     """List the backups of a volume, or of all volumes.
 
     The list is read from the targets, so it includes the backups of deleted volumes and of other
@@ -132,12 +128,9 @@ def list_(volume: str | None, target: str | None, as_json: bool) -> None:
         batch = Batch(names)
         pages = batch.each(names, partial(_ask_backups, client, volume or ""))
     found = reduce(joined, pages.values(), views.VolumeBackupList(backups=()))
-    if as_json:
-        print_json(found)
-    else:
-        print_backups(found)
-        if not names:
-            say("there is no backup target: `vastskyctl backup target add NAME URL`", err=True)
+    print_answer(lambda: found, print_backups)
+    if not (names or wants_json()):
+        say("there is no backup target: `vastskyctl backup target add NAME URL`", err=True)
     report_unreadable(found)
     batch.end("the backups on the other targets are listed")
 
@@ -150,7 +143,7 @@ def _ask_backups(client: Client, volume: str, target: str) -> views.VolumeBackup
 @backup.command()
 @volumes_argument(required=False)
 @watch_options
-def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
+def status(volumes: tuple[str, ...], watch: bool) -> None:
     """Show the backup schedules and the last results, without contacting the targets.
 
     The state `retained` marks the backups of a volume that was deleted, is no longer backed up to
@@ -164,8 +157,8 @@ def status(volumes: tuple[str, ...], watch: bool, as_json: bool) -> None:
     """
     with connect() as client:
         ask = partial(_ask_volumes, client, volumes)
-        print_answer(ask, print_statuses, as_json=as_json, watch=watch)
-        if not (volumes or as_json or watch):
+        print_answer(ask, print_statuses, watch=watch)
+        if not (volumes or wants_json() or watch):
             found = client.ask(requests.ListVolumes(brief=True), views.VolumeList).volumes
             usable = (each for each in found if each.can_be_backed_up())
             names = [each.name for each in usable if not any(b.every_s for b in each.backups)]
@@ -201,8 +194,6 @@ def verify(
     repair: bool,
     compare: bool,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Read all backups of one or more volumes, and check them for damage.
 
@@ -226,7 +217,7 @@ def verify(
     with connect() as client:
         changes = options.apply_each(changes)
         batch = _validated(client, changes, target)
-        start_jobs(client, changes, as_json=as_json, no_wait=no_wait, batch=batch)
+        start_jobs(client, changes, options, batch=batch)
 
 
 @backup.command()
@@ -252,8 +243,6 @@ def restore(
     standby: bool,
     every_s: float | None,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Restore a backup to the new volume NEW.
 
@@ -271,7 +260,7 @@ def restore(
     If several volumes on the target had the same name, give the volume's id as VOLUME. To restore
     the manager's database instead, see `cluster restore`.
     """
-    if attach and (standby or no_wait):
+    if attach and (standby or options.no_wait):
         raise click.UsageError("--attach cannot be combined with --standby or --no-wait")
     if every_s is not None and not (standby and every_s):
         raise click.UsageError("--every needs --standby, and takes 5m to 366d")
@@ -280,7 +269,7 @@ def restore(
         head=head or "", every_s=(every_s or _STANDBY_EVERY_S) if standby else 0.0,
     )  # fmt: skip
     with connect() as client:
-        create_and_attach(client, request, attach, options, as_json=as_json, no_wait=no_wait)
+        create_and_attach(client, request, attach, options)
 
 
 @backup.command()
@@ -288,13 +277,7 @@ def restore(
 @option("--every", field=requests.UpdateStandby.every_s, metavar="TIME",
         callback=optional_duration_s)  # fmt: skip
 @job_options
-def update(
-    volumes: tuple[str, ...],
-    every: float | None,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def update(volumes: tuple[str, ...], every: float | None, options: RequestOptions) -> None:
     """Update standby volumes to the latest backups now.
 
     \b
@@ -307,7 +290,7 @@ def update(
         raise click.UsageError("--every takes 5m to 366d; `volume promote` ends the updates")
     changes = {name: requests.UpdateStandby(volume=name, every_s=every or 0.0) for name in volumes}
     with connect() as client:
-        start_jobs(client, options.apply_each(changes), as_json=as_json, no_wait=no_wait)
+        start_jobs(client, changes, options)
 
 
 @backup.command()
@@ -316,14 +299,7 @@ def update(
 @from_option
 @yes_option
 @job_options
-def delete(
-    names: tuple[str, ...],
-    target: str | None,
-    yes: bool,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def delete(names: tuple[str, ...], target: str | None, yes: bool, options: RequestOptions) -> None:
     """Delete backups from their target.
 
     The volume's other backups remain complete.
@@ -350,7 +326,7 @@ def delete(
                 check_request(client, request)
             plural = "s" * (len(changes) > 1)
             click.confirm(f"Delete backup{plural} {', '.join(changes)} permanently?", abort=True)
-        start_jobs(client, changes, as_json=as_json, no_wait=no_wait, batch=batch)
+        start_jobs(client, changes, options, batch=batch)
 
 
 def _validated(client: Client, changes: Changes, target: str | None) -> Batch:

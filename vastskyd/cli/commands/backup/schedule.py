@@ -18,6 +18,7 @@ from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import print_accepted, send_settings
 from vastskyd.cli.options import DURATION, RequestOptions, change_options, option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.backup import describe_schedule
 from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.model.api import requests, views
@@ -69,7 +70,6 @@ def schedule(
     target: str | None,
     off: bool,
     options: RequestOptions,
-    as_json: bool,
     **settings: float | str | None,
 ) -> None:
     """Back up volumes or object stores regularly, and delete old backups.
@@ -103,10 +103,10 @@ def schedule(
             changes = {name: _with_settings(client, each, given) for name, each in changes.items()}
         send_settings(client, options.apply_each(changes), ())
         if options.dry_run:
-            print_accepted(as_json=as_json)
+            print_accepted()
             return
         found = tuple(ask_volume(client, name) for name in changes)
-    if as_json:
+    if wants_json():
         print_json(views.VolumeList(volumes=found) if labels or found[1:] else found[0])
         return
     for view, request in zip(found, changes.values(), strict=True):

@@ -17,9 +17,10 @@ from vastskyd.cli.options import (
     option,
     yes_option,
 )
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.backup import print_targets
 from vastskyd.cli.output.text import say
-from vastskyd.cli.output.watch import print_answer, watch_options
+from vastskyd.cli.output.watch import print_query, watch_options
 from vastskyd.cli.secrets import ask_secret, secret_from
 from vastskyd.model.api import requests, views
 
@@ -48,8 +49,6 @@ def add(
     head: str | None,
     replace: bool,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Add a backup target, which may be empty or hold existing backups.
 
@@ -76,18 +75,16 @@ def add(
         raise click.UsageError("without a terminal, use --password-file or --generate-password")
     generated, credentials = new_password(), access.credentials(url)
     password = generated if generate_password else _password(access, generated, replace)
-    request = options.apply(
-        requests.AddBackupTarget(
-            name=name, url=url, password=password, credentials=credentials, head=head or "",
-            replace=replace,
-        )
+    request = requests.AddBackupTarget(
+        name=name, url=url, password=password, credentials=credentials, head=head or "",
+        replace=replace,
     )  # fmt: skip
     with connect() as client:
         if password == generated and not options.dry_run:
             # The job continues if this command dies, so the password is shown before it starts.
             check_request(client, request)
-            _show_password(generated, err=as_json)
-        start_job(client, request, as_json=as_json, no_wait=no_wait)
+            _show_password(generated, err=wants_json())
+        start_job(client, request, options)
 
 
 def new_password() -> str:
@@ -115,7 +112,7 @@ def _show_password(password: str, *, err: bool) -> None:
 
 @target.command("list")
 @watch_options
-def list_(watch: bool, as_json: bool) -> None:
+def list_(watch: bool) -> None:
     """List the backup targets, and the volumes that use them.
 
     \b
@@ -124,8 +121,7 @@ def list_(watch: bool, as_json: bool) -> None:
 
     With --json: BackupTargetList.
     """
-    with connect() as client:
-        print_answer(lambda: ask_targets(client), print_targets, as_json=as_json, watch=watch)
+    print_query(requests.ListBackupTargets(), print_targets, watch=watch)
 
 
 def ask_targets(client: Client) -> views.BackupTargetList:
@@ -137,7 +133,7 @@ def ask_targets(client: Client) -> views.BackupTargetList:
 @option("--force", field=requests.RemoveBackupTarget.force, is_flag=True)
 @yes_option
 @change_options
-def remove(name: str, force: bool, yes: bool, options: RequestOptions, as_json: bool) -> None:
+def remove(name: str, force: bool, yes: bool, options: RequestOptions) -> None:
     """Remove a backup target from the cluster, without deleting its backups.
 
     The cluster discards the target's password, which you need to add the target again.
@@ -148,7 +144,7 @@ def remove(name: str, force: bool, yes: bool, options: RequestOptions, as_json: 
 
     With --json: Done.
     """
-    request = options.apply(requests.RemoveBackupTarget(name=name, force=force))
+    request = requests.RemoveBackupTarget(name=name, force=force)
     confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
@@ -159,4 +155,4 @@ def remove(name: str, force: bool, yes: bool, options: RequestOptions, as_json: 
                 abort=True,
             )
         text = f"removed backup target {name}; its backups were not deleted"
-        change_now(client, request, text, as_json=as_json)
+        change_now(client, request, options, text)

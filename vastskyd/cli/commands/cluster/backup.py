@@ -15,7 +15,8 @@ import click
 
 from vastskyd.cli.new_file import new_file
 from vastskyd.cli.options import json_option, option, yes_option
-from vastskyd.cli.output.text import confirm, print_json, print_properties, say
+from vastskyd.cli.outcome import wants_json
+from vastskyd.cli.output.text import confirm, print_json, print_properties, print_result, say
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.errors import DeniedError, DeviceError, InvalidError
 from vastskyd.model.times import shown_time
@@ -38,7 +39,7 @@ config_option = option(
         help="Keep only this cluster's newest N backups in DIRECTORY.")  # fmt: skip
 @config_option
 @json_option
-def backup(target: str, keep: int | None, config: Path | None, as_json: bool) -> None:
+def backup(target: str, keep: int | None, config: Path | None) -> None:
     """Back up the manager's identity, CA key and database.
 
     Run this as root on the manager; vastskyd need not be running. In a DIRECTORY, the file gets a
@@ -62,7 +63,7 @@ def backup(target: str, keep: int | None, config: Path | None, as_json: bool) ->
     is_directory = Path(target).is_dir()
     if keep and not is_directory:
         raise click.UsageError("--keep needs a directory")
-    if target == "-" and as_json:
+    if target == "-" and wants_json():
         raise click.UsageError("--json cannot be combined with -")
     archive = collect(_state_dir(config), time.time())
     name = (
@@ -79,11 +80,8 @@ def backup(target: str, keep: int | None, config: Path | None, as_json: bool) ->
         raise DeviceError(f"cannot write {file}: {error.strerror}") from error
     for old in _older(Path(file), archive, keep) if keep else ():
         old.unlink()
-    if as_json:
-        print_json(view)
-    else:
-        what = f"{view.nodes} nodes, {view.disks} disks and {view.volumes} volumes"
-        say(f"{file}: cluster {view.cluster_name} with {what}", err=target == "-")
+    what = f"{view.nodes} nodes, {view.disks} disks and {view.volumes} volumes"
+    print_result(view, f"{file}: cluster {view.cluster_name} with {what}", err=target == "-")
 
 
 def _prefix(archive: "Backup") -> str:
@@ -115,7 +113,7 @@ def _check(output: IO[bytes], archive: "Backup", file: str) -> None:
 @config_option
 @yes_option
 @json_option
-def restore(file: str, dry_run: bool, config: Path | None, yes: bool, as_json: bool) -> None:
+def restore(file: str, dry_run: bool, config: Path | None, yes: bool) -> None:
     """Restore a lost manager on this host from a backup.
 
     This host takes over the lost manager's name. It must have the same addresses and must not
@@ -139,13 +137,13 @@ def restore(file: str, dry_run: bool, config: Path | None, yes: bool, as_json: b
     state_dir = _state_dir(config)
     if not dry_run:
         backups.check_empty(state_dir)
-    if not as_json:
+    if not wants_json():
         _show(view)
     if not dry_run:
         confirm(f"Restore manager {view.node} on this host?", yes=yes)
         backups.restore(found, state_dir)
         _restart()
-    if as_json:
+    if wants_json():
         print_json(view, changed=True)
     elif not dry_run:
         say(

@@ -17,18 +17,17 @@ from vastskyd.cli.completion import node_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, change_settings, check_request, start_job
 from vastskyd.cli.options import (
+    Choice,
     RequestOptions,
     change_options,
-    choice,
     duration_s,
     job_options,
     json_option,
     option,
-    parse_roles,
     yes_option,
 )
-from vastskyd.cli.outcome import excused, outcome
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.outcome import excused, outcome, wants_json
+from vastskyd.cli.output.text import print_json, print_result, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import (
@@ -61,22 +60,16 @@ def cluster() -> None:
         default_text=_CONFIGURED)  # fmt: skip
 @option("--node", field=requests.InitCluster.node, default="", metavar="NODE",
         default_text="the host name")  # fmt: skip
-@option("--role", "roles", field=requests.InitCluster.roles, multiple=True, type=choice(Role),
+@option("--role", "roles", field=requests.InitCluster.roles, multiple=True, type=Choice(Role),
         default_text=f"{_CONFIGURED}, or all")  # fmt: skip
-@option("--data-encryption", field=requests.InitCluster.encryption, type=choice(Encryption),
-        default_text=_CONFIGURED)  # fmt: skip
-@option("--transport", field=requests.InitCluster.transport, type=choice(Transport),
-        default_text="nbd")  # fmt: skip
+@option("--data-encryption", "encryption", field=requests.InitCluster.encryption,
+        type=Choice(Encryption), default_text=_CONFIGURED)  # fmt: skip
+@option("--transport", field=requests.InitCluster.transport, type=Choice(Transport),
+        default="nbd", default_text="nbd")  # fmt: skip
 @option("--one-manager", field=requests.InitCluster.one_manager, is_flag=True)
 @option("--dry-run", field=requests.InitCluster.dry_run, is_flag=True)
 @json_option
-def init(
-    roles: tuple[str, ...],
-    data_encryption: str | None,
-    transport: str | None,
-    as_json: bool,
-    **fields: Any,
-) -> None:
+def init(**fields: Any) -> None:
     """Create a cluster with this host as its first node and manager.
 
     \b
@@ -93,25 +86,20 @@ def init(
     The command waits up to 60 seconds for the node to become usable. Missing prerequisites are
     printed as warnings, also with --dry-run, and do not change the exit status; see vastskyd(8).
     """
-    request = requests.InitCluster(
-        encryption=Encryption(data_encryption) if data_encryption else None,
-        roles=parse_roles(roles),
-        transport=Transport(transport or Transport.NBD),
-        **fields,
-    )
+    request = requests.InitCluster(**fields)
     with connect() as client:
         _skip_member(client, lambda here: here.cluster_name == request.name)
         host = client.ask(request, views.Initialised)
-    _report(host, as_json, dry_run=request.dry_run)
-    if not as_json and not request.dry_run:
+    _report(host, dry_run=request.dry_run)
+    if not wants_json() and not request.dry_run:
         _print_next_steps(host.addresses, single=request.single)
 
 
 @cluster.command("set")
 @option("--failure-domain", "copies_apart", old_name="--copies-apart",
-        field=requests.SetCopiesApart.copies_apart, type=choice(FailureDomain))  # fmt: skip
-@option("--transport", field=requests.SetClusterTransport.transport, type=choice(Transport))
-@option("--default-cache", field=requests.SetClusterCache.cache, type=choice(CacheMode))
+        field=requests.SetCopiesApart.copies_apart, type=Choice(FailureDomain))  # fmt: skip
+@option("--transport", field=requests.SetClusterTransport.transport, type=Choice(Transport))
+@option("--default-cache", field=requests.SetClusterCache.cache, type=Choice(CacheMode))
 @option("--default-copies", field=requests.SetClusterCopies.copies, metavar="N",
         type=click.IntRange(1, COPIES_MAX))  # fmt: skip
 @option("--trust-storage-hosts/--no-trust-storage-hosts", "trusted",
@@ -120,15 +108,13 @@ def init(
         metavar="NODE", shell_complete=node_names)  # fmt: skip
 @job_options
 def set_(
-    copies_apart: str | None,
-    transport: str | None,
-    default_cache: str | None,
+    copies_apart: FailureDomain | None,
+    transport: Transport | None,
+    default_cache: CacheMode | None,
     default_copies: int | None,
     trusted: bool | None,
     managers: tuple[str, ...],
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Change the failure domain, the defaults of new volumes, trust, or the manager nodes.
 
@@ -158,38 +144,30 @@ def set_(
     with connect() as client:
         if managers:
             request = requests.SetManagers(managers=tuple(map(NodeId, managers)))
-            start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+            start_job(client, request, options)
             return
-        change_settings(
-            client,
-            options.apply_each(changes),
-            "set cluster settings: done",
-            as_json=as_json,
-            view=lambda: client.ask(requests.ShowStatus(), views.ClusterStatus),
-        )
-        if (copies_apart or default_copies) and not (options.dry_run or as_json):
+        view = partial(client.ask, requests.ShowStatus(), views.ClusterStatus)
+        change_settings(client, changes, options, "set cluster settings: done", view=view)
+        if (copies_apart or default_copies) and not (options.dry_run or wants_json()):
             _warn_without_space(client)
-        if trusted is False and not (options.dry_run or as_json):
+        if trusted is False and not (options.dry_run or wants_json()):
             say("next: `vastskyctl cluster backup FILE`; older ones lack the sealing key", err=True)
 
 
 def _settings(
-    copies_apart: str | None,
-    transport: str | None,
-    default_cache: str | None,
+    apart: FailureDomain | None,
+    transport: Transport | None,
+    default_cache: CacheMode | None,
     default_copies: int | None,
     trusted: bool | None,
 ) -> dict[str, requests.ChangeRequest]:
     changes: dict[str, requests.ChangeRequest] = {}
-    if copies_apart:
-        apart = FailureDomain(copies_apart)
+    if apart:
         changes[f"--copies-apart {apart}"] = requests.SetCopiesApart(copies_apart=apart)
     if transport:
-        by = Transport(transport)
-        changes[f"--transport {by}"] = requests.SetClusterTransport(transport=by)
+        changes[f"--transport {transport}"] = requests.SetClusterTransport(transport=transport)
     if default_cache:
-        mode = CacheMode(default_cache)
-        changes[f"--default-cache {mode}"] = requests.SetClusterCache(cache=mode)
+        changes[f"--default-cache {default_cache}"] = requests.SetClusterCache(cache=default_cache)
     if default_copies:
         changes["--default-copies"] = requests.SetClusterCopies(copies=default_copies)
     if trusted is not None:
@@ -210,11 +188,11 @@ def _warn_without_space(client: Client) -> None:
 
 @cluster.command()
 @option("--role", "roles", field=requests.CreateToken.roles, multiple=True,
-        type=choice(JOINING_ROLES), default_text="storage and head")  # fmt: skip
+        type=Choice(JOINING_ROLES), default_text="storage and head")  # fmt: skip
 @option("--lifetime", "valid_s", old_name="--valid", field=requests.CreateToken.valid_s,
         callback=duration_s, default="1h", show_default=True, metavar="TIME")  # fmt: skip
 @json_option
-def token(roles: tuple[str, ...], valid_s: float, as_json: bool) -> None:
+def token(roles: tuple[Role, ...], valid_s: float) -> None:
     """Create a token for joining hosts to the cluster.
 
     Keep the token secret: any host that has it can join until it expires.
@@ -225,19 +203,16 @@ def token(roles: tuple[str, ...], valid_s: float, as_json: bool) -> None:
 
     With --json: Token.
     """
-    request = requests.CreateToken(roles=parse_roles(roles) or JOINING_ROLES, valid_s=valid_s)
+    request = requests.CreateToken(roles=roles or JOINING_ROLES, valid_s=valid_s)
     with connect() as client:
         created = client.ask(request, requests.Token)
-    if as_json:
-        print_json(created)
-    else:
-        say(created.token)
+    print_result(created, created.token)
 
 
 @cluster.command()
 @yes_option
 @job_options
-def stop(yes: bool, options: RequestOptions, **output: bool) -> None:
+def stop(yes: bool, options: RequestOptions) -> None:
     """Take all volumes offline, so that the hosts can be shut down in any order.
 
     Close the volumes first; a shared one that is still open blocks its programs. The volumes return
@@ -252,13 +227,13 @@ def stop(yes: bool, options: RequestOptions, **output: bool) -> None:
     if not options.is_confirmed(yes):
         click.confirm("Take all volumes and services offline?", abort=True)
     with connect() as client:
-        start_job(client, options.apply(requests.StopCluster()), **output)
+        start_job(client, requests.StopCluster(), options)
 
 
 @cluster.command("renew-ca")
 @yes_option
 @change_options
-def renew_ca(yes: bool, options: RequestOptions, as_json: bool) -> None:
+def renew_ca(yes: bool, options: RequestOptions) -> None:
     """Replace the cluster's certificate authority (CA), for example after a key leak.
 
     The cluster stays online: hosts first trust both CAs, then get new certificates, and finally
@@ -271,7 +246,7 @@ def renew_ca(yes: bool, options: RequestOptions, as_json: bool) -> None:
 
     With --json: Done.
     """
-    request = options.apply(requests.RenewCa())
+    request = requests.RenewCa()
     confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
@@ -281,9 +256,9 @@ def renew_ca(yes: bool, options: RequestOptions, as_json: bool) -> None:
         change_now(
             client,
             request,
+            options,
             "the CA is being replaced: `vastskyctl events` shows the progress, and"
             " `vastskyctl status` any hosts it is waiting for",
-            as_json=as_json,
         )
 
 
@@ -296,12 +271,12 @@ def renew_ca(yes: bool, options: RequestOptions, as_json: bool) -> None:
 @option("--node", field=requests.JoinCluster.node, default="", metavar="NODE",
         default_text="the host name")  # fmt: skip
 @option("--role", "roles", field=requests.JoinCluster.roles, multiple=True,
-        type=choice(JOINING_ROLES), default_text=f"{_CONFIGURED}, or the token's")  # fmt: skip
+        type=Choice(JOINING_ROLES), default_text=f"{_CONFIGURED}, or the token's")  # fmt: skip
 @option("--replace", field=requests.JoinCluster.replace, is_flag=True)
 @option("--fewer-networks", field=requests.JoinCluster.fewer_networks, is_flag=True)
 @option("--dry-run", field=requests.JoinCluster.dry_run, is_flag=True)
 @json_option
-def join(token: str, roles: tuple[str, ...], as_json: bool, **fields: Any) -> None:
+def join(token: str, roles: tuple[Role, ...], **fields: Any) -> None:
     """Join this host to the cluster that issued TOKEN.
 
     With -, the token is read from standard input, which keeps it out of the process list. On a host
@@ -329,11 +304,11 @@ def join(token: str, roles: tuple[str, ...], as_json: bool, **fields: Any) -> No
 
     if token == "-":  # noqa: S105
         token = read_token(sys.stdin.buffer)
-    request = requests.JoinCluster(token=token.strip(), roles=parse_roles(roles), **fields)
+    request = requests.JoinCluster(token=token.strip(), roles=roles, **fields)
     with connect() as client:
         status = partial(client.ask, requests.ShowStatus(brief=True), views.ClusterStatus)
         _skip_member(client, lambda _: status().cluster == parse_token(request.token).cluster)
-        _report(client.ask(request, views.Initialised), as_json, dry_run=request.dry_run)
+        _report(client.ask(request, views.Initialised), dry_run=request.dry_run)
 
 
 def _skip_member(client: Client, is_wanted: Callable[[views.LocalView], bool]) -> None:
@@ -357,18 +332,17 @@ def _print_next_steps(addresses: tuple[str, ...], *, single: bool) -> None:
         say("next: `vastskyctl cluster token`, then `vastskyctl join TOKEN` on each other host")
 
 
-def _report(host: views.Initialised, as_json: bool, *, dry_run: bool) -> None:
-    if as_json:
+def _report(host: views.Initialised, *, dry_run: bool) -> None:
+    if wants_json():
         print_json(host)
-    elif dry_run:
-        what = f"node {host.node} ({', '.join(host.roles)})"
-        say(f"this host would be {what}, reachable at {', '.join(host.addresses)}")
+        return
+    node = f"node {host.node} ({', '.join(host.roles)})"
+    if dry_run:
+        say(f"this host would be {node}, reachable at {', '.join(host.addresses)}")
     else:
-        roles = ", ".join(host.roles)
-        say(f"this host is node {host.node} ({roles}) of cluster {host.cluster_name}")
-    if not as_json:
-        for problem in host.problems:
-            say(f"warning: {problem}", err=True)
+        say(f"this host is {node} of cluster {host.cluster_name}")
+    for problem in host.problems:
+        say(f"warning: {problem}", err=True)
 
 
 cluster.add_command(rebalance)

@@ -10,8 +10,8 @@ from vastskyd.cli.aliases import group
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import check_request
 from vastskyd.cli.options import json_option, option
-from vastskyd.cli.outcome import excused, outcome
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.outcome import excused, outcome, wants_json
+from vastskyd.cli.output.text import print_result, say
 from vastskyd.cli.secrets import CommandWithSecret, file_option, secret_from
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.keys import SECRET_DIGITS, id_of_key, make_key
@@ -28,7 +28,7 @@ def key() -> None:
 @option("--if-not-exists", is_flag=True,
         help="Succeed if the cluster has a key, unless the output goes to a file.")  # fmt: skip
 @json_option
-def create(replace: bool, if_not_exists: bool, as_json: bool) -> None:
+def create(replace: bool, if_not_exists: bool) -> None:
     """Create the cluster's key for encrypted volumes, and print it.
 
     The key is printed only once, and is not stored. Keep a copy outside the cluster: without it,
@@ -53,9 +53,9 @@ def create(replace: bool, if_not_exists: bool, as_json: bool) -> None:
             # The shell may just have truncated the only copy of the key.
             raise excused(error) if if_not_exists and not _is_file() else error
         check_request(client, request)
-        _print(views.NewKey(key=text, key_id=request.key_id), as_json=as_json)
+        _print(views.NewKey(key=text, key_id=request.key_id))
         client.ask(request, requests.Done)
-    if not as_json:
+    if not wants_json():
         say(
             f"created key {request.key_id}; keep a copy outside the cluster, and run `vastskyctl"
             " cluster key load` on each head",
@@ -63,13 +63,10 @@ def create(replace: bool, if_not_exists: bool, as_json: bool) -> None:
         )
 
 
-def _print(new: views.NewKey, *, as_json: bool) -> None:
+def _print(new: views.NewKey) -> None:
     """Prints and flushes the key, so that its user has it before the cluster does."""
     try:
-        if as_json:
-            print_json(new, changed=True)
-        else:
-            say(new.key)
+        print_result(new, new.key, changed=True)
         sys.stdout.flush()
         if _is_file():
             os.fsync(sys.stdout.fileno())
@@ -87,7 +84,7 @@ def _is_file() -> bool:
 @file_option("--key-file", "Read the key from FILE instead of standard input.")
 @option("--replace", field=requests.LoadKey.replace, is_flag=True)
 @json_option
-def load(key_file: str | None, replace: bool, as_json: bool) -> None:
+def load(key_file: str | None, replace: bool) -> None:
     """Store a key on this head, so that it can attach encrypted volumes.
 
     Run this once on each head. The key must be the cluster's, or that of one of its volumes. A
@@ -111,7 +108,4 @@ def load(key_file: str | None, replace: bool, as_json: bool) -> None:
         loaded = client.ask(requests.LoadKey(key=text, replace=replace), views.LoadedKey)
         had_it = any(node.id == loaded.node and loaded.key_id in node.key_ids for node in nodes)
         outcome().changed = not had_it or chosen().key_id != before
-    if as_json:
-        print_json(loaded)
-    else:
-        say(f"key {loaded.key_id} is loaded on {loaded.node}")
+    print_result(loaded, f"key {loaded.key_id} is loaded on {loaded.node}")

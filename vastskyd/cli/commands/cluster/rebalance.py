@@ -5,13 +5,14 @@ import click
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
 from vastskyd.cli.options import RequestOptions, job_options
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
 
 
 @click.command()
 @job_options
-def rebalance(options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def rebalance(options: RequestOptions) -> None:
     """Move data from full disks to empty ones.
 
     Run this after adding disks. It also moves legs back into the class of their volume, and into
@@ -31,10 +32,10 @@ def rebalance(options: RequestOptions, no_wait: bool, as_json: bool) -> None:
     """
     with connect() as client:
         if not options.dry_run:
-            start_job(client, options.apply(requests.Rebalance()), as_json=as_json, no_wait=no_wait)
+            start_job(client, requests.Rebalance(), options)
             return
         plan = client.ask(requests.PlanRebalance(), views.RebalancePlan)
-    if as_json:
+    if wants_json():
         print_json(plan)
         return
     for line in (f"dry run: {plan.message}", *plan.notes):

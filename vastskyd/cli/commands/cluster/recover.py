@@ -6,6 +6,7 @@ import click
 
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.options import json_option, option, yes_option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import confirm, print_json, print_list, print_properties, say
 from vastskyd.model.api import requests, views
@@ -25,7 +26,7 @@ _INTACT = "the manager's database is intact: there is nothing to recover"
         field=requests.FinishRecovery.without_missing, is_flag=True)  # fmt: skip
 @yes_option
 @json_option
-def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool, as_json: bool) -> None:
+def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool) -> None:
     """Rebuild the manager's lost database from the hosts and their disks.
 
     Start all hosts first. Attached volumes stay online, and the old database file is kept. Jobs,
@@ -49,13 +50,13 @@ def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool, as_jso
             elif view.missing and view.listens_s:
                 say(f"waiting up to {view.listens_s:.0f} s for missing hosts", err=True)
                 view = _await_hosts(client, view, view.listens_s)
-            if not as_json:
+            if not wants_json():
                 _show(view)
             _check(view, without_missing=without_missing)
             confirm("Use this as the manager's database?", yes=yes)
             request = requests.FinishRecovery(without_missing=without_missing)
             view = client.ask(request, views.RecoveryView)
-    if as_json:
+    if wants_json():
         print_json(view, changed=view.recovering or not dry_run)
     elif dry_run and not view.recovering:
         say(_INTACT)

@@ -7,13 +7,13 @@ import click
 
 from vastskyd.cli.completion import store_names
 from vastskyd.cli.connect import Client
-from vastskyd.cli.job_wait import job_error, start_job, wait_visibly
-from vastskyd.cli.options import not_empty, option
+from vastskyd.cli.job_wait import check_job, start_job, wait_visibly
+from vastskyd.cli.options import RequestOptions, not_empty, option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.objects import note_outage
 from vastskyd.cli.output.text import print_json
 from vastskyd.cli.secrets import file_option, secret_from
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.cluster.stores import LOCATIONS_MAX
 from vastskyd.model.errors import VastskyError
@@ -70,25 +70,18 @@ def ask_statistics(client: Client, store: views.StoreView) -> views.StoreStatist
     return views.StoreStatistics(parts=())
 
 
-def wait_for(client: Client, job: Job, *, as_json: bool) -> None:
-    """Waits for the job without printing its result. Raises its error."""
-    job = wait_visibly(client, job, as_json=as_json)
-    if job.state is JobState.FAILED:
-        raise job_error(job)
-
-
 def change_store(
-    client: Client, name: str, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
+    client: Client, name: str, request: requests.ChangeRequest, options: RequestOptions
 ) -> views.StoreView | None:
     """Runs the request's job, and returns the store if it remains to be shown. After a dry run,
-    with `no_wait` or with `as_json`, prints the answer instead and returns None."""
-    if request.dry_run or no_wait:
-        start_job(client, request, as_json=as_json, no_wait=no_wait)
+    with --no-wait or with --json, prints the answer instead and returns None."""
+    if options.dry_run or options.no_wait:
+        start_job(client, request, options)
         return None
-    wait_for(client, client.ask(request, requests.JobStarted).job, as_json=as_json)
+    check_job(wait_visibly(client, client.ask(options.apply(request), requests.JobStarted).job))
     store = ask_store(client, name)
     note_outage(store)
-    if as_json and not isinstance(request, requests.NewStore):  # whose answer includes a key
+    if wants_json() and not isinstance(request, requests.NewStore):  # whose answer includes a key
         print_json(store)
         return None
     return store

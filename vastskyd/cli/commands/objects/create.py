@@ -20,6 +20,7 @@ from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import RequestOptions, job_options, not_empty, option, optional_size_bytes
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.objects import show_key_hint, show_started
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
@@ -71,8 +72,6 @@ def create(
     thin: bool,
     no_key: bool,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Create an S3 object store.
 
@@ -96,7 +95,7 @@ def create(
         name=name, size_bytes=size, index_size_bytes=index_size, copies=copies, thin=thin,
         **settings,
     )  # fmt: skip
-    _start(options.apply(request), no_key=no_key, as_json=as_json, no_wait=no_wait)
+    _start(request, options, no_key=no_key)
 
 
 def _numbered_volumes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
@@ -120,8 +119,6 @@ def adopt(
     settings: dict[str, Any],
     no_key: bool,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Start an object store on restored or cloned volumes.
 
@@ -139,24 +136,24 @@ def adopt(
     if bool(index_volume) == bool(settings["index_url"]):
         raise click.UsageError("use either --index-volume VOLUME or --index URL")
     request = requests.AdoptStore(name=name, index=index_volume or "", sets=sets, **settings)
-    _start(options.apply(request), no_key=no_key, as_json=as_json, no_wait=no_wait)
+    _start(request, options, no_key=no_key)
 
 
-def _start(request: requests.NewStore, *, no_key: bool, as_json: bool, no_wait: bool) -> None:
+def _start(request: requests.NewStore, options: RequestOptions, *, no_key: bool) -> None:
     with connect() as client:
-        store = change_store(client, request.name, request, as_json=as_json, no_wait=no_wait)
+        store = change_store(client, request.name, request, options)
         if store is None:
             return
-        if not as_json:
+        if not wants_json():
             show_started(store)
         if not (no_key or store.keys):  # a retry with --idempotency-key finds the first key
             key = requests.AddStoreKey(
                 store=store.name, name=FIRST_KEY, key_id=new_key_id(), secret=new_secret()
             )
-            if not as_json:
+            if not wants_json():
                 say()
-            add_key(client, store, key, show_secret=True, as_json=as_json)
-        elif as_json:
+            add_key(client, store, key, show_secret=True)
+        elif wants_json():
             print_json(views.StoreAccess(store=store, key_id="", secret=""))
         else:
             show_key_hint(store)

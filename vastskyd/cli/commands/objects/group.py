@@ -25,10 +25,11 @@ from vastskyd.cli.options import (
     option,
     yes_option,
 )
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.objects import show_store, show_stores, show_versions
 from vastskyd.cli.output.objects_top import Rates
 from vastskyd.cli.output.text import print_json, say
-from vastskyd.cli.output.watch import print_answer, watch_options
+from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError
 
@@ -58,7 +59,7 @@ objects.commands = LazyCommands(
 
 @objects.command("list")
 @watch_options
-def list_(watch: bool, as_json: bool) -> None:
+def list_(watch: bool) -> None:
     """List object stores.
 
     \b
@@ -67,17 +68,13 @@ def list_(watch: bool, as_json: bool) -> None:
 
     With --json: StoreList.
     """
-    with connect() as client:
-        print_answer(
-            lambda: client.ask(requests.ListStores(), views.StoreList), show_stores,
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+    print_query(requests.ListStores(), show_stores, watch=watch)
 
 
 @objects.command()
 @store_argument
 @watch_options
-def show(store: str, watch: bool, as_json: bool) -> None:
+def show(store: str, watch: bool) -> None:
     """Show a store's settings, its index and its sets.
 
     ITEMS and USED count the files of a set. They omit objects of up to 16 KiB, which are stored in
@@ -91,9 +88,8 @@ def show(store: str, watch: bool, as_json: bool) -> None:
     """
     with connect() as client:
         print_answer(
-            lambda: ask_store(client, store), lambda found: _show(client, found),
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+            lambda: ask_store(client, store), lambda found: _show(client, found), watch=watch
+        )
 
 
 def _show(client: Client, store: views.StoreView) -> None:
@@ -103,7 +99,7 @@ def _show(client: Client, store: views.StoreView) -> None:
 @objects.command()
 @store_argument
 @json_option
-def ca(store: str, as_json: bool) -> None:
+def ca(store: str) -> None:
     """Print the CA certificate that a store's clients must trust.
 
     The certificate is in PEM format, and is not secret.
@@ -116,7 +112,7 @@ def ca(store: str, as_json: bool) -> None:
     """
     with connect() as client:
         found = ask_store(client, store)
-    if as_json:
+    if wants_json():
         print_json(found)
     else:
         click.echo(found.ca_certificate.strip())
@@ -125,7 +121,7 @@ def ca(store: str, as_json: bool) -> None:
 @objects.command()
 @store_argument
 @job_options
-def reclaim(store: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def reclaim(store: str, options: RequestOptions) -> None:
     """Free the space of deleted objects now, instead of after an hour.
 
     Downloads of these objects fail. Do not run it between the backups of the store's index and of
@@ -137,9 +133,9 @@ def reclaim(store: str, options: RequestOptions, no_wait: bool, as_json: bool) -
 
     With --json: StoreView; Job with --no-wait.
     """
-    request = options.apply(requests.SetStore(store=store, reclaim=True))
+    request = requests.SetStore(store=store, reclaim=True)
     with connect() as client:
-        found = change_store(client, store, request, as_json=as_json, no_wait=no_wait)
+        found = change_store(client, store, request, options)
     if found is not None:
         say(f"object store {found.name} is freeing the space of deleted objects")
 
@@ -162,8 +158,6 @@ def change(
     index: str | None,
     index_password_file: str | None,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Change a store's address, DNS names, locations or external index.
 
@@ -188,8 +182,7 @@ def change(
     if request == requests.SetStore(store=store):
         raise click.UsageError("name a setting to change")
     with connect() as client:
-        request = options.apply(request)
-        if found := change_store(client, store, request, as_json=as_json, no_wait=no_wait):
+        if found := change_store(client, store, request, options):
             _show(client, found)
 
 
@@ -198,9 +191,7 @@ def change(
 @option("--keep-volumes", field=requests.DeleteStore.keep_volumes, is_flag=True)
 @yes_option
 @job_options
-def delete(
-    store: str, keep_volumes: bool, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
-) -> None:
+def delete(store: str, keep_volumes: bool, yes: bool, options: RequestOptions) -> None:
     """Delete a store, including all its objects, keys, volumes and snapshots.
 
     The tables of an external index are not deleted.
@@ -212,7 +203,7 @@ def delete(
 
     With --json: Job.
     """
-    request = options.apply(requests.DeleteStore(store=store, keep_volumes=keep_volumes))
+    request = requests.DeleteStore(store=store, keep_volumes=keep_volumes)
     confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
@@ -222,7 +213,7 @@ def delete(
             what = " and its keys, but keep" if keep_volumes else ", all its objects and"
             question = f"Delete object store {found.name}{what} the volumes {volumes}?"
             click.confirm(question, abort=True)
-        start_job(client, request, as_json=as_json, no_wait=no_wait)
+        start_job(client, request, options)
 
 
 def _object_name(ctx: click.Context, param: click.Parameter, value: str) -> tuple[str, str]:
@@ -236,7 +227,7 @@ def _object_name(ctx: click.Context, param: click.Parameter, value: str) -> tupl
 @store_argument
 @click.argument("name", metavar="BUCKET/KEY", callback=_object_name)
 @json_option
-def locate(store: str, name: tuple[str, str], as_json: bool) -> None:
+def locate(store: str, name: tuple[str, str]) -> None:
     """Show the sets and hosts that store each version of an object.
 
     The name may begin with s3://. The newest version is listed first.
@@ -250,7 +241,7 @@ def locate(store: str, name: tuple[str, str], as_json: bool) -> None:
     bucket, key = name
     request = requests.LocateObject(store=store, bucket=bucket, key=key)
     with connect() as client:
-        print_answer(lambda: _versions(client, request), show_versions, as_json=as_json)
+        print_answer(lambda: _versions(client, request), show_versions)
 
 
 def _versions(client: Client, request: requests.LocateObject) -> views.ObjectVersionList:
@@ -268,7 +259,7 @@ def _versions(client: Client, request: requests.LocateObject) -> views.ObjectVer
 @store_argument
 @option("--once", is_flag=True, help="Print one measurement, and exit.")
 @json_option
-def top(store: str, once: bool, as_json: bool) -> None:
+def top(store: str, once: bool) -> None:
     """Show a store's requests per second, throughput and items, by set.
 
     The table is refreshed until Ctrl-C. With --json, the command prints the counters instead of
@@ -289,7 +280,7 @@ def top(store: str, once: bool, as_json: bool) -> None:
             rates.add(found)
             return found
 
-        if once and not as_json:
+        if once and not wants_json():
             sample()
             time.sleep(ONCE_S)
-        print_answer(sample, rates.show, as_json=as_json, watch=not once)
+        print_answer(sample, rates.show, watch=not once)

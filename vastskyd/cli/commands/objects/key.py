@@ -6,11 +6,12 @@ from base64 import b32encode
 import click
 
 from vastskyd.cli.aliases import group
-from vastskyd.cli.commands.objects.common import ask_store, change_store, store_argument, wait_for
+from vastskyd.cli.commands.objects.common import ask_store, change_store, store_argument
 from vastskyd.cli.completion import store_key_names
 from vastskyd.cli.connect import Client, connect
-from vastskyd.cli.job_wait import start_job
+from vastskyd.cli.job_wait import check_job, start_job, wait_visibly
 from vastskyd.cli.options import RequestOptions, job_options, json_option, not_empty, option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.objects import note_outage, show_access, show_keys
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.watch import print_answer, watch_options
@@ -26,7 +27,7 @@ def key() -> None:
 @key.command("list")
 @store_argument
 @watch_options
-def list_(store: str, watch: bool, as_json: bool) -> None:
+def list_(store: str, watch: bool) -> None:
     """List a store's access keys, without their secrets.
 
     \b
@@ -37,9 +38,8 @@ def list_(store: str, watch: bool, as_json: bool) -> None:
     """
     with connect() as client:
         print_answer(
-            lambda: views.StoreKeyList(keys=ask_store(client, store).keys), show_keys,
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+            lambda: views.StoreKeyList(keys=ask_store(client, store).keys), show_keys, watch=watch
+        )
 
 
 @key.command(cls=CommandWithSecret)
@@ -66,7 +66,6 @@ def add(
     key_id: str | None,
     secret_file: str | None,
     dry_run: bool,
-    as_json: bool,
 ) -> None:
     """Add an access key, and show its secret once.
 
@@ -89,14 +88,13 @@ def add(
         read_only=read_only,
         append_only=append_only,
         buckets=buckets,
-        dry_run=dry_run,
     )
     with connect() as client:
         if dry_run:
-            start_job(client, request, as_json=as_json, no_wait=False)
+            start_job(client, request, RequestOptions(dry_run))
         else:
             found = ask_store(client, store)
-            add_key(client, found, request, show_secret=not secret_file, as_json=as_json)
+            add_key(client, found, request, show_secret=not secret_file)
 
 
 def new_key_id() -> str:
@@ -109,23 +107,18 @@ def new_secret() -> str:
 
 
 def add_key(
-    client: Client,
-    store: views.StoreView,
-    request: requests.AddStoreKey,
-    *,
-    show_secret: bool,
-    as_json: bool,
+    client: Client, store: views.StoreView, request: requests.AddStoreKey, *, show_secret: bool
 ) -> None:
     """Prints the secret before it waits, because the key stays if the command is interrupted."""
     job = client.ask(request, requests.JobStarted).job
     secret = request.secret if show_secret else ""
     access = views.StoreAccess(store=store, key_id=request.key_id, secret=secret)
-    if as_json:
+    if wants_json():
         print_json(access)
     else:
         restricted = request.read_only or request.append_only
         show_access(access, request.name, restricted=restricted, buckets=request.buckets)
-    wait_for(client, job, as_json=as_json)
+    check_job(wait_visibly(client, job))
     note_outage(store)
 
 
@@ -133,7 +126,7 @@ def add_key(
 @store_argument
 @click.argument("name", callback=not_empty, shell_complete=store_key_names)
 @job_options
-def remove(store: str, name: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def remove(store: str, name: str, options: RequestOptions) -> None:
     """Remove an access key, given by name or id.
 
     Its presigned URLs stop working too. Its objects stay. The command fails if a gateway on an
@@ -145,8 +138,8 @@ def remove(store: str, name: str, options: RequestOptions, no_wait: bool, as_jso
 
     With --json: StoreView; Job with --no-wait.
     """
-    request = options.apply(requests.RemoveStoreKey(store=store, name=name))
+    request = requests.RemoveStoreKey(store=store, name=name)
     with connect() as client:
-        found = change_store(client, store, request, as_json=as_json, no_wait=no_wait)
+        found = change_store(client, store, request, options)
     if found is not None:
         say(f"removed key {name} from object store {found.name}")

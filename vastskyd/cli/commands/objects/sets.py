@@ -71,8 +71,6 @@ def add(
     copies: int,
     thin: bool,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Add a set on a new volume.
 
@@ -88,8 +86,7 @@ def add(
         store=store, size_bytes=size, weight=weight, copies=copies, thin=thin, **heads
     )
     with connect() as client:
-        request = options.apply(request)
-        if found := change_store(client, store, request, as_json=as_json, no_wait=no_wait):
+        if found := change_store(client, store, request, options):
             show_parts(found, ask_statistics(client, found))
 
 
@@ -98,9 +95,7 @@ def add(
 @_set_argument
 @click.argument("weight", type=_WEIGHT)
 @job_options
-def weight(
-    store: str, set_id: int, weight: int, options: RequestOptions, no_wait: bool, as_json: bool
-) -> None:
+def weight(store: str, set_id: int, weight: int, options: RequestOptions) -> None:
     """Change a set's share of new files.
 
     The default weight is 10. A set with weight 0 gets no new files, but its objects stay readable.
@@ -112,9 +107,9 @@ def weight(
 
     With --json: StoreView; Job with --no-wait.
     """
-    request = options.apply(requests.SetStoreWeight(store=store, set_id=set_id, weight=weight))
+    request = requests.SetStoreWeight(store=store, set_id=set_id, weight=weight)
     with connect() as client:
-        if found := change_store(client, store, request, as_json=as_json, no_wait=no_wait):
+        if found := change_store(client, store, request, options):
             show_parts(found, ask_statistics(client, found))
 
 
@@ -134,15 +129,7 @@ def _say_loss(client: Client, store: str, set_id: int) -> None:
 @option("--force", field=requests.RemoveStoreSet.force, is_flag=True)
 @yes_option
 @job_options
-def remove(
-    store: str,
-    set_id: int,
-    force: bool,
-    yes: bool,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def remove(store: str, set_id: int, force: bool, yes: bool, options: RequestOptions) -> None:
     """Move a set's files to the other sets, and delete its volume.
 
     All objects stay accessible meanwhile. Only --force asks for confirmation.
@@ -153,7 +140,7 @@ def remove(
 
     With --json: Job.
     """
-    request = options.apply(requests.RemoveStoreSet(store=store, set_id=set_id, force=force))
+    request = requests.RemoveStoreSet(store=store, set_id=set_id, force=force)
     confirmed = not force or options.is_confirmed(yes)
     with connect() as client:
         if force:
@@ -161,4 +148,4 @@ def remove(
         if not confirmed:
             check_request(client, request)
             click.confirm(f"Delete set {set_id} of {store}?", abort=True)
-        start_job(client, request, as_json=as_json, no_wait=no_wait)
+        start_job(client, request, options)

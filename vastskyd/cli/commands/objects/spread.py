@@ -47,8 +47,6 @@ def spread(
     at_name: str | None,
     off: bool,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Serve a bucket through the SpreadOSD API.
 
@@ -74,9 +72,7 @@ def spread(
         at_name=at_name or "",
     )  # fmt: skip
     with connect() as client:
-        found = change_store(
-            client, store, options.apply(request), as_json=as_json, no_wait=no_wait
-        )
+        found = change_store(client, store, request, options)
     if found is not None and found.spread is None:
         say(f"the SpreadOSD API of object store {found.name} is off")
     elif found is not None:

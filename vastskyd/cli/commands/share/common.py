@@ -8,10 +8,9 @@ import click
 
 from vastskyd.cli.completion import head_names, share_names, standby_names
 from vastskyd.cli.connect import Client
-from vastskyd.cli.job_wait import report_end, start_job, wait_visibly
-from vastskyd.cli.options import not_empty, option
+from vastskyd.cli.job_wait import check_job, start_job, wait_visibly
+from vastskyd.cli.options import RequestOptions, not_empty, option
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.ids import NodeId
 
 _NFS_OPTIONS = (("rw", "ro"), ("root_squash", "no_root_squash"))
@@ -70,14 +69,12 @@ def ask_share(client: Client, name: str) -> views.ShareView:
 
 
 def change_share(
-    client: Client, request: requests.ChangeRequest, *, as_json: bool, no_wait: bool
+    client: Client, request: requests.ChangeRequest, options: RequestOptions
 ) -> views.ShareView | None:
     """Runs the request's job, and returns the share without printing anything. After a dry run or
-    with `no_wait`, prints the answer instead and returns None."""
-    if request.dry_run or no_wait:
-        start_job(client, request, as_json=as_json, no_wait=no_wait)
+    with --no-wait, prints the answer instead and returns None."""
+    if options.dry_run or options.no_wait:
+        start_job(client, request, options)
         return None
-    job: Job = wait_visibly(client, client.ask(request, requests.JobStarted).job, as_json=as_json)
-    if job.state is JobState.FAILED:
-        report_end(job, as_json=as_json)
-    return ask_share(client, job.subject)
+    job = client.ask(options.apply(request), requests.JobStarted).job
+    return ask_share(client, check_job(wait_visibly(client, job)).subject)

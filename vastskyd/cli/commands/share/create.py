@@ -12,7 +12,8 @@ from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import class_names
 from vastskyd.cli.connect import connect
-from vastskyd.cli.options import NETWORK, RequestOptions, choice, job_options, option
+from vastskyd.cli.options import NETWORK, Choice, RequestOptions, job_options, option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.share import show_started
 from vastskyd.cli.output.text import print_json
 from vastskyd.model.api import requests, views
@@ -51,7 +52,7 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
 @size_argument
 @_share_options
 @layout_options
-@option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
+@option("--transport", field=requests.CreateVolume.transport, type=Choice(Transport),
         default_text="the cluster's")  # fmt: skip
 @option("--class", "disk_class", field=requests.CreateVolume.disk_class, default="",
         metavar="CLASS", default_text="any disk", shell_complete=class_names)  # fmt: skip
@@ -64,10 +65,7 @@ def create(
     size: int,
     settings: dict[str, Any],
     shape: Shape,
-    transport: str | None,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
     **members: Any,
 ) -> None:
     """Create a share on a new volume.
@@ -85,24 +83,15 @@ def create(
     The automatic choice considers the heads that have the NFS and SMB servers. They must have an
     interface in the share's network. It prefers those with the fewest volumes.
     """
-    request = requests.CreateShare(
-        name=name,
-        size_bytes=size,
-        transport=Transport(transport) if transport else None,
-        **members,
-        **shape,
-        **settings,
-    )
-    _start(options.apply(request), as_json=as_json, no_wait=no_wait)
+    request = requests.CreateShare(name=name, size_bytes=size, **members, **shape, **settings)
+    _start(request, options)
 
 
 @click.command()
 @name_argument
 @_share_options
 @job_options
-def adopt(
-    name: str, settings: dict[str, Any], options: RequestOptions, no_wait: bool, as_json: bool
-) -> None:
+def adopt(name: str, settings: dict[str, Any], options: RequestOptions) -> None:
     """Share an existing volume, such as a clone of a share.
 
     The volume needs a file system and must not be mounted. Clients see only its directory `files`,
@@ -119,13 +108,13 @@ def adopt(
     With --json: ShareView; Job with --no-wait.
     """
     request = requests.ShareVolume(volume=name, **settings)
-    _start(options.apply(request), as_json=as_json, no_wait=no_wait)
+    _start(request, options)
 
 
-def _start(request: requests.NewShare, *, as_json: bool, no_wait: bool) -> None:
+def _start(request: requests.NewShare, options: RequestOptions) -> None:
     with connect() as client:
-        share = change_share(client, request, as_json=as_json, no_wait=no_wait)
-    if share is not None and as_json:
+        share = change_share(client, request, options)
+    if share is not None and wants_json():
         print_json(share)
     elif share is not None:
         show_started(share, adopted=isinstance(request, requests.ShareVolume))

@@ -16,9 +16,10 @@ from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import NETWORK, RequestOptions, job_options, not_empty, option, yes_option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.share import show_share, show_shares
 from vastskyd.cli.output.text import print_json
-from vastskyd.cli.output.watch import print_answer, watch_options
+from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 
 
@@ -38,7 +39,7 @@ share.commands = LazyCommands(
 
 @share.command("list")
 @watch_options
-def list_(watch: bool, as_json: bool) -> None:
+def list_(watch: bool) -> None:
     """List shares.
 
     \b
@@ -47,17 +48,13 @@ def list_(watch: bool, as_json: bool) -> None:
 
     With --json: ShareList.
     """
-    with connect() as client:
-        print_answer(
-            lambda: client.ask(requests.ListShares(), views.ShareList), show_shares,
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+    print_query(requests.ListShares(), show_shares, watch=watch)
 
 
 @share.command()
 @share_argument
 @watch_options
-def show(name: str, watch: bool, as_json: bool) -> None:
+def show(name: str, watch: bool) -> None:
     """Show a share's settings, and the commands that mount it.
 
     \b
@@ -67,7 +64,7 @@ def show(name: str, watch: bool, as_json: bool) -> None:
     With --json: ShareView.
     """
     with connect() as client:
-        print_answer(lambda: ask_share(client, name), show_share, as_json=as_json, watch=watch)
+        print_answer(lambda: ask_share(client, name), show_share, watch=watch)
 
 
 @share.command("set")
@@ -100,8 +97,6 @@ def set_(
     standby: tuple[str, ...],
     no_standby: bool,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
 ) -> None:
     """Change a share's networks, protocols, address or standby heads.
 
@@ -132,9 +127,9 @@ def set_(
     if request == requests.SetShare(volume=name):
         raise click.UsageError("name a setting to change")
     with connect() as client:
-        found = change_share(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+        found = change_share(client, request, options)
     if found is not None:
-        (print_json if as_json else show_share)(found)
+        (print_json if wants_json() else show_share)(found)
 
 
 @share.command()
@@ -143,9 +138,7 @@ def set_(
         help="Remove only the share and its users. The volume stays, with its data.")  # fmt: skip
 @yes_option
 @job_options
-def delete(
-    name: str, keep_volume: bool, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
-) -> None:
+def delete(name: str, keep_volume: bool, yes: bool, options: RequestOptions) -> None:
     """Delete a share, including its volume, data and snapshots.
 
     Clients are disconnected. Unmount the share on them first, because programs that use a `hard`
@@ -165,11 +158,11 @@ def delete(
             found = ask_share(client, name)
             check_request(client, kind(volume=found.id))
             click.confirm(_question(client, found, keep_volume=keep_volume), abort=True)
-        request = options.apply(kind(volume=name))
+        request = kind(volume=name)
         if keep_volume:
-            change_now(client, request, f"removed share {name}; its volume stays", as_json=as_json)
+            change_now(client, request, options, f"removed share {name}; its volume stays")
         else:
-            start_job(client, request, as_json=as_json, no_wait=no_wait)
+            start_job(client, request, options)
 
 
 def _question(client: Client, found: views.ShareView, *, keep_volume: bool) -> str:

@@ -1,8 +1,7 @@
 """Defines the commands of `vastskyctl share user`."""
 
-from collections.abc import Callable
-
 import click
+from msgspec.structs import replace
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.share.common import ask_share, change_share
@@ -18,7 +17,7 @@ from vastskyd.cli.options import (
     option,
 )
 from vastskyd.cli.output.share import show_users
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.text import print_result
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.secrets import CommandWithSecret, password_file_option, secret_from
 from vastskyd.model.api import requests, views
@@ -41,7 +40,7 @@ def user() -> None:
 @user.command("list")
 @_share_argument
 @watch_options
-def list_(share: str, watch: bool, as_json: bool) -> None:
+def list_(share: str, watch: bool) -> None:
     """List a share's users.
 
     \b
@@ -52,9 +51,10 @@ def list_(share: str, watch: bool, as_json: bool) -> None:
     """
     with connect() as client:
         print_answer(
-            lambda: views.ShareUserList(users=ask_share(client, share).users), show_users,
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+            lambda: views.ShareUserList(users=ask_share(client, share).users),
+            show_users,
+            watch=watch,
+        )
 
 
 @user.command(cls=CommandWithSecret)
@@ -67,13 +67,7 @@ def list_(share: str, watch: bool, as_json: bool) -> None:
 @no_wait_option
 @json_option
 def add(
-    share: str,
-    name: str,
-    uid: int | None,
-    password_file: str | None,
-    dry_run: bool,
-    no_wait: bool,
-    as_json: bool,
+    share: str, name: str, uid: int | None, password_file: str | None, dry_run: bool, no_wait: bool
 ) -> None:
     """Add a user to a share.
 
@@ -86,12 +80,9 @@ def add(
 
     With --json: ShareView; Job with --no-wait.
     """
-    _send_password(
-        lambda password: requests.AddShareUser(
-            volume=share, user=name, password=password, uid=uid, dry_run=dry_run
-        ),
-        password_file, f"added user {name} to share {share}", as_json=as_json, no_wait=no_wait,
-    )  # fmt: skip
+    request = requests.AddShareUser(volume=share, user=name, password=_PLACEHOLDER, uid=uid)
+    options = RequestOptions(dry_run, no_wait=no_wait)
+    _send_password(request, options, password_file, f"added user {name} to share {share}")
 
 
 @user.command(cls=CommandWithSecret)
@@ -102,7 +93,7 @@ def add(
 @no_wait_option
 @json_option
 def password(
-    share: str, name: str, password_file: str | None, dry_run: bool, no_wait: bool, as_json: bool
+    share: str, name: str, password_file: str | None, dry_run: bool, no_wait: bool
 ) -> None:
     """Change a user's password.
 
@@ -114,19 +105,16 @@ def password(
 
     With --json: ShareView; Job with --no-wait.
     """
-    _send_password(
-        lambda new: requests.SetSharePassword(
-            volume=share, user=name, password=new, dry_run=dry_run
-        ),
-        password_file, f"changed the password of {name}", as_json=as_json, no_wait=no_wait,
-    )  # fmt: skip
+    request = requests.SetSharePassword(volume=share, user=name, password=_PLACEHOLDER)
+    options = RequestOptions(dry_run, no_wait=no_wait)
+    _send_password(request, options, password_file, f"changed the password of {name}")
 
 
 @user.command()
 @_share_argument
 @_user_argument
 @job_options
-def remove(share: str, name: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def remove(share: str, name: str, options: RequestOptions) -> None:
     """Remove a user from a share.
 
     The user's files stay.
@@ -137,30 +125,23 @@ def remove(share: str, name: str, options: RequestOptions, no_wait: bool, as_jso
 
     With --json: ShareView; Job with --no-wait.
     """
-    request = options.apply(requests.RemoveShareUser(volume=share, user=name))
+    request = requests.RemoveShareUser(volume=share, user=name)
     with connect() as client:
-        found = change_share(client, request, as_json=as_json, no_wait=no_wait)
-    _report(found, f"removed user {name} from share {share}", as_json=as_json)
+        found = change_share(client, request, options)
+    _report(found, f"removed user {name} from share {share}")
 
 
 def _send_password(
-    request_with: Callable[[str], requests.PasswordRequest],
-    file: str | None,
-    text: str,
-    *,
-    as_json: bool,
-    no_wait: bool,
+    request: requests.PasswordRequest, options: RequestOptions, file: str | None, text: str
 ) -> None:
     """Validates the rest of the request first, so that nobody types a password in vain."""
     with connect() as client:
-        check_request(client, request_with(_PLACEHOLDER))
-        request = request_with(secret_from(file, "password", confirm=True))
-        found = change_share(client, request, as_json=as_json, no_wait=no_wait)
-    _report(found, text, as_json=as_json)
+        check_request(client, request)
+        request = replace(request, password=secret_from(file, "password", confirm=True))
+        found = change_share(client, request, options)
+    _report(found, text)
 
 
-def _report(share: views.ShareView | None, text: str, *, as_json: bool) -> None:
-    if share is not None and as_json:
-        print_json(share)
-    elif share is not None:
-        say(text)
+def _report(share: views.ShareView | None, text: str) -> None:
+    if share is not None:
+        print_result(share, text)

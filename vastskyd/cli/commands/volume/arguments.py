@@ -114,9 +114,7 @@ attach_option = option(
 
 
 @contextmanager
-def or_attach(
-    client: Client, name: str, head: str | None, *, as_json: bool, dry_run: bool
-) -> Iterator[None]:
+def or_attach(client: Client, name: str, head: str | None, *, dry_run: bool) -> Iterator[None]:
     """Attaches a volume whose creation --if-not-exists skips, unless it has another head."""
     try:
         yield
@@ -126,7 +124,7 @@ def or_attach(
             if dry_run:
                 client.ask(request, requests.Done)
             else:
-                run_in_sequence(client, [request], as_json=as_json)
+                run_in_sequence(client, [request])
         raise
 
 
@@ -135,9 +133,6 @@ def create_and_attach(
     request: requests.CreateVolume | requests.RestoreBackup,
     attach: str | None,
     options: RequestOptions,
-    *,
-    as_json: bool,
-    no_wait: bool,
 ) -> None:
     """Runs the job that creates a volume, and attaches that as `attach_option` asks."""
     head = this_head(client) if attach == HERE else NodeId(attach or "")
@@ -147,11 +142,11 @@ def create_and_attach(
     elif head:
         check_head(client, head, "")
     then = options.apply(requests.AttachVolume(volume=request.name, head=head), "attach")
-    with or_attach(client, request.name, head, as_json=as_json, dry_run=options.dry_run):
+    with or_attach(client, request.name, head, dry_run=options.dry_run):
         if not head or options.dry_run:
-            start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+            start_job(client, request, options)
         else:
-            run_in_sequence(client, (options.apply(request), then), as_json=as_json)
+            run_in_sequence(client, (options.apply(request), then))
 
 
 def this_head(client: Client) -> NodeId:

@@ -10,6 +10,7 @@ from vastskyd.cli.commands.volume.arguments import (
 )
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.options import json_option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.model.api import requests, views
@@ -22,7 +23,7 @@ _COLUMNS = (Column("OFFSET"), Column("BYTES"))
 @snapshot_argument
 @until_argument
 @json_option
-def changes(name: str, until: str, as_json: bool) -> None:
+def changes(name: str, until: str) -> None:
     """List the ranges that changed between two snapshots, or since a snapshot.
 
     Run this on the volume's head. Ranges are listed in ascending order, in bytes, with a
@@ -45,7 +46,7 @@ def changes(name: str, until: str, as_json: bool) -> None:
     with connect() as client:
         volume_here(client, volume)
         found = ask_changes(client, volume, since, snapshot)
-    if as_json:
+    if wants_json():
         print_json(found)
         return
     rows = [(str(each.offset_bytes), str(each.length_bytes)) for each in found.changes]

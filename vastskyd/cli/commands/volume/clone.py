@@ -18,7 +18,7 @@ from vastskyd.cli.commands.volume.arguments import (
 )
 from vastskyd.cli.completion import class_names, node_names
 from vastskyd.cli.connect import Client, connect
-from vastskyd.cli.job_wait import job_error, report_end, start_job, wait_visibly
+from vastskyd.cli.job_wait import check_job, report_end, start_job, wait_visibly
 from vastskyd.cli.options import (
     RequestOptions,
     change_options,
@@ -27,6 +27,7 @@ from vastskyd.cli.options import (
     option,
     optional_size_bytes,
 )
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.output.volume import announce_new_id
 from vastskyd.model.api import requests, views
@@ -63,9 +64,7 @@ def clone(
     copies: int | None,
     attach: str | None,
     wait: bool,
-    no_wait: bool,
     options: RequestOptions,
-    as_json: bool,
     **settings: Any,
 ) -> None:
     """Clone a volume or snapshot.
@@ -88,7 +87,7 @@ def clone(
     space like its first snapshot. If the source is unavailable or its pool is full for a minute,
     the command warns and stops waiting for the snapshot.
     """
-    if no_wait and (wait or attach):
+    if options.no_wait and (wait or attach):
         raise click.UsageError("--no-wait cannot be combined with --wait or --attach")
     volume, snapshot = split_name(name)
     request = requests.CloneVolume(
@@ -98,33 +97,41 @@ def clone(
         head = this_head(client) if attach == HERE else attach
         if head:
             check_head(client, head, ask_volume(client, volume).key_id)
-        with or_attach(client, new, head, as_json=as_json, dry_run=options.dry_run):
-            if options.dry_run or no_wait:
-                start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+        with or_attach(client, new, head, dry_run=options.dry_run):
+            if options.dry_run or options.no_wait:
+                start_job(client, request, options)
                 return
-            jobs = [client.ask(options.apply(request), requests.JobStarted).job]
-        try:
-            pending = _PendingSnapshot(client, jobs[0].subject)
-            jobs[0] = wait_visibly(client, jobs[0], as_json=as_json, until=pending.is_over)
-            _report_snapshot(jobs[0], name, pending.obstacle, wait=wait, as_json=as_json)
-            if head:
-                then = requests.AttachVolume(volume=new, head=NodeId(head))
-                jobs.append(client.ask(options.apply(then, "attach"), requests.JobStarted).job)
-                jobs[1] = wait_visibly(client, jobs[1], as_json=as_json)
-                report_end(jobs[1], as_json=as_json)
-            if wait:
-                jobs[0] = wait_visibly(client, jobs[0], as_json=as_json)
-                report_end(jobs[0], as_json=as_json)
-        finally:
-            if as_json:
-                print_json(views.JobList(jobs=tuple(jobs)) if head else jobs[0])
+            job = client.ask(options.apply(request), requests.JobStarted).job
+        then = requests.AttachVolume(volume=new, head=NodeId(head)) if head else None
+        _follow_clone(client, job, name, then and options.apply(then, "attach"), wait=wait)
+
+
+def _follow_clone(
+    client: Client, job: Job, source: str, attach: requests.AttachVolume | None, *, wait: bool
+) -> None:
+    """Waits for the clone's snapshot, attaches the clone, and with `wait` waits for its copy."""
+    jobs = [job]
+    try:
+        pending = _PendingSnapshot(client, job.subject)
+        jobs[0] = wait_visibly(client, job, until=pending.is_over)
+        _report_snapshot(jobs[0], source, pending.obstacle, wait=wait)
+        if attach:
+            jobs.append(client.ask(attach, requests.JobStarted).job)
+            jobs[1] = wait_visibly(client, jobs[1])
+            report_end(jobs[1])
+        if wait:
+            jobs[0] = wait_visibly(client, jobs[0])
+            report_end(jobs[0])
+    finally:
+        if wants_json():
+            print_json(views.JobList(jobs=tuple(jobs)) if attach else jobs[0])
 
 
 @click.command()
 @name_argument
 @option("--wait", is_flag=True, help="Wait until the background copy has finished.")
 @job_options
-def compact(name: str, wait: bool, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def compact(name: str, wait: bool, options: RequestOptions) -> None:
     """Return a volume's unused space to the cluster.
 
     The volume must be detached and have no snapshots. The command returns when it can be attached
@@ -137,23 +144,23 @@ def compact(name: str, wait: bool, options: RequestOptions, no_wait: bool, as_js
 
     With --json: Job.
     """
-    if wait and no_wait:
+    if wait and options.no_wait:
         raise click.UsageError("--no-wait cannot be combined with --wait")
-    request = options.apply(requests.CompactVolume(volume=name))
+    request = requests.CompactVolume(volume=name)
     with connect() as client:
         if not (volume := ask_volume(client, name)).head:
             _announce_compaction(client, volume)
-        if wait or no_wait or options.dry_run:
-            start_job(client, request, as_json=as_json, no_wait=no_wait)
+        if wait or options.no_wait or options.dry_run:
+            start_job(client, request, options)
             return
-        job = client.ask(request, requests.JobStarted).job
+        job = client.ask(options.apply(request), requests.JobStarted).job
         pending = _PendingSnapshot(client, job.subject)
-        job = wait_visibly(client, job, as_json=as_json, until=pending.exists)
-    if as_json:
+        job = wait_visibly(client, job, until=pending.exists)
+    if wants_json():
         print_json(job)
     if job.state is not JobState.RUNNING:
-        report_end(job, as_json=as_json)
-    elif not as_json:
+        report_end(job)
+    elif not wants_json():
         say(f"volume {job.about} can be attached; its space returns when job {job.id} ends")
 
 
@@ -190,10 +197,9 @@ class _PendingSnapshot:
         return not view.clone_pending or time.monotonic() - self._unobstructed_s > OBSTACLE_S
 
 
-def _report_snapshot(job: Job, source: str, obstacle: str, *, wait: bool, as_json: bool) -> None:
+def _report_snapshot(job: Job, source: str, obstacle: str, *, wait: bool) -> None:
     """Reports whether the clone is usable, or raises the job's error."""
-    if job.state is JobState.FAILED:
-        raise job_error(job)
+    check_job(job)
     is_running = job.state is JobState.RUNNING
     if obstacle and is_running:
         say(
@@ -201,6 +207,6 @@ def _report_snapshot(job: Job, source: str, obstacle: str, *, wait: bool, as_jso
             f" {source}: {obstacle}. Job {job.id} continues.",
             err=True,
         )
-    elif not as_json:
+    elif not wants_json():
         copying = f"; job {job.id} is copying its data" if is_running and not wait else ""
         say(f"volume {job.about} is a clone of {source} and is ready for use{copying}")

@@ -14,6 +14,7 @@ from vastskyd.cli.commands.volume.arguments import (
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_jobs
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import print_json, say
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests
@@ -24,7 +25,7 @@ from vastskyd.model.api import requests
 @option("--when-unused", field=requests.DeleteVolume.when_unused, is_flag=True)
 @yes_option
 @job_options
-def delete(names: tuple[str, ...], options: RequestOptions, **flags: bool) -> None:
+def delete(names: tuple[str, ...], options: RequestOptions, when_unused: bool, yes: bool) -> None:
     """Delete volumes, including their data and snapshots.
 
     The volumes must be detached. NAME@SNAPSHOT deletes only that snapshot.
@@ -36,17 +37,11 @@ def delete(names: tuple[str, ...], options: RequestOptions, **flags: bool) -> No
 
     With --json: Job; JobList for several volumes; Done for snapshots only.
     """
-    delete_all(names, options, **flags)
+    delete_all(names, options, yes=yes, when_unused=when_unused)
 
 
 def delete_all(
-    names: tuple[str, ...],
-    options: RequestOptions,
-    *,
-    yes: bool,
-    no_wait: bool,
-    as_json: bool,
-    when_unused: bool = False,
+    names: tuple[str, ...], options: RequestOptions, *, yes: bool, when_unused: bool = False
 ) -> None:
     """Deletes volumes and snapshots. Asks for confirmation after validating the requests."""
     changes: Changes = options.apply_each(
@@ -61,12 +56,12 @@ def delete_all(
             _confirm(found)
             changes = {name: changes[name] for name in found}
         if not options.dry_run:
-            changes = _delete_snapshots(client, changes, batch, as_json=as_json)
+            changes = _delete_snapshots(client, changes, batch)
         if changes:
-            start_jobs(client, changes, as_json=as_json, no_wait=no_wait, batch=batch)
+            start_jobs(client, changes, options, batch=batch)
             return
     batch.end("the others were deleted")
-    if as_json:
+    if wants_json():
         print_json(requests.Done())
 
 
@@ -77,22 +72,18 @@ def _request(name: str, *, when_unused: bool) -> requests.ChangeRequest:
     return requests.DeleteVolume(volume=volume, when_unused=when_unused)
 
 
-def _delete_snapshots(client: Client, changes: Changes, batch: Batch, *, as_json: bool) -> Changes:
+def _delete_snapshots(client: Client, changes: Changes, batch: Batch) -> Changes:
     """Deletes the snapshots, which needs no job, and returns the remaining volume requests."""
-    snapshots = [name for name, each in changes.items() if _targets_snapshot(each)]
+    snapshots = [name for name in changes if "@" in name]
     for name in batch.each(snapshots, lambda name: client.ask(changes[name], requests.Done)):
-        if not as_json:
+        if not wants_json():
             say(f"deleted snapshot {name}")
-    return {name: each for name, each in changes.items() if not _targets_snapshot(each)}
-
-
-def _targets_snapshot(request: requests.ChangeRequest) -> bool:
-    return isinstance(request, requests.DeleteSnapshot)
+    return {name: each for name, each in changes.items() if name not in snapshots}
 
 
 def _describe(client: Client, name: str, request: requests.ChangeRequest) -> str:
     """Validates the request, and returns a description of its target for the prompt."""
-    if _targets_snapshot(request):
+    if "@" in name:
         ask_snapshot(client, name)
         check_request(client, request)
         return name

@@ -16,7 +16,8 @@ from vastskyd.cli.commands.volume.changes import volume_here
 from vastskyd.cli.completion import snapshots_of_argument
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option, not_empty, option, yes_option
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.outcome import wants_json
+from vastskyd.cli.output.text import print_json, print_result, say
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError
@@ -38,9 +39,7 @@ _FORMATS = click.Choice(["stream", "raw", "qcow2", "vmdk"], case_sensitive=False
         help="Export an encrypted volume. The result is not encrypted.")  # fmt: skip
 @yes_option
 @json_option
-def export(
-    name: str, file: str, format_: str | None, since: str, decrypt: bool, yes: bool, as_json: bool
-) -> None:
+def export(name: str, file: str, format_: str | None, since: str, decrypt: bool, yes: bool) -> None:
     """Export a volume or snapshot as an image, to a block device, or as a stream.
 
     Run this as root on the volume's head. An image is sparse, and a volume's is taken from a
@@ -66,7 +65,7 @@ def export(
         raise click.UsageError("write VOLUME@SNAPSHOT, or choose an image format with --format")
     if image and since:
         raise click.UsageError("only a stream can be incremental: omit --since or --format")
-    if file == "-" and as_json:
+    if file == "-" and wants_json():
         raise click.UsageError("--json cannot be combined with -")
     if file == "-" and sys.stdout.isatty():
         raise click.UsageError("cannot write binary data to a terminal: use a FILE or a pipe")
@@ -83,7 +82,7 @@ def export(
                 hint="add --decrypt, and protect the result; backups hold ciphertext instead",
             )
         copy, size_bytes = exporter.export(client, name, since, file, image)
-    if as_json:
+    if wants_json():
         print_json(copy)
     elif file != "-":
         say(f"exported {name} to {file}: {format_size(size_bytes)}")
@@ -100,9 +99,8 @@ def export(
 @yes_option
 @json_option
 def import_(
-    name: str, file: str, format_: str | None, no_snapshot: bool, yes: bool, as_json: bool,
-    **settings: Any,
-) -> None:  # fmt: skip
+    name: str, file: str, format_: str | None, no_snapshot: bool, yes: bool, **settings: Any
+) -> None:
     """Import an image, a block device or a stream into a volume, overwriting its contents.
 
     Run this as root on the volume's head. The volume must be attached, not in use, and large
@@ -137,7 +135,5 @@ def import_(
             new = requests.CreateVolume(name=name, size_bytes=0, copies=0, **settings)
             importer.import_image(client, file, format_, new, confirmed=yes)
         view = ask_volume(client, name)
-    if as_json:
-        print_json(copy if format_ == "stream" else view, changed=True)
-    else:
-        say(f"imported {file} into volume {view.name}")
+    result = copy if format_ == "stream" else view
+    print_result(result, f"imported {file} into volume {view.name}", changed=True)

@@ -1,5 +1,6 @@
 """Defines the commands of `vastskyctl volume`."""
 
+from functools import partial
 from typing import Any
 
 import click
@@ -24,8 +25,8 @@ from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_job, start_jobs
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import (
+    Choice,
     RequestOptions,
-    choice,
     job_options,
     json_option,
     not_empty,
@@ -35,7 +36,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.output.load import Loads, ask_load, load_columns
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import confirm, format_time, has_screen, paint, print_json
+from vastskyd.cli.output.text import confirm, format_time, has_screen, paint
 from vastskyd.cli.output.volume import (
     copies_cell,
     health,
@@ -46,7 +47,7 @@ from vastskyd.cli.output.volume import (
     show_snapshot,
     show_volume,
 )
-from vastskyd.cli.output.watch import print_answer, watch_options
+from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.ids import NodeId
@@ -107,9 +108,9 @@ volume.commands = LazyCommands(
 @option("--detached", field=requests.ListVolumes.detached, is_flag=True)
 @option("--label", "labels", field=requests.ListVolumes.labels, multiple=True, metavar="LABEL")
 @option("--load", is_flag=True, help="Also measure IOPS, throughput and latency, for one second.")
-@option("--sort", field=requests.ShowLoad.sort, type=choice(requests.LoadOrder))
+@option("--sort", field=requests.ShowLoad.sort, type=Choice(requests.LoadOrder))
 @watch_options
-def list_(load: bool, sort: str | None, watch: bool, as_json: bool, **filters: Any) -> None:
+def list_(load: bool, sort: requests.LoadOrder | None, watch: bool, **filters: Any) -> None:
     """List volumes.
 
     \b
@@ -133,12 +134,12 @@ def list_(load: bool, sort: str | None, watch: bool, as_json: bool, **filters: A
         found = client.ask(requests.ListVolumes(**filters), views.VolumeList)
         if not (load or sort):
             return found
-        measured = ask_load(client, sort or "iops")
+        measured = ask_load(client, sort or requests.LoadOrder.IOPS)
         volumes = tuple(Loads(measured.volumes).sort(found.volumes)) if sort else found.volumes
         return views.VolumesWithLoad(volumes=volumes, load=measured)
 
     with connect() as client:
-        print_answer(ask, _show_list, as_json=as_json, watch=watch)
+        print_answer(ask, _show_list, watch=watch)
 
 
 def _show_list(found: views.VolumeList) -> None:
@@ -166,7 +167,7 @@ def _row(view: views.VolumeView, loads: Loads | None, further: int) -> tuple[str
 @volume.command()
 @any_name_argument
 @watch_options
-def show(name: str, watch: bool, as_json: bool) -> None:
+def show(name: str, watch: bool) -> None:
     """Show the details of a volume or snapshot.
 
     For a volume, this includes its space usage, segments, legs and snapshots. NAME may also be the
@@ -182,15 +183,11 @@ def show(name: str, watch: bool, as_json: bool) -> None:
     If a detached volume has lost a leg, the message names the head that is repairing it.
     """
     with connect() as client:
-        if "@" not in name:
-            print_answer(
-                lambda: ask_volume(client, name), show_volume, as_json=as_json, watch=watch
-            )
-            return
-        print_answer(
-            lambda: ask_snapshot(client, name), lambda found: show_snapshot(name, found),
-            as_json=as_json, watch=watch,
-        )  # fmt: skip
+        if "@" in name:
+            ask = partial(ask_snapshot, client, name)
+            print_answer(ask, partial(show_snapshot, name), watch=watch)
+        else:
+            print_answer(partial(ask_volume, client, name), show_volume, watch=watch)
 
 
 class WithSize(click.Command):
@@ -219,9 +216,9 @@ class WithSize(click.Command):
 @layout_options
 @option("--standby", field=requests.CreateVolume.standby, multiple=True, metavar="HEAD",
         shell_complete=standby_names)  # fmt: skip
-@option("--transport", field=requests.CreateVolume.transport, type=choice(Transport),
+@option("--transport", field=requests.CreateVolume.transport, type=Choice(Transport),
         default_text="the cluster's")  # fmt: skip
-@option("--cache", field=requests.CreateVolume.cache, type=choice(CacheMode),
+@option("--cache", field=requests.CreateVolume.cache, type=Choice(CacheMode),
         default_text="the cluster's")  # fmt: skip
 @option("--class", "disk_class", field=requests.CreateVolume.disk_class, default="",
         metavar="CLASS", default_text="any disk", shell_complete=class_names)  # fmt: skip
@@ -237,16 +234,7 @@ class WithSize(click.Command):
 @attach_option
 @job_options
 def create(
-    name: str,
-    size: int,
-    shape: Shape,
-    transport: str | None,
-    cache: str | None,
-    attach: str | None,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
-    **members: Any,
+    name: str, size: int, shape: Shape, attach: str | None, options: RequestOptions, **members: Any
 ) -> None:
     """Create a volume.
 
@@ -274,18 +262,11 @@ def create(
     A thin volume initially allocates an eighth of its size, at most 1 GiB. It may be larger than
     the disks; if they fill up, writes block.
     """
-    if attach and no_wait:
+    if attach and options.no_wait:
         raise click.UsageError("--attach cannot be combined with --no-wait")
-    request = requests.CreateVolume(
-        name=name,
-        size_bytes=size,
-        transport=Transport(transport) if transport else None,
-        cache=CacheMode(cache) if cache else None,
-        **members,
-        **shape,
-    )
+    request = requests.CreateVolume(name=name, size_bytes=size, **members, **shape)
     with connect() as client:
-        create_and_attach(client, request, attach, options, as_json=as_json, no_wait=no_wait)
+        create_and_attach(client, request, attach, options)
 
 
 @volume.command(cls=WithSize)
@@ -294,7 +275,7 @@ def create(
 @option("--class", "disk_class", field=requests.ExplainPlacement.disk_class, default="",
         metavar="CLASS", shell_complete=class_names)  # fmt: skip
 @json_option
-def explain(size: int, shape: Shape, disk_class: str, as_json: bool) -> None:
+def explain(size: int, shape: Shape, disk_class: str) -> None:
     """Show whether a volume of SIZE would fit, with the reason for each disk.
 
     \b
@@ -314,12 +295,7 @@ def explain(size: int, shape: Shape, disk_class: str, as_json: bool) -> None:
         legs=shape["legs"],
         disk_class=disk_class,
     )
-    with connect() as client:
-        found = client.ask(request, views.Placement)
-    if as_json:
-        print_json(found)
-    else:
-        show_placement(found)
+    print_query(request, show_placement)
 
 
 @volume.command()
@@ -328,15 +304,7 @@ def explain(size: int, shape: Shape, disk_class: str, as_json: bool) -> None:
 @option("--force", field=requests.AttachVolume.force, is_flag=True)
 @option("--also", field=requests.AttachVolume.also, is_flag=True)
 @job_options
-def attach(
-    name: str,
-    head: str | None,
-    force: bool,
-    also: bool,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def attach(name: str, head: str | None, force: bool, also: bool, options: RequestOptions) -> None:
     """Attach a volume as the block device /dev/vastsky/NAME.
 
     The volume is attached to this host, or to HEAD. If it is attached to another head, detach it
@@ -368,7 +336,7 @@ def attach(
         else:
             where = NodeId(head) if head else this_head(client)
             request = requests.AttachVolume(volume=name, head=where, force=force, also=also)
-        start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+        start_job(client, request, options)
 
 
 @volume.command()
@@ -376,9 +344,7 @@ def attach(
 @click.argument("head", required=False, default="", shell_complete=head_names)
 @yes_option
 @job_options
-def failover(
-    name: str, head: str, yes: bool, options: RequestOptions, no_wait: bool, as_json: bool
-) -> None:
+def failover(name: str, head: str, yes: bool, options: RequestOptions) -> None:
     """Force a volume over to HEAD, or to its first standby head that is online.
 
     The current head is fenced: programs that use the volume there get I/O errors, and
@@ -391,11 +357,11 @@ def failover(
 
     With --json: Job.
     """
-    request = options.apply(requests.FailoverVolume(volume=name, head=head))
+    request = requests.FailoverVolume(volume=name, head=head)
     with connect() as client:
         if not (yes or options.dry_run):
             _confirm_fencing(client, request)
-        start_job(client, request, as_json=as_json, no_wait=no_wait)
+        start_job(client, request, options)
 
 
 def _confirm_fencing(client: Client, request: requests.FailoverVolume) -> None:
@@ -416,14 +382,7 @@ def _confirm_fencing(client: Client, request: requests.FailoverVolume) -> None:
     "--keep", field=requests.ScrubVolume.keep, default="", metavar="NODE", shell_complete=node_names
 )
 @job_options
-def scrub(
-    names: tuple[str, ...],
-    rewrite_parity: bool,
-    keep: str,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def scrub(names: tuple[str, ...], rewrite_parity: bool, keep: str, options: RequestOptions) -> None:
     """Verify the copies or the parity of attached volumes.
 
     The volumes stay online. With three or more copies, a mismatch is repaired if a majority agrees;
@@ -441,14 +400,12 @@ def scrub(
     Parity cannot tell which leg is wrong, so a parity mismatch is only reported. Verify the data
     first, because --rewrite-parity makes the parity match the data even if the data is wrong.
     """
-    changes = options.apply_each(
-        {
-            name: requests.ScrubVolume(volume=name, rewrite_parity=rewrite_parity, keep=keep)
-            for name in names
-        }
-    )
+    changes = {
+        name: requests.ScrubVolume(volume=name, rewrite_parity=rewrite_parity, keep=keep)
+        for name in names
+    }
     with connect() as client:
-        start_jobs(client, changes, as_json=as_json, no_wait=no_wait)
+        start_jobs(client, changes, options)
 
 
 @volume.command()
@@ -456,9 +413,7 @@ def scrub(
 @option("--from", "head", field=requests.DetachVolume.head, metavar="NODE", callback=not_empty,
         shell_complete=head_names)  # fmt: skip
 @job_options
-def detach(
-    names: tuple[str, ...], head: str | None, options: RequestOptions, no_wait: bool, as_json: bool
-) -> None:
+def detach(names: tuple[str, ...], head: str | None, options: RequestOptions) -> None:
     """Detach volumes or snapshots.
 
     A device that is mounted or otherwise in use is refused. For a share, or a volume that is served
@@ -472,9 +427,9 @@ def detach(
 
     With --json: Job; JobList for several names.
     """
-    changes = options.apply_each({name: _detach_request(name, head or "") for name in names})
+    changes = {name: _detach_request(name, head or "") for name in names}
     with connect() as client:
-        start_jobs(client, changes, as_json=as_json, no_wait=no_wait)
+        start_jobs(client, changes, options)
 
 
 def _detach_request(name: str, head: str) -> requests.ChangeRequest:

@@ -2,11 +2,11 @@
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import ask_volume
-from vastskyd.cli.completion import volume_names
+from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
-from vastskyd.cli.options import RequestOptions, job_options, not_empty, option, size_bytes
+from vastskyd.cli.options import RequestOptions, job_options, option, size_bytes
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import say
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.api import requests
@@ -26,20 +26,13 @@ def _size(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) ->
 
 
 @click.command()
-@click.argument("name", callback=not_empty, shell_complete=volume_names)
+@name_argument
 @click.argument("size", nargs=-1, callback=_size, metavar="[+]SIZE")
 @option("--fs", "with_fs", is_flag=True,
         help="Also grow the file system (ext4, xfs or btrfs), which must be mounted on this host."
         " Without SIZE, grow only the file system.")  # fmt: skip
 @job_options
-def grow(
-    name: str,
-    size: tuple[bool, int],
-    with_fs: bool,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def grow(name: str, size: tuple[bool, int], with_fs: bool, options: RequestOptions) -> None:
     """Grow a volume online.
 
     SIZE is the new size, or with + the amount to add. Volumes cannot shrink; asking for the current
@@ -55,9 +48,9 @@ def grow(
     With --json: Job.
     """
     added, asked_bytes = size
-    if not asked_bytes and (not with_fs or as_json or options.dry_run):
+    if not asked_bytes and (not with_fs or wants_json() or options.dry_run):
         raise click.UsageError("SIZE is missing, such as 200G or +50G")
-    if with_fs and no_wait:
+    if with_fs and options.no_wait:
         raise click.UsageError("--fs cannot be combined with --no-wait")
     if with_fs:
         from vastskyd.cli.commands.volume import file_system  # noqa: PLC0415 - slow to load
@@ -67,12 +60,12 @@ def grow(
     if asked_bytes:
         with connect() as client:
             total_bytes = asked_bytes + (ask_volume(client, name).size_bytes if added else 0)
-            request = options.apply(requests.GrowVolume(volume=name, size_bytes=total_bytes))
-            start_job(client, request, as_json=as_json, no_wait=no_wait)
+            request = requests.GrowVolume(volume=name, size_bytes=total_bytes)
+            start_job(client, request, options)
     if with_fs and not options.dry_run:
         is_served = mounted == mount_point(name)  # two resizes at once would fail
         if not is_served:
             file_system.grow(mounted)
-        if not as_json:
+        if not wants_json():
             outcome = "grows automatically" if is_served else "has grown"
             say(f"the file system on {mounted} {outcome}")

@@ -7,7 +7,7 @@ from typing import Final, TypedDict
 
 import click
 
-from vastskyd.cli.options import choice, option
+from vastskyd.cli.options import Choice, option
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import COPIES_MAX, Layout
@@ -52,7 +52,7 @@ def _ranges() -> str:
 
 def _complete_legs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     layout = ctx.params.get("layout")
-    numbers = (layout and LAYOUTS[Layout(layout)].legs) or _LEGS
+    numbers = (layout and LAYOUTS[layout].legs) or _LEGS
     return [word for word in (*map(str, numbers), _AUTO) if word.startswith(incomplete)]
 
 
@@ -84,14 +84,13 @@ def layout_options(command: Callable[..., None]) -> Callable[..., None]:
 
     @option("--copies", field=requests.CreateVolume.copies, type=click.IntRange(1, COPIES_MAX),
             metavar="N", default_text="the cluster's, or 1 with --layout linear")  # fmt: skip
-    @option("--layout", field=requests.CreateVolume.layout, type=choice(Layout), default="raid1",
+    @option("--layout", field=requests.CreateVolume.layout, type=Choice(Layout), default="raid1",
             show_default=True)  # fmt: skip
     @legs_option("the number of storage hosts")
     @wraps(command)
-    def with_shape(copies: int | None, layout: str, legs: Legs, **others: object) -> None:
-        chosen = Layout(layout)
-        check_count(chosen, copies, legs)
-        copies = copies or (0 if LAYOUTS[chosen].redundant else 1)
-        command(shape=Shape(layout=chosen, copies=copies, **legs), **others)
+    def with_shape(copies: int | None, layout: Layout, legs: Legs, **others: object) -> None:
+        check_count(layout, copies, legs)
+        copies = copies or (0 if LAYOUTS[layout].redundant else 1)
+        command(shape=Shape(layout=layout, copies=copies, **legs), **others)
 
     return with_shape

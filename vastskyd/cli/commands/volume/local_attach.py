@@ -9,14 +9,13 @@ from typing import TypeVar
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import ask_volume
-from vastskyd.cli.completion import volume_names
+from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
 from vastskyd.cli.connect import Client, connect
-from vastskyd.cli.job_wait import ask_job, job_error
-from vastskyd.cli.options import duration_s, json_option, not_empty, option
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.job_wait import ask_job, check_job
+from vastskyd.cli.options import duration_s, json_option, option
+from vastskyd.cli.output.text import print_result
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import AttachmentState, VolumeState
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
@@ -26,8 +25,6 @@ T = TypeVar("T")
 POLL_S = 0.5
 # States in which the volume can be mounted. If it is stalled, reads may block.
 _USABLE = ("active", "degraded", "rebuilding")
-
-name_argument = click.argument("name", callback=not_empty, shell_complete=volume_names)
 
 
 def _timeout_option(default: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
@@ -41,7 +38,7 @@ def _timeout_option(default: str) -> Callable[[Callable[..., None]], Callable[..
 @name_argument
 @_timeout_option("75s")
 @json_option
-def take(name: str, within_s: float, as_json: bool) -> None:
+def take(name: str, within_s: float) -> None:
     """Ensure that a volume is attached to this host, and wait for its device.
 
     Refused if the volume is attached to another host, even an unreachable one.
@@ -56,17 +53,14 @@ def take(name: str, within_s: float, as_json: bool) -> None:
     deadline_s = time.monotonic() + within_s
     with connect(within_s) as client:
         volume = _take(client, name, deadline_s)
-    if as_json:
-        print_json(volume, changed=False)
-    else:
-        say(f"volume {volume.name} is attached: {volume.device}")
+    print_result(volume, f"volume {volume.name} is attached: {volume.device}", changed=False)
 
 
 @click.command()
 @name_argument
 @_timeout_option("20s")
 @json_option
-def leave(name: str, within_s: float, as_json: bool) -> None:
+def leave(name: str, within_s: float) -> None:
     """Ensure that a volume is not attached to this host.
 
     Refused while the volume is in use. vastsky-attach@NAME.service runs this command when it stops.
@@ -80,10 +74,7 @@ def leave(name: str, within_s: float, as_json: bool) -> None:
     deadline_s = time.monotonic() + within_s
     with connect(within_s) as client:
         _leave(client, name, deadline_s)
-    if as_json:
-        print_json(requests.Done(), changed=False)
-    else:
-        say(f"volume {name} is not attached to this host")
+    print_result(requests.Done(), f"volume {name} is not attached to this host", changed=False)
 
 
 def _take(client: Client, name: str, deadline_s: float) -> views.LocalVolume:
@@ -166,9 +157,7 @@ def _refresh(client: Client, job: Job) -> Job | None:
         now = _ask_manager(lambda: ask_job(client, job.id))
     except NotFoundError:
         return None
-    if now.state is JobState.FAILED:
-        raise job_error(now)
-    return now
+    return check_job(now)
 
 
 def _view(client: Client, name: str) -> views.VolumeView:

@@ -15,7 +15,7 @@ from vastskyd.model.ids import NodeId
 @name_argument
 @click.argument("head", callback=not_empty, shell_complete=head_names)
 @job_options
-def move(name: str, head: str, options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def move(name: str, head: str, options: RequestOptions) -> None:
     """Make HEAD the head of a shared volume.
 
     The volume's users keep their devices. Their I/O waits during the move, and does not fail. No
@@ -32,4 +32,4 @@ def move(name: str, head: str, options: RequestOptions, no_wait: bool, as_json: 
     """
     request = requests.MoveVolume(volume=name, head=NodeId(head))
     with connect() as client:
-        start_job(client, options.apply(request), as_json=as_json, no_wait=no_wait)
+        start_job(client, request, options)

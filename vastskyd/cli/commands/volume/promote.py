@@ -18,13 +18,7 @@ from vastskyd.model.errors import ConflictError
 @option("--if-standby", is_flag=True, help="Skip volumes that are not standby volumes.")
 @job_options
 def promote(
-    names: tuple[str, ...],
-    force: bool,
-    no_update: bool,
-    if_standby: bool,
-    options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
+    names: tuple[str, ...], force: bool, no_update: bool, if_standby: bool, options: RequestOptions
 ) -> None:
     """Turn standby volumes into ordinary volumes.
 
@@ -49,4 +43,4 @@ def promote(
         }
         if not left:
             raise excused(ConflictError(f"no standby volume among {', '.join(names)}"))
-        start_jobs(client, left, as_json=as_json, no_wait=no_wait, always_list=len(changes) > 1)
+        start_jobs(client, left, options, always_list=len(changes) > 1)

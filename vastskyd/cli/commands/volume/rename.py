@@ -6,10 +6,9 @@ from contextlib import suppress
 
 import click
 
-from vastskyd.cli.commands.volume.arguments import ask_volume
-from vastskyd.cli.completion import volume_names
+from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
 from vastskyd.cli.connect import connect
-from vastskyd.cli.job_wait import change_settings
+from vastskyd.cli.job_wait import change_now
 from vastskyd.cli.options import RequestOptions, change_options, not_empty
 from vastskyd.cli.output.text import say
 from vastskyd.cli.simulation import is_simulated
@@ -22,10 +21,10 @@ _PAUSE_S = 0.05
 
 
 @click.command()
-@click.argument("name", callback=not_empty, shell_complete=volume_names)
+@name_argument
 @click.argument("new", callback=not_empty)
 @change_options
-def rename(name: str, new: str, options: RequestOptions, as_json: bool) -> None:
+def rename(name: str, new: str, options: RequestOptions) -> None:
     """Rename a volume online.
 
     The device becomes /dev/vastsky/NEW, so update /etc/fstab and other references to the old name.
@@ -37,13 +36,11 @@ def rename(name: str, new: str, options: RequestOptions, as_json: bool) -> None:
 
     With --json: VolumeView.
     """
-    request = options.apply(requests.RenameVolume(volume=name, name=new))
+    request = requests.RenameVolume(volume=name, name=new)
     was_here = not is_simulated() and os.path.exists(volume_device(name))
     with connect() as client:
-        change_settings(
-            client, {"name": request}, f"renamed volume {name} to {new}", as_json=as_json,
-            view=lambda: ask_volume(client, new),
-        )  # fmt: skip
+        text = f"renamed volume {name} to {new}"
+        change_now(client, request, options, text, view=lambda: ask_volume(client, new))
         with suppress(VastskyError):  # the volume is renamed all the same
             if not options.dry_run and any(b.every_s for b in ask_volume(client, new).backups):
                 say(

@@ -15,7 +15,7 @@ from vastskyd.model.api import requests
 @name_argument
 @click.argument("new", callback=not_empty, shell_complete=volume_names)
 @change_options
-def replace(name: str, new: str, options: RequestOptions, as_json: bool) -> None:
+def replace(name: str, new: str, options: RequestOptions) -> None:
     """Put the volume NEW, such as a restored backup, in a volume's place.
 
     NEW takes over the name, settings, services, schedules and backups, and standby volumes follow
@@ -28,11 +28,9 @@ def replace(name: str, new: str, options: RequestOptions, as_json: bool) -> None
 
     With --json: VolumeView.
     """
-    request = options.apply(requests.ReplaceVolume(volume=name, replacement=new))
+    request = requests.ReplaceVolume(volume=name, replacement=new)
     with connect() as client:
         old = ask_volume(client, name)
         text = f"volume {new} is now {old.name}; the former one remains as replaced-{old.id}"
-        change_now(
-            client, request, text, as_json=as_json, view=lambda: ask_volume(client, old.name)
-        )
+        change_now(client, request, options, text, view=lambda: ask_volume(client, old.name))
     announce_new_id(old)

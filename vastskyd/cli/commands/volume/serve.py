@@ -5,10 +5,12 @@ from typing import Any
 
 import click
 
-from vastskyd.cli.completion import unit_names, volume_names
+from vastskyd.cli.commands.volume.arguments import name_argument
+from vastskyd.cli.completion import unit_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, print_accepted
-from vastskyd.cli.options import RequestOptions, change_options, not_empty, option
+from vastskyd.cli.options import RequestOptions, change_options, option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import print_json, print_properties, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import ServiceState
@@ -19,7 +21,7 @@ _PAUSE_S = 0.25
 
 
 @click.command()
-@click.argument("name", callback=not_empty, shell_complete=volume_names)
+@name_argument
 @option("--initiator", "initiators", field=requests.ServeVolume.initiators, multiple=True,
         metavar="IQN")  # fmt: skip
 @option("--address", field=requests.ServeVolume.address, metavar="ADDRESS/BITS")
@@ -40,10 +42,8 @@ def serve(
     address: str | None,
     no_address: bool,
     mount: bool,
-    no_wait: bool,
     stop: bool,
     options: RequestOptions,
-    as_json: bool,
     **of_mount: Any,
 ) -> None:
     """Export a volume over iSCSI, or run services on its file system.
@@ -79,14 +79,14 @@ def serve(
     }
     with connect() as client:
         if stop:
-            request = options.apply(requests.StopServing(volume=name))
-            change_now(client, request, f"volume {name} is no longer served", as_json=as_json)
+            request = requests.StopServing(volume=name)
+            change_now(client, request, options, f"volume {name} is no longer served")
         elif mount:
             mounting = requests.ServeMount(volume=name, **addressing, **of_mount)
-            _mount(client, options.apply(mounting), wait=not no_wait, as_json=as_json)
+            _mount(client, options.apply(mounting), wait=not options.no_wait)
         else:
             export = requests.ServeVolume(volume=name, initiators=initiators, **addressing)
-            _export(client, options.apply(export), as_json=as_json)
+            _export(client, options.apply(export))
 
 
 def _check_mount_options(mount: bool, initiators: tuple[str, ...], values: dict[str, Any]) -> None:
@@ -99,11 +99,11 @@ def _check_mount_options(mount: bool, initiators: tuple[str, ...], values: dict[
             raise click.UsageError(f"{parameter.opts[0]} requires --mount")
 
 
-def _export(client: Client, request: requests.ServeVolume, *, as_json: bool) -> None:
+def _export(client: Client, request: requests.ServeVolume) -> None:
     found = client.ask(request, views.ServedAt)
     if request.dry_run:
-        print_accepted(as_json=as_json)
-    elif as_json:
+        print_accepted()
+    elif wants_json():
         print_json(found)
     else:
         print_properties(
@@ -116,10 +116,10 @@ def _export(client: Client, request: requests.ServeVolume, *, as_json: bool) -> 
         )
 
 
-def _mount(client: Client, request: requests.ServeMount, *, wait: bool, as_json: bool) -> None:
+def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
     client.ask(request, requests.Done)
     if request.dry_run:
-        print_accepted(as_json=as_json)
+        print_accepted()
         return
     deadline_s = time.monotonic() + START_WAIT_S
     view, service = _service(client, request.volume)
@@ -130,9 +130,9 @@ def _mount(client: Client, request: requests.ServeMount, *, wait: bool, as_json:
         if wait:
             _check_started(view, service)
     finally:
-        if as_json:
+        if wants_json():
             print_json(service)
-    if not as_json:
+    if not wants_json():
         say(_outcome(view, service))
 
 

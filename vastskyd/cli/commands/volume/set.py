@@ -11,8 +11,8 @@ from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, name_
 from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
 from vastskyd.cli.completion import class_names, standby_names
 from vastskyd.cli.connect import Client, connect
-from vastskyd.cli.job_wait import change_settings, send_settings, start_job
-from vastskyd.cli.options import DURATION, RequestOptions, choice, job_options, not_empty, option
+from vastskyd.cli.job_wait import change_now, change_settings, send_settings, start_job
+from vastskyd.cli.options import DURATION, Choice, RequestOptions, job_options, not_empty, option
 from vastskyd.cli.validation import validate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
@@ -27,7 +27,7 @@ _UNKNOWN = ("the running vastskyd does not understand", "there is no request", "
 @name_argument
 @option("--copies", field=requests.SetCopies.copies, type=click.IntRange(1, COPIES_MAX),
         metavar="N")  # fmt: skip
-@option("--layout", field=requests.SetLayout.layout, type=choice(Layout))
+@option("--layout", field=requests.SetLayout.layout, type=Choice(Layout))
 @legs_option("unchanged, or the number of storage hosts")
 @option("--class", "disk_class", field=requests.SetVolumeClass.disk_class, metavar="CLASS",
         callback=not_empty, shell_complete=class_names)  # fmt: skip
@@ -36,8 +36,8 @@ _UNKNOWN = ("the running vastskyd does not understand", "there is no request", "
 @option("--standby", field=requests.SetStandby.heads, multiple=True, metavar="HEAD",
         shell_complete=standby_names)  # fmt: skip
 @option("--no-standby", is_flag=True, help="Remove all standby heads, disabling failover.")
-@option("--transport", field=requests.SetVolumeTransport.transport, type=choice(Transport))
-@option("--cache", field=requests.SetVolumeCache.cache, type=choice(CacheMode))
+@option("--transport", field=requests.SetVolumeTransport.transport, type=Choice(Transport))
+@option("--cache", field=requests.SetVolumeCache.cache, type=Choice(CacheMode))
 @option("--label", "add_labels", field=requests.SetLabels.add, multiple=True, metavar="LABEL")
 @option("--remove-label", "remove_labels", field=requests.SetLabels.remove, multiple=True,
         metavar="LABEL")  # fmt: skip
@@ -51,13 +51,11 @@ _UNKNOWN = ("the running vastskyd does not understand", "there is no request", "
 @job_options
 def set_(
     name: str,
-    layout: str | None,
+    layout: Layout | None,
     legs: Legs,
     every_s: float | None,
     keep: int | None,
     options: RequestOptions,
-    no_wait: bool,
-    as_json: bool,
     **settings: Any,
 ) -> None:
     """Change a volume's redundancy, placement, standby heads, labels or other settings.
@@ -102,12 +100,12 @@ def set_(
     request = _request(name, bool(reshaped), scheduled, **legs, **settings)
     with connect() as client:
         if reshaped:
-            chosen = Layout(layout) if layout else ask_volume(client, name).layout
+            chosen = layout or ask_volume(client, name).layout
             check_count(chosen, request.copies, legs)
             request = replace(request, layout=chosen)
         if scheduled:
             request = _with_schedule(client, request, every_s, keep)
-        _send(client, request, options, no_wait=no_wait, as_json=as_json)
+        _send(client, request, options)
 
 
 def _request(name: str, reshaped: bool, scheduled: bool, **given: Any) -> requests.SetVolume:
@@ -143,36 +141,26 @@ def _with_schedule(
     return replace(request, snapshot_every_s=every_s, snapshot_keep=keep)
 
 
-def _send(
-    client: Client,
-    request: requests.SetVolume,
-    options: RequestOptions,
-    *,
-    no_wait: bool,
-    as_json: bool,
-) -> None:
+def _send(client: Client, request: requests.SetVolume, options: RequestOptions) -> None:
     """Sends one request. Only an older release gets one for each setting, with the job last."""
     name, parts = request.volume, options.apply_each(request.parts())
     whole = options.apply(request) if len(parts) > 1 else next(iter(parts.values()))
     job = parts.pop("copies", None) or parts.pop("class", None)
-    change = partial(
-        change_settings, client, text=f"set {name}: done", as_json=as_json,
-        view=lambda: ask_volume(client, name),
-    )  # fmt: skip
+    text, view = f"set {name}: done", partial(ask_volume, client, name)
     try:
         if job is None:
-            return change({"": whole})
-        return start_job(client, whole, as_json=as_json, no_wait=no_wait)
+            return change_now(client, whole, options, text, view=view)
+        return start_job(client, whole, options)
     except (InvalidError, FailedError) as error:
         if not error.message.startswith(_UNKNOWN):
             raise
     dependent = _check_combination(client, request)
     if job is None:
-        return change(parts, dependent=dependent)
+        return change_settings(client, parts, options, text, view=view, dependent=dependent)
     if not job.dry_run:
         validate(client, job)
     send_settings(client, parts, dependent)
-    return start_job(client, job, as_json=as_json, no_wait=no_wait)
+    return start_job(client, job, options)
 
 
 def _check_combination(client: Client, request: requests.SetVolume) -> tuple[str, ...]:

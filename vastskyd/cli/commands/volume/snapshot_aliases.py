@@ -37,7 +37,7 @@ def _names(ctx: click.Context, param: click.Parameter, value: tuple[str, ...]) -
 @click.argument("names", nargs=-1, required=True, callback=_names, shell_complete=volume_names,
                 metavar="VOLUME [SNAPSHOT] | VOLUME@SNAPSHOT...")  # fmt: skip
 @job_options
-def snapshot(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_json: bool) -> None:
+def snapshot(names: tuple[str, ...], options: RequestOptions) -> None:
     """Create a snapshot, like `snapshot create`.
 
     Unlike there, two plain words are a volume and a snapshot name, not two volumes.
@@ -50,7 +50,7 @@ def snapshot(names: tuple[str, ...], options: RequestOptions, no_wait: bool, as_
     """
     with connect() as client:
         try:
-            commands.create_all(client, names, options, no_wait=no_wait, as_json=as_json)
+            commands.create_all(client, names, options)
         except NotFoundError as error:  # only now: a volume may really be named "list"
             hint = _subcommand_hint(names[0]) if len(names) == 1 else ""
             raise NotFoundError(error.message, hint=hint or error.hint) from None
