@@ -51,6 +51,7 @@ from vastskyd.node import bootstrap
 from vastskyd.peers.limits import WireLimits
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S
 from vastskyd.storage import enrolled_disks
+from vastskyd.transports.nbd import qmp_commands
 
 PAGE = (Path(__file__).resolve().parents[1] / "docs/reference/limits.md").read_text()
 TIMES = Config().timeouts
@@ -80,6 +81,7 @@ EXPECTED = {
     "overhead per disk": format_size(AREA_START_BYTES),
     "concurrent moves for placement": str(balance._MOVES_MAX),
     "extents per disk": str(EXTENTS_MAX),
+    "legs per head and storage host": f"{qmp_commands._CONNECTIONS_MAX:,}",
     "nodes": f"{WireLimits().sessions:,}",
     "managers": "1, 3 or 5",
     "snapshots per volume": str(SNAPSHOTS_MAX),
