@@ -253,9 +253,7 @@ def run(operation: Operation, disturb: Callable[[SimCluster, Operation], Awaitab
 
 
 @pytest.mark.default_cases(
-    "first-snapshot-and-delete-outage",
-    "snapshot-and-delete-stale-without-partner",
-    "compact-stale-midway-alone",
+    "first-snapshot-and-delete-outage", "snapshot-and-delete-stale-without-partner"
 )
 @pytest.mark.parametrize("disturbance", DISTURBANCES)
 @pytest.mark.parametrize("operation", OPERATIONS)
