@@ -253,7 +253,9 @@ def run(operation: Operation, disturb: Callable[[SimCluster, Operation], Awaitab
 
 
 @pytest.mark.default_cases(
-    "first-snapshot-and-delete-outage", "snapshot-and-delete-stale-without-partner"
+    "first-snapshot-and-delete-outage",
+    "snapshot-and-delete-stale-without-partner",
+    "compact-stale-midway-alone",
 )
 @pytest.mark.parametrize("disturbance", DISTURBANCES)
 @pytest.mark.parametrize("operation", OPERATIONS)

@@ -71,7 +71,6 @@ async def assert_status_matches_list(cluster: SimCluster) -> None:
     assert sorted(known) == sorted(latest.items())
 
 
-@pytest.mark.default_cases("renamed", "deleted")
 @pytest.mark.parametrize("history", HISTORIES)
 @simulated()
 async def test_listed_backups_are_verified_and_shown(cluster: SimCluster, history: str) -> None:
@@ -126,7 +125,6 @@ async def test_verification_of_a_former_name_waits_for_its_repository(cluster: S
     assert "queued" in (await shown(cluster, job)).message
 
 
-@pytest.mark.default_cases("schedule")
 @pytest.mark.parametrize(
     "remedy",
     [BACK_UP, requests.SetBackupSchedule(volume="w", every_s=DAY_S, keep_last=1)],

@@ -80,7 +80,6 @@ async def test_clone_of_a_snapshot_has_its_contents(cluster: SimCluster) -> None
     await at_the_end(cluster, v=HEAD, w=OTHER)
 
 
-@pytest.mark.default_cases("h1-2")
 @pytest.mark.parametrize("after_s", long_except([0.3, 1, 2, 3, 5, 8, 12], 2))
 @pytest.mark.parametrize("struck", [HEAD, OTHER])
 @simulated(lambda: made(73))

@@ -110,7 +110,6 @@ async def _after_deleting_the_clone(cluster: SimCluster, job: Job) -> None:
     await cluster.ask(requests.DeleteVolume(volume="w"), by=cluster.manager)
 
 
-@pytest.mark.default_cases("_while_the_job_is_stored")
 @pytest.mark.parametrize(
     "moment", [_after_the_job, _while_the_job_is_stored, _after_deleting_the_clone]
 )

@@ -233,7 +233,6 @@ async def test_repairs_are_limited_per_head_and_use_all_heads(cluster: SimCluste
 # --- heads, managers and records that go --------------------------------------------------------
 
 
-@pytest.mark.default_cases("True")
 @pytest.mark.parametrize("returns", [True, False])
 @simulated(spread)
 async def test_head_that_dies_during_a_repair_is_replaced(
@@ -297,7 +296,6 @@ async def test_head_that_cannot_reach_the_legs_is_replaced(cluster: SimCluster) 
     await holds_everything(cluster)
 
 
-@pytest.mark.default_cases("True")
 @pytest.mark.parametrize("exposed_again", [False, True])
 @simulated(spread)
 async def test_records_lost_during_a_repair(cluster: SimCluster, exposed_again: bool) -> None:

@@ -53,7 +53,6 @@ async def _while_mended(cluster: SimCluster, when: str) -> str:
 WHENS = ("begun", "filling", "leaving")
 
 
-@pytest.mark.default_cases("other-filling")
 @pytest.mark.parametrize("when", long_except(WHENS, "filling"))
 @pytest.mark.parametrize("same", [True, False], ids=["same", "other"])
 @simulated(spread)
@@ -102,7 +101,6 @@ async def test_attach_does_not_wait_for_a_stuck_repair_head(cluster: SimCluster)
     await holds_everything(cluster)
 
 
-@pytest.mark.default_cases("cancel")
 @pytest.mark.parametrize("how", ["cancel", "detach"])
 @simulated(spread)
 async def test_repair_continues_after_a_withdrawn_attach(cluster: SimCluster, how: str) -> None:

@@ -423,7 +423,6 @@ async def test_database_rebuild_keeps_keys_and_headers(cluster: SimCluster) -> N
         await cluster.checker.read_all(HEAD, name)
 
 
-@pytest.mark.default_cases("True")
 @pytest.mark.parametrize("thin", [False, True])
 @simulated()
 async def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(

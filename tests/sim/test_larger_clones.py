@@ -129,7 +129,6 @@ def test_growth_waits_for_the_copy_of_a_clone(options: dict[str, object]) -> Non
     simulate(body, 3 if "layout" in options else 2)
 
 
-@pytest.mark.default_cases("delete", "cancel")
 @pytest.mark.parametrize("end", ["cancel", "delete", "no-space"])
 def test_queued_growth_can_fail(end: str) -> None:
     async def body(cluster: SimCluster) -> None:

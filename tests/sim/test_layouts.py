@@ -40,7 +40,6 @@ async def change(cluster: SimCluster, after: tuple[Layout, int]) -> None:
     assert {len(segment.legs) for segment in volume.segments} == {copies}
 
 
-@pytest.mark.default_cases("before0-after0-apart")
 @pytest.mark.parametrize("shape", long_except([APART, TOGETHER], APART), ids=["apart", "together"])
 @pytest.mark.parametrize(("before", "after"), long_except(CHANGES, CHANGES[0], CHANGES[4]))
 def test_a_volume_in_use_gets_another_layout(
@@ -63,7 +62,6 @@ def test_a_volume_in_use_gets_another_layout(
     simulate(body, lambda: made_of(before[0], 31, shape))
 
 
-@pytest.mark.default_cases("before2-after2")
 @pytest.mark.parametrize(("before", "after"), long_except(CHANGES, CHANGES[1], CHANGES[2]))
 def test_a_detached_volume_gets_another_layout(
     before: tuple[Layout, int], after: tuple[Layout, int]
@@ -128,7 +126,6 @@ async def test_more_copies_convert_a_linear_volume(cluster: SimCluster) -> None:
     await at_the_end(cluster)
 
 
-@pytest.mark.default_cases("0.4-old")
 @pytest.mark.parametrize("which", ["old", "new"])
 @pytest.mark.parametrize("after_s", long_except([0.1, 0.4, 0.8], 0.4))
 @simulated(lambda: SimCluster(36, TOGETHER))

@@ -94,7 +94,6 @@ async def test_only_manager_is_told_which_writes_will_block(cluster: SimCluster)
     cluster.power_on("n1")
 
 
-@pytest.mark.default_cases("attached", "never attached")
 @pytest.mark.parametrize("use", ["attached", "detached", "never attached", "reduced from two"])
 @simulated(lambda: SimCluster(5, APART))
 async def test_empty_moves_single_copies(cluster: SimCluster, use: str) -> None:
@@ -129,7 +128,6 @@ async def test_empty_does_not_blame_space_if_a_volume_needs_every_host(cluster: 
     assert "delete volumes" not in message
 
 
-@pytest.mark.default_cases("True")
 @pytest.mark.parametrize("force", [False, True])
 @simulated(lambda: SimCluster(6, APART))
 async def test_empty_waits_and_names_a_single_copy_that_fits_nowhere(

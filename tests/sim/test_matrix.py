@@ -266,20 +266,6 @@ CASES = {
 }
 
 
-@pytest.mark.default_cases(
-    "network: one of two",
-    "storage: power cut",
-    "storage: reboots",
-    "storage: export server killed",
-    "disk: pulled",
-    "disk: slow",
-    "disk: returns with old data",
-    "disk: a foreign one in its place",
-    "network: the head does not see the host",
-    "network: flaps",
-    "manager: disk full while a host dies",
-    "two: storage hosts, of two copies",
-)
 @pytest.mark.parametrize("name", CASES)
 def test_fault(name: str) -> None:
     case = CASES[name]

@@ -61,10 +61,6 @@ def test_random_faults_converge_without_data_loss(
     storm.run(seed)
 
 
-@pytest.mark.default_cases(
-    "test_a_leg_is_in_the_set_once_it_has_everything",
-    "test_a_fenced_head_that_reaches_one_leg_acknowledges_nothing",
-)
 @pytest.mark.parametrize(
     "script",
     [

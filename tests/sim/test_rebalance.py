@@ -143,7 +143,9 @@ VICTIMS = ("source", "target", "other-leg", "manager", "head")
 CASES = [(k, v, how) for k in KINDS for v in VICTIMS for how in ("reboots", "is-lost")]
 
 
-@pytest.mark.default_cases("raid1-source-reboots", "write-back-other-leg-is-lost")
+@pytest.mark.default_cases(
+    "raid1-source-reboots", "raid5-target-is-lost", "write-back-other-leg-is-lost"
+)
 @pytest.mark.parametrize(
     ("kind", "victim", "how"),
     long_except(

@@ -82,7 +82,7 @@ def _hand_over(plan: _AtStep, kind: str) -> None:
     run(body, reboot_s=20.0)
 
 
-@pytest.mark.default_cases("thin-old-power-cut-one")
+@pytest.mark.default_cases("thin-old-power-cut-one", "thin-new-fail-one", "thin-user-crash-one")
 @sweep
 @pytest.mark.parametrize("fault", [FaultKind.CRASH, FaultKind.POWER_CUT, FaultKind.FAIL])
 @pytest.mark.parametrize("host", ["h1", "h2", "h3", "m"], ids=["old", "new", "user", "manager"])

@@ -150,7 +150,6 @@ async def outgrow(cluster: SimCluster) -> Job:
     return job
 
 
-@pytest.mark.default_cases("attaching")
 @pytest.mark.parametrize("meanwhile", ["nothing", "attaching", "database lost"])
 def test_clone_that_its_source_outgrew_is_extended(meanwhile: str, caplog) -> None:
     async def body(cluster: SimCluster) -> None:

@@ -1,6 +1,8 @@
-"""The list of the second stage's tests."""
+"""The lists of the slow and the slowest tests."""
 
-from tools.slow_tests import ROOT, SLOW_TESTS, slow_tests
+import pytest
+
+from tools.slow_tests import ROOT, SLOW_TESTS, SLOWEST_TESTS, slow_tests
 
 
 def test_each_file_keeps_its_fastest_test_in_the_first_stage():
@@ -8,6 +10,7 @@ def test_each_file_keeps_its_fastest_test_in_the_first_stage():
     assert slow_tests(seconds) == ["a.py::x", "b.py::z[1]"]
 
 
-def test_listed_tests_exist():
-    listed = {tuple(t.partition("[")[0].split("::")) for t in SLOW_TESTS.read_text().splitlines()}
+@pytest.mark.parametrize("file", [SLOW_TESTS, SLOWEST_TESTS], ids=["slow", "slowest"])
+def test_listed_tests_exist(file):
+    listed = {tuple(t.partition("[")[0].split("::")) for t in file.read_text().splitlines()}
     assert [each for each in listed if each[1] not in (ROOT / each[0]).read_text()] == []
