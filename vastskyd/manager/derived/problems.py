@@ -192,7 +192,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         yield problem("node-off", message, severity=Severity.INFO)
     elif not node_status.online and (node_status.seen or away_s > UNREACHABLE_NOTICE_S):
         message, hint = _describe_absence(context, node, node_status)
-        yield problem("node-unreachable", f" {message}", hint)
+        found = problem("node-unreachable", f" {message}", hint)
+        yield msgspec.structs.replace(found, reached_by=node_status.reached_by or "")
     elif node_status.online and node_status.report is not None:
         for each in node_status.report.problems:
             yield problem("node-fails", f": {each}")

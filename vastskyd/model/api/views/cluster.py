@@ -23,7 +23,7 @@ class SubjectType(StrEnum):
 class Problem(Record):
     """A current problem that an administrator should know about."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"rebuild_start_s": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"rebuild_start_s": 2, "reached_by": 4}
 
     kind: str
     """The kind of problem, as a fixed identifier; vastskyd(8) lists them."""
@@ -43,6 +43,8 @@ class Problem(Record):
     """How many volumes lack legs because of this problem alone. They are not listed."""
     rebuild_start_s: PointInTime = 0.0
     """For an unreachable node: when its legs start, or started, to be rebuilt; else 0."""
+    reached_by: str | None = None
+    """For an unreachable node: a host that still reaches it, or empty. Absent before 0.6.0."""
 
 
 class NodeStates(Record):
