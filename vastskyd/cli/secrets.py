@@ -7,14 +7,11 @@ import codecs
 import sys
 import unicodedata
 from collections.abc import Callable
-from typing import Any, TypeVar
 
 import click
 
-from vastskyd.cli.options import not_empty, option
+from vastskyd.cli.options import F, not_empty, option
 from vastskyd.model.errors import DeniedError, InvalidError, NotFoundError
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024  # a bundle of all public CA certificates has about 200 KiB

@@ -59,28 +59,25 @@ MANAGER_METHODS = (
 VOLUME_METHODS = (
     Method(
         "UpdateStandby", requests.UpdateStandby, "Updates the standby volume to the latest backup.",
-        Action.BACK_UP, target=("volume",), raises=(BusyError, ConflictError, NotFoundError),
+        Action.BACK_UP, raises=(BusyError, ConflictError, NotFoundError),
     ),
     Method(
         "Promote", requests.PromoteVolume, "Turns the standby volume into an ordinary volume.",
-        Action.CREATE_VOLUME, target=("volume",), raises=(ConflictError, NotFoundError),
+        Action.CREATE_VOLUME, raises=(ConflictError, NotFoundError),
     ),
     Method(
         "Replace", requests.ReplaceVolume,
         "Puts another volume in this one's place. This one remains as replaced-ID.",
-        Action.CHANGE_VOLUME, target=("volume",),
-        raises=(BusyError, ConflictError, ExistsError, NotFoundError),
+        Action.CHANGE_VOLUME, raises=(BusyError, ConflictError, ExistsError, NotFoundError),
     ),
     Method(
         "Backup", requests.CreateBackup,
         "Backs up the volume, which may be in use or detached.",
-        Action.BACK_UP, target=("volume",),
-        raises=(BusyError, ConflictError, NoSpaceError, NotFoundError),
+        Action.BACK_UP, raises=(BusyError, ConflictError, NoSpaceError, NotFoundError),
     ),
     Method(
         "SetBackupSchedule", requests.SetBackupSchedule,
         "Sets the interval and retention of the volume's backups to one target.",
-        Action.BACK_UP, target=("volume",),
-        raises=(ConflictError, NotFoundError),
+        Action.BACK_UP, raises=(ConflictError, NotFoundError),
     ),
 )  # fmt: skip

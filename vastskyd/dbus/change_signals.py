@@ -7,6 +7,7 @@ from collections.abc import Callable
 from vastskyd.dbus.backend import Cluster
 from vastskyd.dbus.errors import ProtocolError
 from vastskyd.model.api import requests
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -42,9 +43,7 @@ class ChangeSignals:
 
     async def close(self) -> None:
         task, self._task = self._task, None
-        if task is not None:
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
+        await cancel_all(task)
 
     async def _run(self) -> None:
         known = await self._next(0, wait_s=0.0)

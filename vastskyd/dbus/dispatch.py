@@ -5,6 +5,7 @@ callers and refuses calls without an interface name.
 """
 
 import logging
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -36,22 +37,15 @@ _PEER = "org.freedesktop.DBus.Peer"
 Reply = tuple[str, list[Any]]  # signature and body
 
 
+@dataclass(eq=False)
 class Service:
     """Turns each call into its reply. The caller of `reply` receives and sends the messages."""
 
-    def __init__(
-        self,
-        cluster: Cluster,
-        exported: ExportedObjects,
-        jobs: JobTracker,
-        changes: ChangeSignals,
-        authorizer: Authorizer,
-    ) -> None:
-        self._cluster = cluster
-        self._exported = exported
-        self._jobs = jobs
-        self._changes = changes
-        self._authorizer = authorizer
+    cluster: Cluster
+    exported: ExportedObjects
+    jobs: JobTracker
+    changes: ChangeSignals
+    authorizer: Authorizer
 
     async def reply(self, call: Message) -> Message:
         """Returns the answer or error. Raises nothing, and hides the details of internal errors."""
@@ -82,7 +76,7 @@ class Service:
             return await self._answer_properties(ours, ref, call)
         elif interface == _OBJECT_MANAGER and ref is None and call.member == "GetManagedObjects":
             _check_signature(call, "")
-            return "a{oa{sa{sv}}}", [self._exported.managed()]
+            return "a{oa{sa{sv}}}", [self.exported.managed()]
         elif interface == ours.name and (method := ours.method(call.member)) is not None:
             return await self._answer_method(method, ref, call)
         raise ProtocolError("UnknownMethod", f"{call.path} has no method {interface}.{call.member}")
@@ -91,30 +85,30 @@ class Service:
 
     def _check_parent(self, path: str) -> None:
         """Raises UnknownObject unless there are objects below the path."""
-        if parent_xml(path, self._exported.paths()) is None:
+        if parent_xml(path, self.exported.paths()) is None:
             raise _no_object(path)
 
     async def _introspect(self, path: str, ref: ObjectRef | None) -> str:
         if path == ROOT:
             return root_xml()
         if ref is None:
-            xml = parent_xml(path, self._exported.paths())
+            xml = parent_xml(path, self.exported.paths())
             if xml is None:
                 raise _no_object(path)
             return xml
-        announced = self._exported.get(ref) is not None
+        announced = self.exported.get(ref) is not None
         await self._record(ref)  # raises an error if the object does not exist
         return object_xml(ref, announced=announced)
 
     async def _record(self, ref: ObjectRef) -> Record:
         """Returns the object's record. Asks the manager if this host does not export the object."""
-        exported = self._exported.get(ref)
+        exported = self.exported.get(ref)
         if exported is not None:
             return exported
         request = show_request(ref)
         if request is None:
             raise _no_object(ref.path)
-        answer = await self._cluster.forward(request)
+        answer = await self.cluster.forward(request)
         (found,) = getattr(answer, next(iter(members(type(answer)))))
         if not isinstance(found, OF_KIND[ref.kind].record):
             raise FailedError(f"the manager returned another kind of object for {ref.path}")
@@ -125,21 +119,21 @@ class Service:
     async def _answer_method(self, method: Method, ref: ObjectRef | None, call: Message) -> Reply:
         _check_signature(call, method.in_signature)
         name = "" if ref is None else ref.name
-        if ref is not None and ref.kind is Kind.ATTACHMENT and self._exported.get(ref) is None:
+        if ref is not None and ref.kind is Kind.ATTACHMENT and self.exported.get(ref) is None:
             raise _no_object(ref.path)
         request = method.parse(call.body, name).request
         if method.action is not None:
             request = await self._authorize(method, ref, call)
-        attachment = self._exported.get(ref) if ref and ref.kind is Kind.ATTACHMENT else None
+        attachment = self.exported.get(ref) if ref and ref.kind is Kind.ATTACHMENT else None
         if isinstance(attachment, views.LocalVolume) and attachment.shared:
-            request = msgspec.structs.replace(request, head=self._cluster.local().node)
+            request = msgspec.structs.replace(request, head=self.cluster.local().node)
         answer = await self._submit(request, call.sender or "")
         if isinstance(answer, requests.JobStarted) and answer.job.id:
-            self._jobs.track(answer.job)
+            self.jobs.track(answer.job)
         if not getattr(answer, "changed", True):  # the signatures of replies cannot be extended
-            self._exported.send_to_caller(call, "Unchanged")
+            self.exported.send_to_caller(call, "Unchanged")
         for warning in getattr(answer, "warnings", ()):
-            self._exported.send_to_caller(call, "Warning", warning)
+            self.exported.send_to_caller(call, "Warning", warning)
         return method.out_signature, method.answer_body(answer)
 
     async def _authorize(self, method: Method, ref: ObjectRef | None, call: Message) -> Record:
@@ -150,14 +144,14 @@ class Service:
         """
         caller = call.sender or ""
         parsed = method.parse(call.body, "" if ref is None else ref.name)
-        uid = await self._authorizer.uid(caller)
-        if not self._authorizer.trusts(uid):
+        uid = await self.authorizer.uid(caller)
+        if not self.authorizer.trusts(uid):
             object_id, details = await self._resolve(method, ref, parsed.request)
             parsed = method.parse(call.body, object_id)
             may_ask = bool(call.flags & MessageFlag.ALLOW_INTERACTIVE_AUTHORIZATION)
             details["method"] = method.name
             for action in method.actions_for(parsed.request):
-                await self._authorizer.authorize(
+                await self.authorizer.authorize(
                     caller, uid, action, details, interactive=may_ask and not parsed.silent
                 )
         log.info("%s of %s by uid %d", method.name, call.path, uid)
@@ -186,29 +180,29 @@ class Service:
 
     def _user(self, uid: int) -> str:
         name = f"uid {uid}" if uid else "root"
-        return f"{name} on {self._cluster.local().node}"
+        return f"{name} on {self.cluster.local().node}"
 
     async def _submit(self, request: Record, caller: str) -> Record:
         match request:
             case requests.Subscribe():
-                self._changes.subscribe(caller)
+                self.changes.subscribe(caller)
                 return requests.Done()
             case requests.Unsubscribe():
-                self._changes.unsubscribe(caller)
+                self.changes.unsubscribe(caller)
                 return requests.Done()
             case requests.ShowLocal():
-                return self._cluster.local()
+                return self.cluster.local()
             case requests.ListChanges():
-                return await self._cluster.list_changes(request)
+                return await self.cluster.list_changes(request)
             case requests.LoadKey():
-                return await self._cluster.load_key(request)
+                return await self.cluster.load_key(request)
             case requests.ShowJob():
-                return await self._jobs.show(request)
+                return await self.jobs.show(request)
             case requests.InitCluster():
-                return await self._cluster.init(request)
+                return await self.cluster.init(request)
             case requests.JoinCluster():
-                return await self._cluster.join(request)
-        return await self._cluster.forward(request)
+                return await self.cluster.join(request)
+        return await self.cluster.forward(request)
 
     # --- properties ---------------------------------------------------------------------
 
@@ -225,7 +219,7 @@ class Service:
             raise ProtocolError("UnknownInterface", f"{call.path} has no interface {interface}")
         values: dict[str, Variant] = {}
         if interface in ("", ours.name):
-            record = self._cluster.local() if ref is None else await self._record(ref)
+            record = self.cluster.local() if ref is None else await self._record(ref)
             values = ours.values(record)
         if call.member == "GetAll":
             return "a{sv}", [values]

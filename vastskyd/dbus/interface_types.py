@@ -7,7 +7,7 @@ because vastskyd itself sets it.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any
 
@@ -223,6 +223,11 @@ class Method:
                 f"the answer to {self.name} cannot be parsed: {error.message}",
                 hint="if vastskyd was upgraded, restart it: `systemctl restart vastskyd`",
             ) from None
+
+
+def on_object(target: str, *methods: Method) -> tuple[Method, ...]:
+    """Returns the methods for an object whose name is their requests' member `target`."""
+    return tuple(replace(each, target=each.target or (target,)) for each in methods)
 
 
 def _path(record: Record | None) -> str:

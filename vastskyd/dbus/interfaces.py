@@ -4,7 +4,7 @@ The service, introspection, signals, vastskyctl and the manual page all use thes
 """
 
 from vastskyd.dbus import backup_methods, share_methods, store_methods
-from vastskyd.dbus.interface_types import Interface, Method, Property, Signal
+from vastskyd.dbus.interface_types import Interface, Method, Property, Signal, on_object
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef
 from vastskyd.dbus.polkit_actions import Action
 from vastskyd.model.api import requests, views
@@ -248,42 +248,39 @@ MANAGER = Interface(
 
 NODE = Interface(
     "Node", "A host of the cluster.", views.NodeView,
-    methods=(
+    methods=on_object(
+        "node",
         Method(
             "Remove", requests.RemoveNode,
             "Removes a node that has no disks and no attached volumes. A node that has been"
             " unreachable for 30 s is removed with everything on it. Refused if the node has the"
             " only copy of a volume.",
-            Action.MANAGE_NODES, target=("node",),
-            raises=(ConflictError, NotFoundError),
+            Action.MANAGE_NODES, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "Maintain", requests.MaintainNode,
             "Puts the node into maintenance: its volumes move to standby heads, and its legs are"
             " not rebuilt elsewhere. The job completes when it is safe to shut the node down."
             " Refused if it holds the only copy of a volume, unless force is set.",
-            Action.MANAGE_NODES, target=("node",),
-            raises=(ConflictError, NotFoundError),
+            Action.MANAGE_NODES, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "Replace", requests.ReplaceNode, "Moves everything off the node, and removes it.",
-            Action.MANAGE_NODES, target=("node",), raises=(BusyError, ConflictError, NotFoundError),
+            Action.MANAGE_NODES, raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "Configure", requests.SetNode, "Changes the node's rack or roles.",
-            Action.MANAGE_NODES, target=("node",), raises=(ConflictError, NotFoundError),
+            Action.MANAGE_NODES, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "Resume", requests.ResumeNode, "Ends the node's maintenance.",
-            Action.MANAGE_NODES, target=("node",),
-            raises=(NotFoundError,),
+            Action.MANAGE_NODES, raises=(NotFoundError,),
         ),
         Method(
             "Fail", requests.FailNode,
             "Declares an unreachable node lost. Its volumes fail over to standby heads and its"
             " legs are rebuilt immediately. Refused if the node is reachable.",
-            Action.MANAGE_NODES, target=("node",),
-            raises=(ConflictError, NotFoundError),
+            Action.MANAGE_NODES, raises=(ConflictError, NotFoundError),
         ),
     ),
     properties=(
@@ -309,7 +306,8 @@ NODE = Interface(
 
 DISK = Interface(
     "Disk", "A disk of a storage host, enrolled or not.", views.DiskView,
-    methods=(
+    methods=on_object(
+        "disk",
         Method(
             "Enrol", requests.EnrolDisk,
             "Adds the disk to the cluster. The object's path has to contain NODE:PATH. Refused if"
@@ -322,20 +320,17 @@ DISK = Interface(
             "Retire", requests.RetireDisk,
             "Moves the disk's data to other disks and removes the disk from the cluster. A lost"
             " disk is removed at once. Refused if a lost disk has the only copy of a volume.",
-            Action.MANAGE_DISKS, target=("disk",),
-            raises=(BusyError, NotFoundError),
+            Action.MANAGE_DISKS, raises=(BusyError, NotFoundError),
         ),
         Method(
             "Fail", requests.FailDisk,
             "Marks the disk as failing, or clears the mark. The disk stays in use until its data"
             " has been moved to other disks.",
-            Action.MANAGE_DISKS, target=("disk",),
-            raises=(ConflictError, NotFoundError),
+            Action.MANAGE_DISKS, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "SetClass", requests.SetDiskClass, "Changes the disk's class. No data is moved.",
-            Action.MANAGE_DISKS, target=("disk",),
-            raises=(ConflictError, NotFoundError),
+            Action.MANAGE_DISKS, raises=(ConflictError, NotFoundError),
         ),
     ),
     properties=(
@@ -361,135 +356,118 @@ DISK = Interface(
 
 VOLUME = Interface(
     "Volume", "A volume of the cluster.", views.VolumeView,
-    methods=(
+    methods=on_object(
+        "volume",
         Method(
             "Attach", requests.AttachVolume,
             "Attaches the volume to a head, where it gets a device. If it is attached to an"
             " unreachable head, that head is fenced first.",
-            Action.ATTACH_VOLUME, destroys=("force",), target=("volume",),
+            Action.ATTACH_VOLUME, destroys=("force",),
             raises=(BusyError, ConflictError, NotFoundError, UnreachableError),
         ),
         Method(
             "Detach", requests.DetachVolume,
             "Detaches the volume from its head, unless it is in use there.",
-            Action.ATTACH_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.ATTACH_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "Failover", requests.FailoverVolume,
             "Fences the volume's head and attaches the volume to another head at once.",
-            Action.FAILOVER_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError, UnreachableError),
+            Action.FAILOVER_VOLUME, raises=(ConflictError, NotFoundError, UnreachableError),
         ),
         Method(
             "Move", requests.MoveVolume,
             "Moves the head of a shared volume. Its users keep their devices.",
-            Action.ATTACH_VOLUME, target=("volume",),
+            Action.ATTACH_VOLUME,
             raises=(BusyError, ConflictError, NotFoundError, UnreachableError),
         ),
         Method(
             "Configure", requests.SetVolume,
             "Changes several settings at once, or none if one is refused. The job is that of"
             " SetCopies, SetLayout or SetClass; without such a change it is done at once.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(BusyError, ConflictError, NoSpaceError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(BusyError, ConflictError, NoSpaceError, NotFoundError),
         ),
         Method(
             "SetShared", requests.SetShared,
             "Makes a detached volume shared, or exclusive again.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(BusyError, ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "SetProtected", requests.SetProtected, "Sets or clears the protection from deletion.",
-            Action.CHANGE_VOLUME, target=("volume",), raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "SetStandby", requests.SetStandby,
             "Sets the volume's standby heads. An empty list disables failover.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "Rename", requests.RenameVolume,
             "Renames the volume online. Object paths that contain the name change too.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, ExistsError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, ExistsError, NotFoundError),
         ),
         Method(
             "Grow", requests.GrowVolume,
             "Grows the volume online. A file system on it must be resized separately. A repeated"
             " call succeeds, or returns the running job. A clone grows once it has been copied.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NoSpaceError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NoSpaceError, NotFoundError),
         ),
         Method(
             "SetLabels", requests.SetLabels,
             "Removes labels of the volume, and then adds or replaces labels.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "SetForGuest", requests.SetForGuest,
             "Sets whether the detached volume is the disk of a virtual machine.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(BusyError, ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "SetCopies", requests.SetCopies,
             "Changes the number of copies online. The job completes when all copies are in sync.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NoSpaceError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NoSpaceError, NotFoundError),
         ),
         Method(
             "SetLayout", requests.SetLayout,
             "Converts the volume to another layout or number of legs online, segment by segment.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NoSpaceError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NoSpaceError, NotFoundError),
         ),
         Method(
             "SetClass", requests.SetVolumeClass,
             "Changes the volume's class. The job completes when all legs are on disks of that"
             " class.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NoSpaceError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NoSpaceError, NotFoundError),
         ),
         Method(
             "SetLocalCopy", requests.SetLocalCopy,
             "Sets whether the volume keeps a copy on its head.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "SetTransport", requests.SetVolumeTransport,
             "Changes the volume's transport. An attached volume switches one leg at a time.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "SetCache", requests.SetVolumeCache,
             "Changes the volume's cache mode online.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "Serve", requests.ServeVolume,
             "Exports the volume over iSCSI to machines outside the cluster. Calling it again"
             " changes the export and keeps the CHAP credentials.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "ServeMount", requests.ServeMount,
             "Mounts the volume on its head, with services and an address that follow it.",
-            Action.CHANGE_VOLUME, destroys=("mkfs",), target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, destroys=("mkfs",), raises=(ConflictError, NotFoundError),
         ),
         Method(
             "StopServing", requests.StopServing,
             "Stops the iSCSI export, or the services and the mount, disconnecting any clients.",
-            Action.CHANGE_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.CHANGE_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         *share_methods.VOLUME_METHODS,
         *backup_methods.VOLUME_METHODS,
@@ -497,79 +475,71 @@ VOLUME = Interface(
             "Scrub", requests.ScrubVolume,
             "Verifies the copies or the parity of the attached volume. Copies that differ are"
             " repaired by majority.",
-            Action.CHANGE_VOLUME, destroys=("keep",), target=("volume",),
+            Action.CHANGE_VOLUME, destroys=("keep",),
             raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "Snapshot", requests.CreateSnapshot,
             "Creates a snapshot of the volume, which may be in use.",
-            Action.CHANGE_VOLUME, target=("volume",), arguments=("name",),
+            Action.CHANGE_VOLUME, arguments=("name",),
             raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
         Method(
             "Compact", requests.CompactVolume,
             "Returns the unused space of a detached volume without snapshots. The volume gets a new"
             " id, which is the job's subject, and can be attached once ClonePending is false.",
-            Action.CHANGE_VOLUME, target=("volume",),
+            Action.CHANGE_VOLUME,
             raises=(BusyError, ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
         Method(
             "Clone", requests.CloneVolume,
             "Clones the volume or one of its snapshots. The clone is usable on any head once its"
             " property ClonePending is false. The job completes when its data has been copied.",
-            Action.CREATE_VOLUME, target=("volume",),
-            raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
+            Action.CREATE_VOLUME, raises=(ConflictError, ExistsError, NoSpaceError, NotFoundError),
         ),
         Method(
             "SetSnapshotSchedule", requests.SetSnapshotSchedule,
             "Sets the interval and retention of scheduled snapshots.",
-            Action.CHANGE_VOLUME, target=("volume",), arguments=("every_s", "keep"),
+            Action.CHANGE_VOLUME, arguments=("every_s", "keep"),
             raises=(ConflictError, NotFoundError),
         ),
         Method(
             "AttachSnapshot", requests.AttachSnapshot,
             "Attaches a snapshot read-only on the volume's head.",
-            Action.ATTACH_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.ATTACH_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "DetachSnapshot", requests.DetachSnapshot,
             "Detaches a snapshot, unless its device is in use.",
-            Action.ATTACH_VOLUME, target=("volume",),
-            raises=(ConflictError, NotFoundError),
+            Action.ATTACH_VOLUME, raises=(ConflictError, NotFoundError),
         ),
         Method(
             "ListChanges", requests.ListChanges,
             "Returns a page of the ranges in which a snapshot differs from an earlier one. Must be"
             " called on the volume's head. While a long comparison runs, pages are empty but have a"
             " next page.",
-            target=("volume",),
             raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "GetStatistics", ShowStatistics,
             "Returns the I/O counters and space usage of the attached volume, read from its head.",
-            target=("volume",),
             raises=(ConflictError, NotFoundError, UnreachableError),
         ),
         Method(
             "Rollback", requests.RollBackVolume,
             "Rolls the detached volume back to a snapshot. Its current contents are saved as a new"
             " snapshot.",
-            Action.DESTROY_DATA, target=("volume",),
-            raises=(BusyError, ConflictError, NotFoundError),
+            Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "DeleteSnapshot", requests.DeleteSnapshot,
             "Deletes a snapshot, which must be detached.",
-            Action.DESTROY_DATA, target=("volume",),
-            raises=(BusyError, ConflictError, NotFoundError),
+            Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
             "Delete", requests.DeleteVolume,
             "Deletes the volume with its data and its snapshots. The volume must be detached.",
-            Action.DESTROY_DATA, target=("volume",),
-            raises=(BusyError, ConflictError, NotFoundError),
+            Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),
         ),
     ),
     properties=(
@@ -625,11 +595,12 @@ VOLUME = Interface(
 
 ATTACHMENT = Interface(
     "Attachment", "A volume that is attached to this host.", views.LocalVolume,
-    methods=(
+    methods=on_object(
+        "volume",
         Method(
             "Detach", requests.DetachVolume,
             "Detaches the volume from this host, unless it is in use.",
-            Action.ATTACH_VOLUME, target=("volume",), options=("dry_run", "idempotency_key"),
+            Action.ATTACH_VOLUME, options=("dry_run", "idempotency_key"),
             raises=(ConflictError, NotFoundError),
         ),
     ),
@@ -665,18 +636,18 @@ def _object_paths(job: Job) -> list[str]:
 
 JOB = Interface(
     "Job", "A long-running operation.", Job,
-    methods=(
+    methods=on_object(
+        "job",
         Method(
             "Wait", requests.ShowJob,
             "Returns the job's record when the job has ended, when it differs from seen, or after"
             " wait_s seconds.",
-            target=("job",), arguments=("wait_s",), options=("seen",), returns_one=True,
+            arguments=("wait_s",), options=("seen",), returns_one=True,
             raises=(NotFoundError,),
         ),
         Method(
             "Cancel", requests.CancelJob, "Cancels the job, if its operation allows that.",
-            Action.CANCEL_JOB, target=("job",),
-            raises=(ConflictError, NotFoundError),
+            Action.CANCEL_JOB, raises=(ConflictError, NotFoundError),
         ),
     ),
     properties=(

@@ -11,6 +11,7 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import JobId
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -90,10 +91,7 @@ class JobTracker:
         return views.JobList(jobs=(job,))
 
     async def close(self) -> None:
-        tasks = list(self._tasks.values())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*self._tasks.values())
 
     async def _follow(self, job: Job) -> None:
         """Updates the exported job until it has ended, and removes it after KEPT_S."""

@@ -28,6 +28,7 @@ from vastskyd.dbus.message_bus import (
 from vastskyd.dbus.object_paths import BUS_NAME
 from vastskyd.dbus.object_sync import ObjectSync
 from vastskyd.model.errors import ConflictError, UnreachableError, VastskyError
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -69,10 +70,7 @@ class DbusServer:
 
         The bus sends an error to the callers of cancelled calls.
         """
-        tasks = [*self._calls] if self._syncing is None else [*self._calls, self._syncing]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*self._calls, self._syncing)
         await self._jobs.close()
         await self._changes.close()
         if self._bus.connected:

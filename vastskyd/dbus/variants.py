@@ -75,10 +75,6 @@ def _without_none(kind: inspect.Type) -> inspect.Type:
     return kind
 
 
-def _may_be_none(kind: inspect.Type) -> bool:
-    return isinstance(kind, inspect.UnionType) and kind.includes_none
-
-
 def signature(kind: inspect.Type, name: str = "") -> str:
     """Returns the D-Bus signature of a member with this declared type and name."""
     kind = _without_none(kind)
@@ -180,7 +176,7 @@ def _members_in(record: type[Record], values: dict[str, Any], strict: bool) -> d
     for name, member in known.items():
         if name in values:
             answer[member.name] = _value_in(member.type, values[name], name, strict)
-        elif member.required and (strict or not _may_be_none(member.type)):
+        elif member.required and (strict or _without_none(member.type) is member.type):
             raise InvalidError(f"{record.__name__} lacks {name}")
         elif member.required:
             answer[member.name] = None

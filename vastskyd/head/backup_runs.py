@@ -19,6 +19,7 @@ from vastskyd.model.state.backup_state import (
 )
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.host import Clock
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.thin_pools import ThinPools
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
@@ -62,10 +63,7 @@ class BackupRuns:
 
     async def stop(self) -> None:
         """Stops the background tasks. Runs continue."""
-        tasks = [*self._starting.values(), *self._removing.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*self._starting.values(), *self._removing.values())
 
     def rest_s(self, most_s: float) -> float:
         return most_s if self._is_idle else min(most_s, _TICK_S)

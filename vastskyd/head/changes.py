@@ -12,6 +12,7 @@ from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
 from vastskyd.model.state.desired_state import VolumeSpec
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.thin_pools import ThinPools
 
 # Each comparison is a long kernel call, and any user may request one.
@@ -57,9 +58,7 @@ class Changes:
         self._outdated: set[_Question] = set()
 
     async def stop(self) -> None:
-        for task in self._asked.values():
-            task.cancel()
-        await asyncio.gather(*self._asked.values(), return_exceptions=True)
+        await cancel_all(*self._asked.values())
 
     async def page(
         self, pool: PoolName, current: int, view: VolumeView, request: ListChanges

@@ -23,6 +23,7 @@ from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.host import ALL_DEVICES, Clock
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.transport import Initiator
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
@@ -106,10 +107,7 @@ class Connections:
         return frozenset(self._lost)
 
     async def stop(self) -> None:
-        tasks = [attempt.task for attempt in self._attempts.values()] + [*self._probes.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*(each.task for each in self._attempts.values()), *self._probes.values())
 
     def forget(self, keys: Iterable[_LegKey]) -> None:
         for key in keys:

@@ -164,15 +164,42 @@ class LegMonitor:
         `lost_caches` are the connections whose unflushed writes may be lost, `made` has the
         latest connection of each extent and epoch, and `silent` hosts answer on no network."""
         self._made = made
+        alone, last = _legs(desired, _is_only_copy), _last_of_their_set(desired, observed)
+        unassembled = _legs(desired, partial(_is_unassembled, observed))
+        self._with_parity = _legs(desired, _has_parity)
+        self._in_maintenance = _legs(desired, lambda _, __, leg: leg.in_maintenance) - alone - last
+        found = self._examine(observed, now_s, lost_caches, alone, last, unassembled)
+        failures = dict(found.failures)
+        dispensable = list(_dispensable(desired, observed, silent))
+        self._silent = {leg.extent for leg in dispensable if leg.node in silent}
+        for wanted in (leg for leg in dispensable if leg.departing):
+            failures.setdefault(wanted.extent, LegFailure(False, "its host is shutting down"))
+        self._compare(desired, observed, unassembled, now_s)
+        for key, watched in self._watched.items():
+            if why := self._overdue(key, watched, silent, now_s):
+                failures.setdefault(key[0], LegFailure(False, why))
+        segments = (segment for spec in desired.volumes for segment in spec.active_segments())
+        for extent in (leg.extent for each in segments for leg in each.all_legs() if leg.condemned):
+            was_lost = extent in failures and failures[extent].cache_lost
+            failures[extent] = LegFailure(True, "its disk is lost", was_lost)
+        self._remember(observed, last | unassembled, now_s)
+        return Watching(failures, found.cut, found.revive)
+
+    def _examine(
+        self,
+        observed: ObservedDevices,
+        now_s: float,
+        lost_caches: frozenset[PathName],
+        alone: Container[ExtentId],
+        last: Container[ExtentId],
+        unassembled: Container[ExtentId],
+    ) -> Watching:
+        """Updates each leg's history, and returns the decisions that follow from its own paths."""
         paths = {kernel_name(path.device): path for path in observed.paths}
         self._watched = {}
         failures: dict[ExtentId, LegFailure] = {}
         cut: list[str] = []
         revive: list[LegName] = []
-        alone, last = _legs(desired, _is_only_copy), _last_of_their_set(desired, observed)
-        unassembled = _legs(desired, partial(_is_unassembled, observed))
-        self._with_parity = _legs(desired, _has_parity)
-        self._in_maintenance = _legs(desired, lambda _, __, leg: leg.in_maintenance) - alone - last
         for extent, leg in observed.legs.items():
             watched = self._history.get(leg.name.dm_uuid()) or _Watched()
             self._watched[extent, leg.name.epoch] = watched
@@ -191,19 +218,6 @@ class LegMonitor:
             _follow_refusals(watched, leg, observed, now_s)
             if failure := _failure(watched, leg, observed, is_last=extent in last):
                 failures[extent] = failure
-        dispensable = list(_dispensable(desired, observed, silent))
-        self._silent = {leg.extent for leg in dispensable if leg.node in silent}
-        for wanted in (leg for leg in dispensable if leg.departing):
-            failures.setdefault(wanted.extent, LegFailure(False, "its host is shutting down"))
-        self._compare(desired, observed, unassembled, now_s)
-        for key, watched in self._watched.items():
-            if why := self._overdue(key, watched, silent, now_s):
-                failures.setdefault(key[0], LegFailure(False, why))
-        segments = (segment for spec in desired.volumes for segment in spec.active_segments())
-        for extent in (leg.extent for each in segments for leg in each.all_legs() if leg.condemned):
-            was_lost = extent in failures and failures[extent].cache_lost
-            failures[extent] = LegFailure(True, "its disk is lost", was_lost)
-        self._remember(observed, last | unassembled, now_s)
         return Watching(failures, tuple(cut), tuple(revive))
 
     def _remember(

@@ -36,6 +36,7 @@ from vastskyd.model.device_names import UseName
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -68,10 +69,7 @@ class HeadShutdown:
         except TimeoutError:
             log.error("some volumes could not be removed; the shutdown continues")
         finally:
-            tasks = (*self._busy.values(), *self._stops.values())
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_all(*self._busy.values(), *self._stops.values())
 
     async def _stop_serving(self) -> None:
         """Begins to stop the served volumes. An unmount may wait until queued I/O has failed."""

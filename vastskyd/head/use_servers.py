@@ -21,6 +21,7 @@ from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import VolumeStatus
 from vastskyd.model.state.use_state import UserSpec
 from vastskyd.ports.host import Clock
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.use_servers import UseExport, UseServers
 
@@ -57,10 +58,7 @@ class UseExports:
 
     async def stop(self) -> None:
         """Stops the background tasks. The servers keep running."""
-        tasks = (*self._starts.values(), *self._stops.values())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*self._starts.values(), *self._stops.values())
 
     async def adopt(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
         """Finds the servers of an earlier vastskyd, once this host has a shared volume."""

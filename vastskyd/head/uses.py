@@ -30,6 +30,7 @@ from vastskyd.model.state.desired_state import Endpoint, HeadDesiredState
 from vastskyd.model.state.use_state import UseCondition, UseSpec, UseStatus
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -84,10 +85,7 @@ class Uses:
 
     async def stop(self) -> None:
         """Stops the background tasks. The devices stay."""
-        tasks = [task for work in self._work.values() for task in work.tasks()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*(task for work in self._work.values() for task in work.tasks()))
 
     @property
     def busy(self) -> bool:

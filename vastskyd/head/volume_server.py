@@ -24,6 +24,7 @@ from vastskyd.model.state.reported_state import (
     VolumeStatus,
 )
 from vastskyd.ports.host import ALL_DEVICES, Clock
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume, VolumeTarget
 
@@ -70,9 +71,7 @@ class VolumeServer:
 
     async def stop(self) -> None:
         """Stops the background tasks. Served volumes stay served."""
-        if self._listing is not None:
-            self._listing.cancel()
-            await asyncio.gather(self._listing, return_exceptions=True)
+        await cancel_all(self._listing)
         await asyncio.gather(*(each.close() for each in self._services.values()))
 
     # --- goals --------------------------------------------------------------------------

@@ -13,6 +13,7 @@ from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.reported_state import ServiceReport
 from vastskyd.ports.host import Clock
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus, VolumeTarget
 
@@ -153,9 +154,7 @@ class VolumeServices:
 
     async def close(self) -> None:
         """Stops the task. The volume stays served."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_all(self._task)
 
     async def _run(self, cancelled: asyncio.Task[None] | None) -> None:
         if cancelled is not None:

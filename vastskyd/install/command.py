@@ -6,6 +6,7 @@ import re
 import shlex
 import sys
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from vastskyd.config.system_paths import ROOT, is_systemd_running
@@ -51,29 +52,22 @@ def _say(line: str) -> None:
     sys.stdout.write(f"{line}\n")
 
 
+@dataclass(eq=False)
 class Installer:
     """Changes the system below `root`. All checks precede the first change, and an interrupted
     run can be repeated. `run` returns a command's output or raises DeviceError."""
 
-    def __init__(
-        self,
-        root: Path,
-        run: Callable[[Sequence[str]], str],
-        environment: Callable[[], Environment],
-        *,
-        dry_run: bool = False,
-    ) -> None:
-        self._root = root
-        self._run = run
-        self._environment = environment
-        self._dry_run = dry_run
+    root: Path
+    run: Callable[[Sequence[str]], str]
+    environment: Callable[[], Environment]
+    dry_run: bool = False
 
     def install(self) -> None:
         self._check_system()
-        environment = self._environment()
-        check(environment, self._root)
-        wanted = files.render(environment, self._root)
-        own = set(filter(files.is_own, files.present(self._root)))
+        environment = self.environment()
+        check(environment, self.root)
+        wanted = files.render(environment, self.root)
+        own = set(filter(files.is_own, files.present(self.root)))
         if foreign := [str(path) for path in wanted if os.path.lexists(path) and path not in own]:
             raise ConflictError(
                 f"edited, or not installed by this command: {', '.join(foreign)}",
@@ -84,7 +78,7 @@ class Installer:
                 files.write(path, content)
         for path in sorted(own - wanted.keys()):
             self._unlink(path)
-        if is_systemd_running(self._root):
+        if is_systemd_running(self.root):
             self._activate()
         else:
             _say("warning: systemd is not running; the files take effect at the next boot")
@@ -92,16 +86,16 @@ class Installer:
 
     def remove(self) -> None:
         """Keeps the configuration, the state directory and the system users."""
-        present = files.present(self._root)
+        present = files.present(self.root)
         own = list(filter(files.is_own, present))
         if not own:
             _say("nothing to remove: no files of --install-system-files were found")
             return
-        is_live = is_systemd_running(self._root)
+        is_live = is_systemd_running(self.root)
         has_package = self._has_package()
         if is_live and not has_package:
-            self._run(("sh", str(self._environment().source / "packaging/refuse-removal")))
-        if not has_package and self._root / "usr/local" / _UNIT in present:
+            self.run(("sh", str(self.environment().source / "packaging/refuse-removal")))
+        if not has_package and self.root / "usr/local" / _UNIT in present:
             if is_live:
                 self._command("systemctl", "disable", "--now", "vastskyd.service")
             else:
@@ -117,7 +111,7 @@ class Installer:
             _say("next: `systemctl reenable vastskyd && systemctl restart vastskyd`")
 
     def _has_package(self) -> bool:
-        return (self._root / "usr" / _UNIT).exists() or (self._root / _UNIT).exists()
+        return (self.root / "usr" / _UNIT).exists() or (self.root / _UNIT).exists()
 
     def _check_system(self) -> None:
         if self._has_package():
@@ -125,8 +119,8 @@ class Installer:
                 "the vastskyd package is installed, and these files would override its own",
                 hint="use the package (`systemctl enable --now vastskyd`), or remove it first",
             )
-        if is_systemd_running(self._root):
-            version = re.match(r"systemd (\d+)", self._run(("systemctl", "--version")))
+        if is_systemd_running(self.root):
+            version = re.match(r"systemd (\d+)", self.run(("systemctl", "--version")))
             if version and int(version[1]) < _SYSTEMD_VERSION_MIN:
                 raise ConflictError(
                     f"the units need systemd {_SYSTEMD_VERSION_MIN} or later, not {version[1]}",
@@ -134,7 +128,7 @@ class Installer:
                 )
 
     def _activate(self) -> None:
-        local = self._root / "usr/local/lib"
+        local = self.root / "usr/local/lib"
         # udev resolves group names when it reads the rules, so the users come first.
         self._command("systemd-sysusers", str(local / "sysusers.d/vastskyd.conf"))
         self._command("systemd-tmpfiles", "--create", str(local / "tmpfiles.d/vastskyd.conf"))
@@ -146,9 +140,9 @@ class Installer:
     def _advise(self, environment: Environment, *, is_upgrade: bool) -> None:
         needs = needs_of(tuple(Role), networks=2, nbd=True, tls=True)
         programs = [*needs.programs, "thin_check"]
-        for problem in find_missing(Needs(needs.modules, programs), self._root):
+        for problem in find_missing(Needs(needs.modules, programs), self.root):
             _say(f"warning: {problem}")
-        if self._dry_run:
+        if self.dry_run:
             return
         if is_upgrade:
             _say("next: `systemctl enable vastskyd && systemctl restart vastskyd`")
@@ -169,7 +163,7 @@ class Installer:
 
     def _command(self, *argv: str) -> None:
         if self._step(f"run {shlex.join(argv)}"):
-            self._run(argv)
+            self.run(argv)
 
     def _unlink(self, path: Path) -> None:
         if self._step(f"remove {path}"):
@@ -177,5 +171,5 @@ class Installer:
 
     def _step(self, action: str) -> bool:
         """Prints the action, and returns whether to perform it."""
-        _say(f"would {action}" if self._dry_run else action)
-        return not self._dry_run
+        _say(f"would {action}" if self.dry_run else action)
+        return not self.dry_run

@@ -10,7 +10,6 @@ import os
 import pickle
 from collections.abc import Callable
 from dataclasses import dataclass
-from types import TracebackType
 from typing import Any, Protocol, Self, TypeVar
 
 from vastskyd.kernel.call_worker import FRAME_MAX_BYTES, HEADER, CallWorker
@@ -67,12 +66,7 @@ class CallClient:
         self._receiving = asyncio.create_task(self._receive(reader), name="kernel calls")
         return self
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         if self._receiving is not None:
             self._receiving.cancel()
         if self._writer is not None:

@@ -1,7 +1,5 @@
 """Records the leader, and lists the managers' addresses for the hosts."""
 
-import msgspec
-
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.identity import ManagerHost
@@ -17,7 +15,7 @@ def begin_generation(context: PlanningContext, node: NodeId) -> int:
     context.records.put(Generation(number=number))
     for cluster in list(context.records.cluster.values()):
         if cluster.managers and cluster.manager != node:
-            context.records.put(msgspec.structs.replace(cluster, manager=node))
+            context.records.update(cluster, manager=node)
             message = f"{node} is now the leader, replacing {cluster.manager}"
             context.event(Severity.WARNING, "manager-changed", node, message)
     return number

@@ -12,6 +12,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -56,10 +57,7 @@ class Probes:
         self._pings: dict[NodeId, asyncio.Task[None]] = {}
 
     async def stop(self) -> None:
-        tasks = [*self._probes.values(), *self._pings.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*self._probes.values(), *self._pings.values())
 
     def is_probing(self, node: NodeId) -> bool:
         running = self._probes.get(node)

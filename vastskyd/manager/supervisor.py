@@ -37,6 +37,7 @@ from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.shared_records import SharedRecords
 from vastskyd.ports.store import DatabaseFile, Store
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.watchdog import Watchdog
 
 log = logging.getLogger(__name__)
@@ -273,9 +274,7 @@ class ManagerSupervisor:
             if running.done() and (store := running.result()) is not None:
                 self._replace_current(self._make_manager(store))
         finally:
-            for task in (running, *others, reopening):
-                task.cancel()
-            await asyncio.gather(running, *others, reopening, return_exceptions=True)
+            await cancel_all(running, *others, reopening)
             self._ended.set()
 
     async def _lead(self) -> None:

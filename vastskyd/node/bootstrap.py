@@ -217,24 +217,28 @@ def init_cluster(
         key=public_key_digest(key.key.public_key()),
         host=host,
     )
-    identity = Identity(
-        cluster=cluster.id,
-        cluster_name=name,
-        node=node,
-        roles=roles,
-        addresses=addresses,
-        port=config.port,
-        rack=member.rack,
-        manager=node,
-        manager_addresses=addresses,
-        manager_port=config.port,
-    )
+    identity = _first_identity(cluster, member)
     if not request.dry_run:
         remove_database(database(config))  # left by a failed attempt
         _create_ca(config, cluster.id, member, key, credentials, clock.now_s())
         _write_records(database(config), cluster, member)
         identities.save(config.state_path, identity)
     return identity
+
+
+def _first_identity(cluster: Cluster, member: Node) -> Identity:
+    return Identity(
+        cluster=cluster.id,
+        cluster_name=cluster.name,
+        node=member.id,
+        roles=member.roles,
+        addresses=member.addresses,
+        port=member.port,
+        rack=member.rack,
+        manager=member.id,
+        manager_addresses=member.addresses,
+        manager_port=member.port,
+    )
 
 
 def _first_roles(request: InitCluster, config: Config) -> tuple[Role, ...]:

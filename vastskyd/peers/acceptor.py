@@ -37,6 +37,7 @@ from vastskyd.peers.messages import (
 from vastskyd.peers.rate_limited_log import RateLimitedLog
 from vastskyd.peers.stream import FrameStream, accept_stream, peer_address
 from vastskyd.peers.tls import NodeTls
+from vastskyd.ports.tasks import cancel_all
 
 OnJoin = Callable[[Join, str], Awaitable[Joined]]
 Met = Callable[[ShownCertificate], None]
@@ -87,9 +88,7 @@ class Acceptor:
             listener.close()
         if self._pause is not None:
             self._pause.cancel()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(*self._tasks)
 
     def _spawn(self, coroutine: Coroutine[None, None, None], name: str) -> None:
         task = asyncio.create_task(coroutine, name=name)

@@ -335,35 +335,29 @@ def _expired(backups: list[StoredBackup], keep: Keep, lag_s: float) -> list[Stor
     return [] if keep == Keep() else [each for each in scheduled if each.number not in kept]
 
 
+@dataclass(eq=False)
 class FakeBackupRunner:
     """Implements ports.BackupRunner for one daemon. `runs` belong to the host's current boot."""
 
-    def __init__(
-        self,
-        runs: dict[str, FakeRun],
-        kernel: KernelState,
-        targets: dict[str, FakeTarget],
-        door: Door,
-    ) -> None:
-        self._runs = runs
-        self._kernel = kernel
-        self._targets = targets
-        self._door = door
+    runs: dict[str, FakeRun]
+    kernel: KernelState
+    targets: dict[str, FakeTarget]
+    door: Door
 
     async def statuses(self) -> tuple[RunStatus, ...]:
-        self._door.check()
-        return tuple(run.status for run in self._runs.values())
+        self.door.check()
+        return tuple(run.status for run in self.runs.values())
 
     async def start(self, run: str, given: RunInput) -> None:
-        async with self._door.step("backups.start"):
-            await self._kernel.latency()
-            if run not in self._runs:
-                self._runs[run] = FakeRun(run, given, self._kernel, self._targets)
+        async with self.door.step("backups.start"):
+            await self.kernel.latency()
+            if run not in self.runs:
+                self.runs[run] = FakeRun(run, given, self.kernel, self.targets)
 
     async def remove(self, run: str) -> None:
-        async with self._door.step("backups.remove"):
-            if (found := self._runs.get(run)) is not None and not found.task.done():
+        async with self.door.step("backups.remove"):
+            if (found := self.runs.get(run)) is not None and not found.task.done():
                 await asyncio.sleep(_STOP_S)
                 found.task.cancel()
                 await asyncio.wait((found.task,))
-            self._runs.pop(run, None)
+            self.runs.pop(run, None)

@@ -118,92 +118,80 @@ class Daemon:
             task.exception()
 
 
+@dataclass(eq=False)
 class GuardedStore:
     """Implements ports.Store for one daemon, which may crash during a commit.
 
     `full` returns whether its file system is full, and `take_s` draws a commit's duration.
     """
 
-    def __init__(
-        self,
-        store: MemoryStore,
-        door: Door,
-        full: Callable[[], bool],
-        take_s: Callable[[], float],
-    ) -> None:
-        self._store = store
-        self._door = door
-        self._full = full
-        self._take_s = take_s
+    store: MemoryStore
+    door: Door
+    full: Callable[[], bool]
+    take_s: Callable[[], float]
 
     def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
-        self._door.point_now("store.load")
-        return self._store.rows(kind)
+        self.door.point_now("store.load")
+        return self.store.rows(kind)
 
     def commit(
         self, puts: tuple[tuple[str, str, bytes], ...], deletes: tuple[tuple[str, str], ...]
     ) -> None:
-        self._door.point_now("store.commit")
-        if self._full():
+        self.door.point_now("store.commit")
+        if self.full():
             raise NoSpaceError("cluster.db: database or disk is full", hint="free some space")
-        self._store.commit(puts, deletes)
-        self._door.point_now("store.commit.done")
+        self.store.commit(puts, deletes)
+        self.door.point_now("store.commit.done")
 
     async def commit_in_thread(
         self, puts: tuple[tuple[str, str, bytes], ...], deletes: tuple[tuple[str, str], ...]
     ) -> None:
-        takes_s = self._take_s()
+        takes_s = self.take_s()
         await asyncio.sleep(takes_s)
         self.commit(puts, deletes)
         await asyncio.sleep(takes_s)  # a daemon that dies now never learns of the commit
 
 
+@dataclass(eq=False)
 class FakeDatabaseFile:
     """Implements ports.DatabaseFile for one daemon, over records that outlive it."""
 
-    def __init__(
-        self,
-        store: MemoryStore,
-        door: Door,
-        is_full: Callable[[], bool],
-        take_s: Callable[[], float],
-    ) -> None:
-        self._store = store
-        self._door = door
-        self._is_full = is_full
-        self._take_s = take_s
+    store: MemoryStore
+    door: Door
+    is_full: Callable[[], bool]
+    take_s: Callable[[], float]
 
     def open(self) -> Store:
-        self._door.point_now("store.open")
-        if self._store.unreadable:
-            raise DeviceError(self._store.unreadable)
-        if self._store.damage:
-            raise DamagedError(f"the database is damaged: {self._store.damage}")
-        if self._store.missing:
+        self.door.point_now("store.open")
+        if self.store.unreadable:
+            raise DeviceError(self.store.unreadable)
+        if self.store.damage:
+            raise DamagedError(f"the database is damaged: {self.store.damage}")
+        if self.store.missing:
             raise NotFoundError("the database is missing")
-        return GuardedStore(self._store, self._door, self._is_full, self._take_s)
+        return GuardedStore(self.store, self.door, self.is_full, self.take_s)
 
     def restored(self) -> Iterator[tuple[str, str, bytes]]:
-        return MemoryStore(self._store.restored).rows()
+        return MemoryStore(self.store.restored).rows()
 
     def access(self) -> Access | None:
-        return self._store.access
+        return self.store.access
 
     def save_access(self, access: Access) -> None:
-        self._store.access = access
+        self.store.access = access
 
     def archive(self, now_s: float) -> str:
-        self._door.point_now("store.set_aside")
-        return self._store.archive()
+        self.door.point_now("store.set_aside")
+        return self.store.archive()
 
     def replace(self, puts: tuple[tuple[str, str, bytes], ...], now_s: float) -> str:
-        self._door.point_now("store.renew")
-        if self._is_full():
+        self.door.point_now("store.renew")
+        if self.is_full():
             raise NoSpaceError("the new records cannot be written", hint="free some space")
-        kept = self._store.archive()
-        self._door.point_now("store.renew.aside")
-        self._store.replace(puts)
-        self._door.point_now("store.renew.done")
+        kept = self.store.archive()
+        self.door.point_now("store.renew.aside")
+        self.store.replace(puts)
+        self.door.point_now("store.renew.done")
         return kept
 
 

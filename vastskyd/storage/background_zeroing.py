@@ -23,6 +23,7 @@ from vastskyd.model.state.reported_state import DiskStatus, ZeroingState
 from vastskyd.model.units import align_up
 from vastskyd.ports.disks import Disks
 from vastskyd.ports.host import Clock
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage import zeroing_pace as pace
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
@@ -124,9 +125,7 @@ class BackgroundZeroing:
                 work.task.add_done_callback(self._tasks.discard)
 
     async def stop(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(*self._tasks)
 
     async def give_way(self, disk: DiskId) -> None:
         """Waits for the chunk in flight, and records the progress. No later chunk overlaps an

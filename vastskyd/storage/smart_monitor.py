@@ -8,6 +8,7 @@ from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.model.ids import DiskId
 from vastskyd.ports.disks import Smart
 from vastskyd.ports.host import Clock
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -54,9 +55,7 @@ class SmartMonitor:
         return not self.interval_s or disk in self._asked_s
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        await cancel_all(self._task)
 
     async def _read_all(self, paths: Mapping[DiskId, str], enrolling: set[DiskId]) -> None:
         for disk, path in paths.items():

@@ -22,6 +22,7 @@ from vastskyd.model.state.desired_state import ExtentSpec
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.ports.disks import Disks
 from vastskyd.ports.host import Clock
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.enrolled_disks import EnrolledDisks
@@ -104,10 +105,7 @@ class Wiper:
         return round(rate.done_bytes / rate.took_s) if rate and rate.took_s > 0 else 0
 
     async def stop(self) -> None:
-        tasks = [wipe.task for wipe in self._running.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(*(wipe.task for wipe in self._running.values()))
 
     def keep(self, extents: Collection[str]) -> None:
         """Forgets the results of all other extents."""

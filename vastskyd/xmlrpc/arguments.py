@@ -50,7 +50,10 @@ class Arguments:
         return value
 
     def numbers(self, name: str) -> list[int]:
-        return [_number(name, value) for value in self._list(name)]
+        values = self._list(name)
+        if not all(type(value) is int for value in values):
+            raise _invalid(f"{name} must be an array of numbers")
+        return values
 
     def texts(self, name: str) -> list[str]:
         values = self._list(name)
@@ -63,12 +66,6 @@ class Arguments:
         if not isinstance(value, list) or len(value) > _LIST_MAX:
             raise _invalid(f"{name} must be an array of at most {_LIST_MAX} items")
         return value
-
-
-def _number(name: str, value: Any) -> int:
-    if not isinstance(value, int) or isinstance(value, bool):
-        raise _invalid(f"{name} must be an array of numbers")
-    return value
 
 
 def _invalid(text: str) -> FaultError:

@@ -5,6 +5,7 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import redirect_stdout
+from functools import partial
 from typing import Any, TypeVar
 
 import click
@@ -34,7 +35,7 @@ def print_answer(ask: Callable[[], A], show: Print[A], *, watch: bool = False) -
     """Prints the result of `ask`, with `show` or as JSON. With `watch` it repeats, even while the
     manager is unreachable, and prints one JSON object per line."""
     if as_json := wants_json():
-        show = _print_json_line if watch else print_json
+        show = partial(print_json, one_line=True) if watch else print_json
     if not watch:
         show(ask())
     elif as_json or not has_screen():
@@ -64,10 +65,6 @@ def _repeat(
 
 def _print_error(error: UnreachableError) -> None:
     say(f"vastskyctl: {error.message}", err=True)
-
-
-def _print_json_line(answer: Record) -> None:
-    print_json(answer, one_line=True)
 
 
 def _with_blank_line(show: Print[A]) -> Print[A]:

@@ -94,7 +94,7 @@ def add_clone(context: PlanningContext, request: CloneVolume, *, sparse: bool = 
         own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed, block_bytes=pool.block_bytes)
         clone = msgspec.structs.replace(clone, pool=own)
     pool = with_clone(pool, pool.device if snapshot is None else snapshot.device, clone, space)
-    context.records.put(msgspec.structs.replace(source, pool=pool))
+    context.records.update(source, pool=pool)
     disk = source_disk(source.id, pool.last)
     context.records.put(with_clone_segments(context, disk, clone, space))
     of = source.name if snapshot is None else f"{source.name}@{snapshot.name}"

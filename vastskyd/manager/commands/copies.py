@@ -107,8 +107,7 @@ def _change(
     volume = resume_rebuilds(context, volume) if resumes else volume
     running = context.running_jobs(JobKind.CHANGE, subject=volume.id)
     if (copies, layout) == (volume.copies, volume.layout):
-        volume = msgspec.structs.replace(volume, auto_legs=auto_legs)
-        context.records.put(volume)
+        volume = context.records.update(volume, auto_legs=auto_legs)
         return running[0] if running else _confirm(context, volume, resumes=resumes)
     changed = with_geometry(volume, copies, layout, auto_legs=auto_legs)
     if any(each.layout for each in changed.segments) and (why := copy_obstacle(context, volume)):

@@ -51,7 +51,7 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
     answer = _run(context, issuer, request)
     changed = records.changed_kinds() - {"events"}
     for number in sorted(records.events.keys() - events):
-        records.put(msgspec.structs.replace(records.events[number], user=user))
+        records.update(records.events[number], user=user)
     if isinstance(answer, JobStarted) and answer.job.id not in jobs:
         answer = JobStarted(job=msgspec.structs.replace(answer.job, started_by=user))
         records.put(answer.job)

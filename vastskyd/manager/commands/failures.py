@@ -4,8 +4,6 @@ A false report does no harm: a disk stays in use until its data has moved, and a
 cannot be declared lost.
 """
 
-import msgspec
-
 from vastskyd.manager.rules.hosts.disk_health import follow_report
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.model.api.requests import FailDisk, FailNode
@@ -31,8 +29,7 @@ def fail_disk(context: PlanningContext, request: FailDisk) -> None:
             ),
         )
     if disk.reported != reason:
-        disk = msgspec.structs.replace(disk, reported=reason)
-        context.records.put(disk)
+        disk = context.records.update(disk, reported=reason)
         follow_report(context, disk)
 
 
@@ -47,6 +44,6 @@ def fail_node(context: PlanningContext, request: FailNode) -> None:
             ),
         )
     if not node.lost:
-        context.records.put(msgspec.structs.replace(node, lost=True))
+        context.records.update(node, lost=True)
         message = f"node {node.id} is reported as lost: failover and rebuilds no longer wait for it"
         context.event(Severity.WARNING, "node-lost", node.id, message)

@@ -1,7 +1,5 @@
 """Executes the request to grow a volume."""
 
-import msgspec
-
 from vastskyd.manager.rules.pools.growth import begin_growth
 from vastskyd.manager.state.clones import check_copied, source_of
 from vastskyd.manager.state.context import PlanningContext, placement_policy
@@ -54,7 +52,7 @@ def _queue(context: PlanningContext, clone: Volume, size_bytes: int) -> None:
         check_copied(context, clone, "grow")
     if not is_thin(clone) and (more_bytes := align_up(size_bytes) - align_up(clone.size_bytes)):
         place_for(context, clone, more_bytes)
-    context.records.put(msgspec.structs.replace(clone, queued_bytes=size_bytes))
+    context.records.update(clone, queued_bytes=size_bytes)
 
 
 def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:

@@ -1,7 +1,5 @@
 """Cancels jobs. The rules for deleting, detaching and so on undo their work."""
 
-import msgspec
-
 from vastskyd.manager.commands.maintenance import resume_node
 from vastskyd.manager.commands.uses import cancel_shared_attach
 from vastskyd.manager.rules.attachment.attach import begin_detach
@@ -15,7 +13,7 @@ from vastskyd.manager.state.uses import has_devices
 from vastskyd.model.api.requests import CancelJob, ResumeNode
 from vastskyd.model.cluster.jobs import KINDS, Job, JobState
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
-from vastskyd.model.errors import CancelledError, ConflictError, NotFoundError
+from vastskyd.model.errors import CancelledError, ConflictError
 from vastskyd.model.ids import NodeId, VolumeId
 
 _CANCELLABLE = (AttachmentState.FENCING, AttachmentState.ATTACHING)
@@ -23,11 +21,7 @@ _CANCELLABLE = (AttachmentState.FENCING, AttachmentState.ATTACHING)
 
 def cancel_job(context: PlanningContext, request: CancelJob) -> None:
     """Cancels the job, which then fails with the code Cancelled, or raises ConflictError."""
-    job = context.records.jobs.get(request.job)
-    if job is None:
-        raise NotFoundError(
-            f"there is no job {request.job}", hint="`vastskyctl job list` shows the recent jobs"
-        )
+    job = context.records.job(request.job)
     if job.state is not JobState.RUNNING:
         raise ConflictError(
             f"job {job.id} has ended already: it is {job.state}",
@@ -73,7 +67,7 @@ def cancel_create(context: PlanningContext, job: Job) -> None:
 def cancel_growth(context: PlanningContext, job: Job) -> None:
     volume = volume_of(context, job)
     if volume.queued_bytes:
-        context.records.put(msgspec.structs.replace(volume, queued_bytes=0))
+        context.records.update(volume, queued_bytes=0)
     elif is_growing(volume):
         give_up_growth(context, volume)
     else:

@@ -4,8 +4,6 @@ import hashlib
 from itertools import count
 from typing import Protocol
 
-import msgspec
-
 from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, check_ca_loaded, make_way
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import CreateToken, Token
@@ -102,8 +100,7 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     node = add_node(context, name, roles, request.addresses, request.port, request.rack)
     replaces = before is not None and before.key != key
     host = before.host if before is not None and not (replaces or request.host) else request.host
-    node = msgspec.structs.replace(node, key=key, host=host)
-    context.records.put(node)
+    node = context.records.update(node, key=key, host=host)
     cluster = context.records.the_cluster()
     manager = context.records.nodes[cluster.manager]
     certificate = issuer.issue(request.csr_pem, node.id, node.addresses)

@@ -1,7 +1,5 @@
 """Records the cluster key's id, and checks requests for encrypted volumes."""
 
-import msgspec
-
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster, check_hosts
 from vastskyd.model.api.requests import SetKey
@@ -28,7 +26,7 @@ def set_key(context: PlanningContext, request: SetKey) -> None:
     is_first = not cluster.key_id and len(known) <= 1
     if cluster.key_id != request.key_id and (request.replace or is_first):
         check_cluster(context, Capability.ENCRYPTION)
-        context.records.put(msgspec.structs.replace(cluster, key_id=request.key_id, key_choices=()))
+        context.records.update(cluster, key_id=request.key_id, key_choices=())
         message = f"new encrypted volumes use key {request.key_id} from now on"
         context.event(Severity.INFO, "key-set", cluster.id, message)
 

@@ -41,7 +41,7 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
         _begin(context, node, request)
     if request.shutting_down and (plan := context.records.nodes[node.id].maintenance):
         plan = msgspec.structs.replace(plan, departs_until_s=context.wall_s + DEPARTURE_S)
-        context.records.put(msgspec.structs.replace(node, maintenance=plan))
+        context.records.update(node, maintenance=plan)
     for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
         return job
     total_bytes = bytes_on(context, node) if request.empty else 0
@@ -85,7 +85,7 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
         released=is_released(context, node),
         shutting_down=request.shutting_down,
     )
-    context.records.put(msgspec.structs.replace(node, maintenance=plan))
+    context.records.update(node, maintenance=plan)
     what = "is shutting down" if request.shutting_down else "is in maintenance"
     lasts = format_duration(request.for_s)
     message = f"node {node.id} {what}: for {lasts} its legs are not rebuilt elsewhere"
@@ -110,7 +110,7 @@ def hold_node(context: PlanningContext, node: Node, plan: Maintenance) -> None:
         _resume(context, node)
         what = "is stopped with the cluster" if plan.stopped else "is being replaced"
         context.event(Severity.INFO, "maintenance", node.id, f"node {node.id} {what}")
-    context.records.put(msgspec.structs.replace(node, maintenance=plan))
+    context.records.update(node, maintenance=plan)
 
 
 def check_not_held(node: Node, *, may_be_replaced: bool = False) -> None:
@@ -136,4 +136,4 @@ def _resume(context: PlanningContext, node: Node) -> None:
     elif not node.maintenance.until_back:
         until_s = context.wall_s + context.policy.rebuild_delay_s
         plan = Maintenance(until_s=until_s, until_back=True, left=True)
-        context.records.put(msgspec.structs.replace(node, maintenance=plan))
+        context.records.update(node, maintenance=plan)

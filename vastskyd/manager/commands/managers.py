@@ -1,7 +1,5 @@
 """Chooses which hosts run the cluster's managers."""
 
-from msgspec.structs import replace
-
 from vastskyd.manager.rules.hosts.managers import end_change, managers_of, start_change, undo_change
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster, check_new_managers, hosts_without
@@ -36,7 +34,7 @@ def set_managers(context: PlanningContext, request: SetManagers, *, is_choice: b
 
 def _choose_manually(context: PlanningContext) -> Cluster:
     cluster = context.records.the_cluster()
-    context.records.put(replace(cluster, auto_managers=False, managers_error=""))
+    context.records.update(cluster, auto_managers=False, managers_error="")
     return context.records.the_cluster()
 
 
@@ -57,7 +55,7 @@ def note_step(context: PlanningContext, request: NoteManagerStep) -> None:
     job = context.records.jobs.get(request.job)
     if job is not None and job.state is JobState.RUNNING:
         message, hint = request.message[:TEXT_LENGTH_MAX], request.hint[:TEXT_LENGTH_MAX]
-        context.records.put(replace(job, message=message, hint=hint))
+        context.records.update(job, message=message, hint=hint)
 
 
 def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
@@ -116,10 +114,10 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     if wanted and set(request.managers) != wanted:
         return  # the change was replaced or cancelled during its last step
     managers = request.managers if len(request.managers) > 1 else ()
-    context.records.put(replace(cluster, managers=managers, new_managers=(), abandoned_managers=()))
+    context.records.update(cluster, managers=managers, new_managers=(), abandoned_managers=())
     for node in list(context.records.nodes.values()):
         if (roles := with_manager_role(node.roles, node.id in request.managers)) != node.roles:
-            context.records.put(replace(node, roles=roles))
+            context.records.update(node, roles=roles)
     names = ", ".join(request.managers)
     context.event(Severity.INFO, "managers-set", cluster.id, f"the managers are {names}")
     if hosts_without(context, Capability.AWAITING_HOSTS):  # they would never end the job

@@ -66,7 +66,7 @@ def set_node(context: PlanningContext, request: SetNode) -> Job:
         make_way(context, node.id)
     if (rack, new) != (node.rack, old):
         roles = tuple(role for role in Role if role in new)
-        context.records.put(msgspec.structs.replace(node, rack=rack, roles=roles, edited=True))
+        context.records.update(node, rack=rack, roles=roles, edited=True)
         message = f"node {node.id}: roles: {', '.join(roles)}; rack: {rack or 'none'}"
         context.event(Severity.INFO, "node-set", node.id, message)
     return context.start_job(JobKind.NODE, node.id, node.id)

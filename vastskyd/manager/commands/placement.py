@@ -23,7 +23,7 @@ def set_disk_class(context: PlanningContext, request: SetDiskClass) -> None:
     disk, name = find_disk(context, request.disk), class_name(request.disk_class)
     if disk.disk_class != name:
         check_cluster(context, Capability.PLACEMENT, "a disk class")
-        context.records.put(msgspec.structs.replace(disk, disk_class=name))
+        context.records.update(disk, disk_class=name)
         context.event(Severity.INFO, "class-set", disk.id, f"{disk_name(disk)} has class {name}")
 
 
@@ -39,8 +39,7 @@ def set_volume_class(context: PlanningContext, request: SetVolumeClass) -> Job:
         why = f"volume {before.name}: superseded by a later request for another class"
         context.fail_job(job, ConflictError(why))
     volume = msgspec.structs.replace(before, disk_class=request.disk_class)
-    volume = msgspec.structs.replace(volume, outside_class=is_outside_class(context, volume))
-    context.records.put(volume)
+    volume = context.records.update(volume, outside_class=is_outside_class(context, volume))
     total_bytes = _checked_move_bytes(context, volume) if volume.outside_class else 0
     if volume.disk_class != before.disk_class:
         message = f"volume {volume.name} has class {volume.disk_class or '(none)'}"

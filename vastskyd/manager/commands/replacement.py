@@ -10,7 +10,7 @@ from vastskyd.manager.commands.volumes import attach_volume, detach_volume
 from vastskyd.manager.rules.attachment.attach import successors
 from vastskyd.manager.rules.hosts.disk_retirement import check_sole_data, retire
 from vastskyd.manager.rules.hosts.maintenance import bytes_on, use_error
-from vastskyd.manager.rules.hosts.managers import managers_of
+from vastskyd.manager.rules.hosts.managers import able_candidates, candidates, managers_of
 from vastskyd.manager.rules.hosts.nodes import fence_head
 from vastskyd.manager.rules.hosts.switch_off import attached_to, obstacles, stuck_data, used_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext
@@ -52,18 +52,17 @@ def _change_managers(context: PlanningContext, node: Node, first: NodeId | None)
     present = cluster.new_managers or managers_of(cluster)
     if node.id not in present or (plan and plan.manager and len(present) > 1):
         return plan.manager if plan else None
-    heads = [each.id for each in context.records.nodes.values() if Role.HEAD in each.roles]
-    ranked = [each for each in dict.fromkeys((first, *heads)) if each and each not in present]
-    able = [n for n in ranked if (report := context.node_status[n].report) and report.can_manage]
-    spare = [each for each in ranked if context.takes_extents(each) and each in (first, *able)]
+    heads = {each.id for each in candidates(context)} | ({first} if first else set())
+    ranked = dict.fromkeys((first, *able_candidates(context)))
+    spare = [each for each in ranked if each and each not in present]
     others = sorted(set(present) - {node.id}, key=lambda n: (not context.takes_extents(n), n))
     wanted = [*others, *spare[:1]] if others else [node.id, *spare[:2]]
-    if others and not ranked:
+    if others and heads.issubset(present):
         wanted.pop()
         context.warnings.append(f"too few heads remain: the managers will be {', '.join(wanted)}")
     elif len(wanted) < max(3, len(present)):
         message = f"too few heads can take the manager role of {node.id}"
-        unable = list_names(set(ranked) - set(spare))
+        unable = list_names(heads.difference(present, spare))
         why = unable and f": {unable} must be online, have etcd, and not be in maintenance"
         raise ConflictError(message + why, hint=_JOIN_HINT)
     set_managers(context, requests.SetManagers(managers=tuple(wanted)), is_choice=not others)
@@ -95,7 +94,7 @@ def _replace_standby(
     standby = tuple(head for old in volume.standby for head in (new if old == node else [old]))
     if is_lost := not new and len(standby) < 2:
         context.warnings.append(f"no head can replace {node} as a standby of {volume.name}")
-    context.records.put(replace(volume, standby=standby, lost_standby=is_lost))
+    context.records.update(volume, standby=standby, lost_standby=is_lost)
 
 
 def follow_replacement(context: PlanningContext, job: Job) -> None:

@@ -31,7 +31,7 @@ def serve_volume(context: PlanningContext, request: ServeVolume) -> ServedAt:
     serving = _changed(context, volume, request)
     check_not_shared_and_served(msgspec.structs.replace(volume, serving=serving))
     if serving != volume.serving:
-        context.records.put(msgspec.structs.replace(volume, serving=serving))
+        context.records.update(volume, serving=serving)
         names = ", ".join(serving.initiators)
         message = f"volume {volume.name} is served by iSCSI to {names}"
         context.event(Severity.INFO, "volume-served", volume.id, message)
@@ -73,7 +73,7 @@ def stop_serving(context: PlanningContext, request: StopServing) -> None:
             hint=f"`vastskyctl volume detach {volume.name}` stops it; `vastskyctl share delete"
             f" {volume.name} --keep-volume` removes it with its users",
         )
-    context.records.put(msgspec.structs.replace(volume, serving=None))
+    context.records.update(volume, serving=None)
     how = " by iSCSI" if volume.serving.mount is None else ""
     message = f"volume {volume.name} is no longer served{how}"
     context.event(Severity.INFO, "volume-not-served", volume.id, message)

@@ -140,7 +140,7 @@ def set_volume(
     if request.snapshot_keep and request.snapshot_every_s is None:
         raise InvalidError("snapshot_keep requires snapshot_every_s")
     if request.standby not in (None, before.standby):  # the former heads must not limit the others
-        context.records.put(msgspec.structs.replace(before, standby=()))
+        context.records.update(before, standby=())
     answers = [run(msgspec.structs.replace(p, dry_run=request.dry_run)) for p in parts.values()]
     after = context.records.volumes[before.id]
     if any(getattr(after, n) != getattr(before, n) for n in ("layout", "copies", "transport")):

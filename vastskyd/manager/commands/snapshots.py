@@ -79,7 +79,7 @@ def create_group(context: PlanningContext, request: CreateSnapshotGroup) -> Job:
     group = tuple(GroupMember(volume=v.id, device=p.last, epoch=group_epoch(v)) for v, p in pools)
     for volume, pool in pools:
         grouped = msgspec.structs.replace(pool, group=group)
-        context.records.put(msgspec.structs.replace(volume, pool=grouped))
+        context.records.update(volume, pool=grouped)
     about = ", ".join(f"{volume.name}@{name}" for volume in volumes)
     return context.start_job(JobKind.SNAPSHOT, volumes[0].id, about)
 
@@ -178,7 +178,7 @@ def delete_snapshot(context: PlanningContext, request: DeleteSnapshot) -> None:
             hint=f"detach it first: `vastskyctl volume detach {full_name}`",
         )
     pool = without_device(pool, snapshot.device)
-    context.records.put(msgspec.structs.replace(volume, pool=pool))
+    context.records.update(volume, pool=pool)
     message = f"snapshot {full_name} is deleted"
     context.event(Severity.INFO, "snapshot-deleted", volume.id, message)
 
@@ -202,7 +202,7 @@ def roll_back_volume(context: PlanningContext, request: RollBackVolume) -> None:
     pool = with_step(pool, StepKind.SNAPSHOT, snapshot.device)
     pool = msgspec.structs.replace(pool, device=pool.last, snapshots=(*pool.snapshots, before))
     labels = tuple(each for each in volume.labels if each != INCOMPLETE_IMPORT)
-    context.records.put(msgspec.structs.replace(volume, pool=pool, labels=labels))
+    context.records.update(volume, pool=pool, labels=labels)
     message = (
         f"volume {volume.name} is rolled back to snapshot {snapshot.name}; its previous contents"
         f" are in {volume.name}@{before.name}"
@@ -240,7 +240,7 @@ def _set_attached(
 def set_snapshot_schedule(context: PlanningContext, request: SetSnapshotSchedule) -> None:
     volume = context.records.volume(request.volume)
     schedule = checked_schedule(request.every_s, request.keep)
-    context.records.put(msgspec.structs.replace(volume, schedule=schedule))
+    context.records.update(volume, schedule=schedule)
 
 
 def checked_schedule(every_s: float, keep: int) -> SnapshotSchedule | None:

@@ -135,9 +135,7 @@ def move_head(context: PlanningContext, volume: Volume, head: NodeId) -> Job:
 def _job(context: PlanningContext, kind: JobKind, volume: Volume, node: NodeId | None) -> Job:
     for job in context.running_jobs(kind, subject=volume.id, node=node or ""):
         return job
-    job = msgspec.structs.replace(context.start_job(kind, volume.id, volume.name), node=node or "")
-    context.records.put(job)
-    return job
+    return context.records.update(context.start_job(kind, volume.id, volume.name), node=node or "")
 
 
 def cancel_shared_attach(context: PlanningContext, volume: Volume, job: Job) -> None:
@@ -146,6 +144,6 @@ def cancel_shared_attach(context: PlanningContext, volume: Volume, job: Job) -> 
     if use is not None and use.state in (UseState.PENDING, UseState.ATTACHING):
         withdraw_use(context, volume, use)
     elif not job.node and volume.move_to is not None:
-        context.records.put(msgspec.structs.replace(volume, move_to=None))
+        context.records.update(volume, move_to=None)
     else:
         raise ConflictError(f"job {job.id} cannot be cancelled now: the volume's users wait for it")

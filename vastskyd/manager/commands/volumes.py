@@ -252,13 +252,13 @@ def _ongoing_attach(
     if current.state is AttachmentState.FENCING and force and not attachment.forced:
         _report_forced(context, volume, current.head)
         attachment = msgspec.structs.replace(attachment, forced=True)
-        context.records.put(msgspec.structs.replace(volume, attachment=attachment))
+        context.records.update(volume, attachment=attachment)
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         return job
     job = context.start_job(JobKind.ATTACH, volume.id, volume.name)
     if current.state is not AttachmentState.ATTACHED:
         again = msgspec.structs.replace(attachment, since_s=context.wall_s)
-        context.records.put(msgspec.structs.replace(volume, attachment=again))
+        context.records.update(volume, attachment=again)
         return job
     if volume.shared:
         end_attach_jobs(context, volume)

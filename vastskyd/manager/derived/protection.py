@@ -60,7 +60,7 @@ def blocking_manager(context: PlanningContext) -> str:
 def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
     cluster, choose = context.records.the_cluster(), "`vastskyctl cluster set --manager NODE`"
     hosts = candidates(context) if cluster.auto_managers and not cluster.new_managers else []
-    reports = {node: context.node_status[node].report for node in hosts}
+    reports = {node.id: context.node_status[node.id].report for node in hosts}
     lacking = [node for node, report in reports.items() if report and not report.can_manage]
     if blocking:
         risk = f"{blocking} is the only manager and stores legs, so its failure blocks writes"

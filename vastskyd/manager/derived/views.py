@@ -375,12 +375,7 @@ def list_jobs(context: PlanningContext, request: ListJobs) -> JobList:
 
 
 def show_job(context: PlanningContext, job_id: JobId) -> JobList:
-    job = context.records.jobs.get(job_id)
-    if job is None:
-        raise NotFoundError(
-            f"there is no job {job_id}", hint="`vastskyctl job list` shows the recent jobs"
-        )
-    return JobList(jobs=(with_progress(context, job),))
+    return JobList(jobs=(with_progress(context, context.records.job(job_id)),))
 
 
 _SEVERITIES = list(Severity)  # in ascending order

@@ -78,9 +78,9 @@ def _set_standby(context: PlanningContext, volume: Volume, wanted: tuple[NodeId,
 def _change(context: PlanningContext, volume: Volume, setting: str, policy: VolumePolicy) -> None:
     if setting == "snapshots":
         schedule = snapshots.checked_schedule(policy.snapshot_every_s or 0, policy.snapshot_keep)
-        context.records.put(replace(volume, schedule=schedule))
+        context.records.update(volume, schedule=schedule)
     elif setting == "backups" and policy.backup_every_s:
-        context.records.put(replace(volume, backups=(new_plan(context, policy),)))
+        context.records.update(volume, backups=(new_plan(context, policy),))
     elif setting == "standby":
         _set_standby(context, volume, policy.standby or ())
     elif setting == "protected" and policy.protected:
@@ -133,7 +133,7 @@ def _apply(context: PlanningContext, volume: Volume, setting: str, policy: Volum
         context.event(Severity.WARNING, "policy-refused", volume.id, message)
     volume = context.records.volumes[volume.id]
     applied = (*volume.applied, (result, _checksum(volume, setting)))
-    context.records.put(replace(volume, applied=applied))
+    context.records.update(volume, applied=applied)
 
 
 def _with_policies(_context: PlanningContext, volume: Volume, view: VolumeView) -> VolumeView:

@@ -35,7 +35,7 @@ def restore_trust(
     key = cluster.sealing_key if access is None else access.sealing_key
     if not (key or access) and any(each.record.sealed for each in found.extents.values()):
         key = source.new_token(SECRET_DIGITS)
-    records.put(replace(cluster, sealing_key=key))
+    records.update(cluster, sealing_key=key)
     known = access.roles if access else {n.id: n.roles for n in source.before.nodes.values()}
     for node in records.nodes.values() if key else ():
         claimed = sorted({*node.roles} - {*known.get(node.id, ())} - STORAGE_ONLY)
@@ -59,11 +59,11 @@ def restore_key(source: RebuildInput, records: Transaction) -> Iterator[str]:
     keys = {cluster.key_id, *cluster.key_choices, *(v.key_id for v in records.volumes.values())}
     keys = keys.union(*(host.inventory.key_ids for host in source.hosts.values())) - {""}
     if source.access is not None and source.access.key_id:
-        records.put(replace(cluster, key_id=source.access.key_id, key_choices=()))
+        records.update(cluster, key_id=source.access.key_id, key_choices=())
     elif len(keys) == 1:
         (key,) = keys
-        records.put(replace(cluster, key_id=key))
+        records.update(cluster, key_id=key)
         yield f"new encrypted volumes use key {key}; if it was replaced, {CHOOSE_HINT}"
     elif keys:
-        records.put(replace(cluster, key_id="", key_choices=tuple(sorted(keys))))
+        records.update(cluster, key_id="", key_choices=tuple(sorted(keys)))
         yield f"the cluster has used the keys {', '.join(sorted(keys))}; {CHOOSE_HINT}"

@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping
 
-from msgspec.structs import replace
-
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.model.cluster.disks import ExtentState
@@ -33,5 +31,5 @@ def without_unfinished_growth(
     if all(extent in records.extents for extent in new) and not (lacks_journal or has_gap):
         return segments
     for extent in sorted(records.extents.keys() & new):
-        records.put(replace(records.extents[extent], state=ExtentState.RELEASED))
+        records.update(records.extents[extent], state=ExtentState.RELEASED)
     return segments[:count]

@@ -37,5 +37,5 @@ def keep_unproven(records: Transaction, inventories: InventoryIndex) -> Iterator
     for volume in [each for each in records.volumes.values() if each.deleting]:
         names = {f.record.volume_name for f in inventories.volumes[volume.id] if f.record.pool}
         if volume.pool is None or not (volume.name in names or volume.pool.clones):
-            records.put(replace(volume, deleting=False))
+            records.update(volume, deleting=False)
             yield f"volume {volume.name} is kept, because its latest snapshots were not recorded"

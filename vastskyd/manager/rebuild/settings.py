@@ -63,7 +63,7 @@ def settle_identities(records: Transaction) -> Iterator[str]:
         heirs = [each for each in rivals if each.identity and not each.name.startswith("deleted-")]
         for volume in (each for each in rivals if rivals[1:] and [each] != heirs):
             own = hashlib.sha256(f"{volume.id} {identity}".encode()).hexdigest()[: len(identity)]
-            records.put(msgspec.structs.replace(volume, identity=VolumeId(own), backups=()))
+            records.update(volume, identity=VolumeId(own), backups=())
             names = " and ".join(each.name for each in rivals)
             yield (
                 f"one of the volumes {names} had replaced the other; {volume.name} starts new"
@@ -81,7 +81,7 @@ def settle_services(records: Transaction) -> Iterator[str]:
             continue
         if serving.ip and owners.setdefault(serving.ip, volume.name) != volume.name:
             kept = serving.store and msgspec.structs.replace(serving, address="")
-            records.put(msgspec.structs.replace(volume, serving=kept))
+            records.update(volume, serving=kept)
             lost = "has no address" if kept else "is no longer served"
             yield (
                 f"volume {volume.name} {lost}, because volume {owners[serving.ip]}"

@@ -1,7 +1,5 @@
 """Completes new volumes: makes them available, and records that a LUKS header was written."""
 
-import msgspec
-
 from vastskyd.manager.rules.legs.copy_changes import described
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
@@ -22,7 +20,7 @@ def finish_creations(context: PlanningContext) -> None:
         legs = (leg for segment in volume.active_segments() for leg in segment.legs)
         extents = [context.records.extents.get(leg.extent) for leg in legs]
         if all(extent and extent.state is ExtentState.READY for extent in extents):
-            context.records.put(msgspec.structs.replace(volume, state=VolumeState.AVAILABLE))
+            context.records.update(volume, state=VolumeState.AVAILABLE)
             for job in context.running_jobs(JobKind.CREATE, subject=volume.id):
                 context.end_job(job, f"volume {volume.name} created{_parity_note(context, volume)}")
             message = f"volume {volume.name} is created"
@@ -46,7 +44,7 @@ def record_headers(context: PlanningContext) -> None:
     a LUKS header, whatever it finds. Until then the header's signature protects the data."""
     for volume in context.volumes():
         if volume.unformatted and _is_unlocked(context, volume):
-            context.records.put(msgspec.structs.replace(volume, unformatted=False))
+            context.records.update(volume, unformatted=False)
 
 
 def _is_unlocked(context: PlanningContext, volume: Volume) -> bool:

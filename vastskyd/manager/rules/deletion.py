@@ -46,7 +46,7 @@ def defer_deletion(context: PlanningContext, volume: Volume) -> str:
         for extension in context.extensions:
             extension.on_deleted(context, volume)
         stopped = msgspec.structs.replace(volume, serving=None, schedule=None, backups=())
-        context.records.put(msgspec.structs.replace(stopped, name=name, deleting=True))
+        context.records.update(stopped, name=name, deleting=True)
         context.event(Severity.INFO, "volume-renamed", volume.id, message)
     return message
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, fields
 from functools import cached_property
 from itertools import groupby
 from operator import attrgetter, itemgetter
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -33,6 +33,8 @@ from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import DamagedError, NotFoundError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.record import Record
+
+R = TypeVar("R", bound=Record)
 
 NO_CLUSTER = (
     "create a cluster with `vastskyctl cluster init --single`, or join one with `vastskyctl join "
@@ -89,6 +91,12 @@ class ClusterState:
                 hint="`vastskyctl volume list` shows the cluster's volumes",
             )
         return found
+
+    def job(self, job_id: JobId) -> Job:
+        if (job := self.jobs.get(job_id)) is None:
+            hint = "`vastskyctl job list` shows the recent jobs"
+            raise NotFoundError(f"there is no job {job_id}", hint=hint)
+        return job
 
     def find_volume(self, name_or_id: str) -> Volume | None:
         return self.volumes.get(VolumeId(name_or_id)) or self.volume_named(name_or_id)
@@ -184,47 +192,27 @@ class ClusterState:
         return [disk for disk in disks if disk is not None]
 
 
-# The kinds of records: name in the database, table attribute and type. The names in the database
-# are part of its format and never change.
-_KINDS: tuple[tuple[str, str, type[Record]], ...] = (
-    ("cluster", "cluster", Cluster),
-    ("generation", "generation", Generation),
-    ("nodes", "nodes", Node),
-    ("disks", "disks", Disk),
-    ("extents", "extents", Extent),
-    ("volumes", "volumes", Volume),
-    ("jobs", "jobs", Job),
-    ("secrets", "secrets", JoinSecret),
-    ("events", "events", Event),
-    ("remembered", "remembered", Remembered),
-    ("retired", "retired", Retired),
-    ("candidates", "candidates", Candidate),
-    ("authority", "authority", KeptCa),
-    ("backup_targets", "backup_targets", BackupTarget),
-    ("backup_tasks", "backup_tasks", BackupTask),
-)
-_BY_KIND = {kind: (table, record_type) for kind, table, record_type in _KINDS}
-_BY_TYPE = {record_type: (kind, table) for kind, table, record_type in _KINDS}
-
-
 _ID = attrgetter("id")
-_KEYS: dict[type[Record], Callable[[Any], str | int]] = {
-    Cluster: _ID,
-    Generation: lambda _: "manager",
-    Node: _ID,
-    Disk: _ID,
-    Extent: _ID,
-    Volume: _ID,
-    Job: _ID,
-    JoinSecret: attrgetter("digest"),
-    Event: attrgetter("number"),
-    Remembered: attrgetter("key"),
-    Retired: attrgetter("disk"),
-    Candidate: attrgetter("key"),
-    KeptCa: lambda _: "ca",
-    BackupTarget: attrgetter("name"),
-    BackupTask: _ID,
+# The table and the key of each type of record. The tables' names are the kinds in the database,
+# which are part of its format and never change.
+_KINDS: dict[type[Record], tuple[str, Callable[[Any], str | int]]] = {
+    Cluster: ("cluster", _ID),
+    Generation: ("generation", lambda _: "manager"),
+    Node: ("nodes", _ID),
+    Disk: ("disks", _ID),
+    Extent: ("extents", _ID),
+    Volume: ("volumes", _ID),
+    Job: ("jobs", _ID),
+    JoinSecret: ("secrets", attrgetter("digest")),
+    Event: ("events", attrgetter("number")),
+    Remembered: ("remembered", attrgetter("key")),
+    Retired: ("retired", attrgetter("disk")),
+    Candidate: ("candidates", attrgetter("key")),
+    KeptCa: ("authority", lambda _: "ca"),
+    BackupTarget: ("backup_targets", attrgetter("name")),
+    BackupTask: ("backup_tasks", _ID),
 }
+_BY_KIND = {kind: (record_type, key) for record_type, (kind, key) in _KINDS.items()}
 
 
 Change = tuple[Record | None, Record | None]
@@ -253,26 +241,28 @@ class Transaction(ClusterState):
         self._touched: list[Change] = []
 
     def put(self, record: Record) -> None:
-        kind, name = _BY_TYPE[type(record)]
-        table = getattr(self, name)
-        key = _KEYS[type(record)](record)
-        old = table.get(key)
+        kind, key = _place(record)
+        old = getattr(self, kind).get(key)
         if isinstance(record, Volume) and old is not None:
             record = with_settings_revision(old, record)
         if old == record:
             return
         if old is not None:
             _check_change(old, record)
-        self._table(name)[key] = record
+        self._table(kind)[key] = record
         self._changes[kind, str(key)] = record
         self._follow(old, record)
 
+    def update(self, record: R, **changes: object) -> R:
+        """Stores and returns the record with these changes."""
+        self.put(changed := msgspec.structs.replace(record, **changes))
+        return changed
+
     def delete(self, record: Record) -> None:
-        kind, name = _BY_TYPE[type(record)]
-        key = _KEYS[type(record)](record)
-        old = getattr(self, name).get(key)
+        kind, key = _place(record)
+        old = getattr(self, kind).get(key)
         if old is not None:
-            del self._table(name)[key]
+            del self._table(kind)[key]
             self._changes[kind, str(key)] = None
             self._follow(old, None)
 
@@ -330,6 +320,11 @@ class Transaction(ClusterState):
         self._copied.clear()
 
 
+def _place(record: Record) -> tuple[str, str | int]:
+    kind, key_of = _KINDS[type(record)]
+    return kind, key_of(record)
+
+
 def _check_change(old: Record, new: Record) -> None:
     match old, new:
         case Disk(), Disk():
@@ -367,8 +362,7 @@ def read(rows: Iterable[tuple[str, str, bytes]]) -> ClusterState:
     shared = SharedIds(state.disks, state.extents)
     for kind, some in groupby(rows, itemgetter(0)):
         _check_kind(kind)
-        name, record_type = _BY_KIND[kind]
-        table, key = getattr(state, name), _KEYS[record_type]
+        table, (record_type, key) = getattr(state, kind), _BY_KIND[kind]
         for records in decode(record_type, some):
             shared.use_in(records)
             table.update(zip(map(key, records), records, strict=True))

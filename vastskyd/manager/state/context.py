@@ -245,27 +245,23 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
 
     def end_job(self, job: Job, message: str) -> None:
         """Marks the job as done."""
-        self.records.put(
-            msgspec.structs.replace(
-                job,
-                state=JobState.DONE,
-                ended_s=self.wall_s,
-                done_bytes=job.total_bytes,
-                message=message[:TEXT_LENGTH_MAX],
-            )
+        self.records.update(
+            job,
+            state=JobState.DONE,
+            ended_s=self.wall_s,
+            done_bytes=job.total_bytes,
+            message=message[:TEXT_LENGTH_MAX],
         )
 
     def fail_job(self, job: Job, error: VastskyError) -> None:
         """Marks the job as failed, with the error's message, code and hint."""
-        self.records.put(
-            msgspec.structs.replace(
-                job,
-                state=JobState.FAILED,
-                ended_s=self.wall_s,
-                message=error.message[:TEXT_LENGTH_MAX],
-                error_code=error.code,
-                hint=error.hint[:TEXT_LENGTH_MAX],
-            )
+        self.records.update(
+            job,
+            state=JobState.FAILED,
+            ended_s=self.wall_s,
+            message=error.message[:TEXT_LENGTH_MAX],
+            error_code=error.code,
+            hint=error.hint[:TEXT_LENGTH_MAX],
         )
 
     def fail_jobs(self, subject: str, error: VastskyError, *kinds: JobKind) -> None:
@@ -335,7 +331,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         span = (placed.offset_bytes, placed.offset_bytes + placed.length_bytes)
         clean = difference((disk.area_start_bytes, disk.area_end_bytes), disk.clean, [span])
         self.records.put(extent)
-        self.records.put(msgspec.structs.replace(disk, clean=clean))
+        self.records.update(disk, clean=clean)
         return extent
 
     def release_extent(self, extent_id: ExtentId) -> None:
@@ -343,7 +339,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         if extent is not None and source_volume(extent.disk) is not None:
             self.records.delete(extent)  # the pool deletes its device (rules/pools/clones.py)
         elif extent is not None and extent.state is not ExtentState.RELEASED:
-            self.records.put(msgspec.structs.replace(extent, state=ExtentState.RELEASED))
+            self.records.update(extent, state=ExtentState.RELEASED)
 
     def with_leg_states(self, segment: Segment, states: Mapping[ExtentId, LegState]) -> Segment:
         legs = tuple(
@@ -365,9 +361,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
             revision = max(segment.revision, before.revision + 1)
             segment = msgspec.structs.replace(segment, revision=revision)
         segments = tuple(segment if s.index == segment.index else s for s in old)
-        changed = msgspec.structs.replace(volume, **{field: segments})
-        self.records.put(changed)
-        return changed
+        return self.records.update(volume, **{field: segments})
 
     def put_with_changed_data(self, volume: Volume) -> Volume:
         """Stores and returns a volume whose data may have changed without a write."""

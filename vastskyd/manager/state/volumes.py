@@ -38,7 +38,7 @@ def add_volume(
         volume, copies=len(placed[0].extents), sector_bytes=common_sector_bytes(context, placed)
     )
     volume, segments = new_segments(context, volume, placed, metadata_bytes)
-    context.records.put(msgspec.structs.replace(volume, segments=segments))
+    context.records.update(volume, segments=segments)
 
 
 def name_taken(name: str, hint: str = "") -> ExistsError:

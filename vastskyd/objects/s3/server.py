@@ -4,6 +4,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from aiohttp import web
 
@@ -70,25 +71,19 @@ def _drop_placeholder_checksum(parameters: dict[str, str], headers: dict[str, st
             headers.pop(_SDK_ALGORITHM, None)
 
 
+@dataclass(eq=False)
 class _Handler:
-    def __init__(
-        self,
-        store: Store,
-        find_key: signature.FindKey,
-        limits: Limits,
-        dns_names: Callable[[], frozenset[str]],
-    ) -> None:
-        self._store = store
-        self._find_key = find_key
-        self._limits = limits
-        self._dns_names = dns_names
+    store: Store
+    find_key: signature.FindKey
+    limits: Limits
+    dns_names: Callable[[], frozenset[str]]
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         granted: dict[str, str] = {}
         call = target = None
         try:
             headers = _read_headers(request)
-            bucket, possible = parse_host(headers.get("host", ""), self._dns_names() | _LOCAL_NAMES)
+            bucket, possible = parse_host(headers.get("host", ""), self.dns_names() | _LOCAL_NAMES)
             target = parse_target(request.raw_path, bucket)
             if possible and target.bucket not in possible:
                 await self._check_path_style(request.method, target, possible)
@@ -96,7 +91,7 @@ class _Handler:
                 granted = await self._cors_headers(request.method, target.bucket, headers)
             call = self._authenticate(request, target, headers)
             if call.method == "POST" and call.bucket and not (call.key or call.query):
-                reply = await post_object(call, self._find_key)
+                reply = await post_object(call, self.find_key)
             else:
                 operation = select_operation(call)
                 if operation is buckets.create_bucket and call.bucket in possible:
@@ -128,14 +123,14 @@ class _Handler:
         method, now = request.method, time.time()
         # A preflight request has the URL of the actual request, which is signed for its method.
         if method == "OPTIONS":
-            return Call(self._store, request, target, headers, None, self._limits.stall_s)
-        signer = signature.authenticate(method, target, headers, self._find_key, now)
-        call = Call(self._store, request, target, headers, signer, self._limits.stall_s)
+            return Call(self.store, request, target, headers, None, self.limits.stall_s)
+        signer = signature.authenticate(method, target, headers, self.find_key, now)
+        call = Call(self.store, request, target, headers, signer, self.limits.stall_s)
         if target.query:
             headers |= (parameters := _take_header_parameters(target.query))
             if signer is None and "AWSAccessKeyId" in target.query:
                 call.access_key = signature_v2.authenticate(
-                    method, target, headers, self._find_key, now
+                    method, target, headers, self.find_key, now
                 )
             if method == "PUT":
                 _drop_placeholder_checksum(parameters, headers)
@@ -148,7 +143,7 @@ class _Handler:
         is_hosted = not target.bucket and method in ("PUT", "POST", "DELETE")
         for name in possible:
             with contextlib.suppress(NoSuchBucketError):
-                is_hosted = is_hosted or bool(await self._store.get_bucket(name))
+                is_hosted = is_hosted or bool(await self.store.get_bucket(name))
         if is_hosted:
             raise S3Error(
                 "NotImplemented",
@@ -160,7 +155,7 @@ class _Handler:
     async def _check_not_new(self, bucket: str) -> None:
         """Refuses a bucket with which `_check_path_style` would block all others."""
         try:
-            await self._store.get_bucket(bucket)
+            await self.store.get_bucket(bucket)
         except NoSuchBucketError:
             raise S3Error(
                 "InvalidBucketName",
@@ -172,7 +167,7 @@ class _Handler:
         self, method: str, bucket: str, headers: dict[str, str]
     ) -> dict[str, str]:
         with contextlib.suppress(NoSuchBucketError, InvalidArgumentError):
-            rules = (await self._store.get_bucket(bucket)).settings.cors
+            rules = (await self.store.get_bucket(bucket)).settings.cors
             return cors.response_headers(rules, method, headers)
         return {}
 

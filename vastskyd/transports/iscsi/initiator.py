@@ -16,6 +16,7 @@ import msgspec
 
 from vastskyd.kernel import subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
+from vastskyd.model.cluster.network import with_port
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.device_names import PathName
 from vastskyd.model.errors import DeniedError, DeviceError, UnreachableError
@@ -129,7 +130,7 @@ class OpenIscsi:
 
     async def _log_in(self, path: PathName, endpoint: Endpoint, export_name: str) -> None:
         target = names.target_name(path.extent, path.epoch)
-        portal = f"{_in_brackets(endpoint.address)}:{endpoint.port}"
+        portal = with_port(endpoint.address, endpoint.port)
         record = os.memfd_create("record")
         try:
             os.write(record, node_record.format_record(path, endpoint, export_name).encode())
@@ -192,10 +193,6 @@ def _session(name: str) -> _Session | None:
 
 def _set_request_timeout(disk: str, timeout_s: int) -> None:
     sysfs.write_attribute(sysfs.BLOCK / disk / "device" / "timeout", str(timeout_s))
-
-
-def _in_brackets(address: str) -> str:
-    return f"[{address}]" if ":" in address else address
 
 
 def _explained(outcome: subprocesses.Outcome) -> DeviceError:

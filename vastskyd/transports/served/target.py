@@ -6,6 +6,7 @@ host's firewall and routes apply to it. Other services get a namespace of their 
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
@@ -27,30 +28,23 @@ _SERVERS = {
 _LINK_LOST = "the address was removed together with the head's network interface"
 
 
+@dataclass(eq=False)
 class ServedVolumes:
-    def __init__(
-        self,
-        iscsi: IscsiVolumes,
-        systemd: Systemd,
-        root: Path = ROOT,
-        proc: Path = Path("/proc"),
-        sys: Path = Path("/sys"),
-    ) -> None:
-        self._iscsi = iscsi
-        self._systemd = systemd
-        self._root = root
-        self._proc = proc
-        self._sys = sys
+    iscsi: IscsiVolumes
+    systemd: Systemd
+    root: Path = ROOT
+    proc: Path = Path("/proc")
+    sys: Path = Path("/sys")
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
-        return SettingsDirectory(self._root / volume)
+        return SettingsDirectory(self.root / volume)
 
     def _objects(self, volume: VolumeId) -> objects.ObjectUnits:
-        return objects.ObjectUnits(self._root / volume)
+        return objects.ObjectUnits(self.root / volume)
 
     async def served(self) -> tuple[ServedVolume, ...]:
-        found = {each.volume: each for each in await self._iscsi.served()}
-        for path in sorted(self._root.glob("*")):
+        found = {each.volume: each for each in await self.iscsi.served()}
+        for path in sorted(self.root.glob("*")):
             directory = SettingsDirectory(path)
             if (applied := directory.applied()) is None:
                 continue
@@ -67,12 +61,12 @@ class ServedVolumes:
         directory = self._directory(volume)
         if (applied := directory.applied()) is None or directory.has("fenced"):
             return ServiceStatus(disconnected=applied is not None)
-        states = await self._systemd.states(plan.units(applied.volume))
+        states = await self.systemd.states(plan.units(applied.volume))
         mount = states.get(plan.unit("mount", volume))
         mounted = mount is not None and mount.running and directory.has("mounted")
         if self._has_lost_link(applied.volume, states):
             return ServiceStatus(mounted=mounted, problem=_LINK_LOST)
-        if mounted and (problem := file_system.problem(applied.volume, self._proc, self._sys)):
+        if mounted and (problem := file_system.problem(applied.volume, self.proc, self.sys)):
             return ServiceStatus(mounted=True, problem=problem)
         reachable = directory.has("announced") or not applied.volume.serving.address
         failed = [
@@ -87,7 +81,7 @@ class ServedVolumes:
             and reachable
             and (mounted or mount is None),
             problem=(directory.problem() or failed[0]) if failed else "",
-            space=file_system.space(applied.volume, self._proc) if has_space else (0, 0),
+            space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
@@ -115,7 +109,7 @@ class ServedVolumes:
         for unit in plan.tickler(volume):
             with suppress(OSError):  # the process does not run
                 links = (
-                    self._proc / str(states.get(unit, UnitState()).pid) / "net/dev"
+                    self.proc / str(states.get(unit, UnitState()).pid) / "net/dev"
                 ).read_bytes()
                 return b"\nservice:" not in links
         return False
@@ -123,9 +117,9 @@ class ServedVolumes:
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         applied = self._directory(volume).applied()
         if applied is None or applied.volume.serving.mount is None:
-            return await self._iscsi.initiators(volume)
+            return await self.iscsi.initiators(volume)
         # vastskyd may not enter the namespace, but can read the sockets of a process in it.
-        states = await self._systemd.states(plan.tickler(applied.volume))
+        states = await self.systemd.states(plan.tickler(applied.volume))
         return next((clients.of_process(each.pid) for each in states.values() if each.pid), ())
 
     async def missing_packages(self) -> dict[str, str]:
@@ -153,7 +147,7 @@ class ServedVolumes:
             raise DeviceError(reason or error.message, hint=error.hint) from error
         directory.save(Applied(volume, complete=True), {})
         # The services keep running, because clients may still be able to read.
-        if volume.serving.mount and (reason := file_system.problem(volume, self._proc, self._sys)):
+        if volume.serving.mount and (reason := file_system.problem(volume, self.proc, self.sys)):
             raise DeviceError(reason)
         if volume.objects:
             await self._objects(volume.volume).wait_until_ready()
@@ -165,22 +159,22 @@ class ServedVolumes:
             old = None
         if old is not None:
             outdated = plan.outdated_units(old.volume, new)
-            states = await self._systemd.states(plan.tickler(old.volume))
+            states = await self.systemd.states(plan.tickler(old.volume))
             if self._has_lost_link(old.volume, states):
                 outdated = plan.units(old.volume)[1:]
-            await self._systemd.job("stop", outdated)
+            await self.systemd.job("stop", outdated)
         # A user's unit that already runs is not in the namespace, and does not use the volume.
         bound = () if old is None else old.volume.serving.units
-        await self._systemd.job("stop", [each for each in new.serving.units if each not in bound])
+        await self.systemd.job("stop", [each for each in new.serving.units if each not in bound])
         return old
 
     async def _start_iscsi(self, volume: ServedVolume) -> None:
-        if all(each.volume != volume.volume for each in await self._iscsi.served()):
-            await self._iscsi.serve(volume)
-        await self._systemd.job("start", plan.address(volume))
+        if all(each.volume != volume.volume for each in await self.iscsi.served()):
+            await self.iscsi.serve(volume)
+        await self.systemd.job("start", plan.address(volume))
 
     async def _start_mounted(self, old: Applied | None, volume: ServedVolume) -> None:
-        job, mount = self._systemd.job, plan.foundations(volume)[:1]
+        job, mount = self.systemd.job, plan.foundations(volume)[:1]
         directory, failures = self._directory(volume.volume), []
         directory.mark_started(started=False)
         # Our own servers are ordered after them; a user's units only once the mount has started.
@@ -188,13 +182,13 @@ class ServedVolumes:
             await job("start", plan.foundations(volume))
         if old is not None and (not old.complete or old.volume.serving != volume.serving):
             await job("reload", mount)  # for mount options and drop-ins
-            states = await self._systemd.states(plan.file_servers(volume))
+            states = await self.systemd.states(plan.file_servers(volume))
             try:
                 await job("reload", [name for name, state in states.items() if state.running])
             except DeviceError as error:  # they still run, and their clients need the address
                 failures.append(error)
         if old is not None:
-            await self._systemd.reset_failed(plan.units(volume))
+            await self.systemd.reset_failed(plan.units(volume))
         failures += await self._start_servers(volume)
         await self._start_address(volume)
         # Last, so that clients do not wait for growth and for the mounts of snapshots.
@@ -205,19 +199,19 @@ class ServedVolumes:
 
     async def _start_address(self, volume: ServedVolume) -> None:
         try:
-            await self._systemd.job("start", plan.address(volume))
+            await self.systemd.job("start", plan.address(volume))
         except DeviceError:
             # If its grace period ended now, the NFS server would forget who may reclaim locks.
-            await self._systemd.job("stop", [plan.unit("nfs", volume.volume)])
+            await self.systemd.job("stop", [plan.unit("nfs", volume.volume)])
             raise
 
     async def _start_servers(self, volume: ServedVolume) -> list[DeviceError]:
         """Returns the failure of a server if the others can still answer their clients."""
         units = (*plan.foundations(volume), *plan.servers(volume), *plan.tickler(volume))
         try:
-            await self._systemd.job("start", units)
+            await self.systemd.job("start", units)
         except DeviceError as error:
-            states = await self._systemd.states(plan.servers(volume))
+            states = await self.systemd.states(plan.servers(volume))
             if not any(state.running and state.pid for state in states.values()):
                 raise
             return [error]
@@ -229,9 +223,9 @@ class ServedVolumes:
         if applied is None or not applied.volume.serving.address:
             return
         # This also cancels a start that is still in progress.
-        await self._systemd.job("stop", plan.address(applied.volume))
+        await self.systemd.job("stop", plan.address(applied.volume))
         if directory.has("announced"):  # systemd does not repeat a failed stop, nor report it
-            await self._systemd.run(("/bin/bash", str(directory.path / "steps"), "address_stop"))
+            await self.systemd.run(("/bin/bash", str(directory.path / "steps"), "address_stop"))
 
     async def disconnect(self, volume: VolumeId) -> None:
         directory = self._directory(volume)
@@ -240,7 +234,7 @@ class ServedVolumes:
             directory.mark_fenced()
         try:
             if applied is None or applied.volume.serving.mount is None:
-                await self._iscsi.disconnect(volume)
+                await self.iscsi.disconnect(volume)
         except VastskyError:
             await self.withdraw_address(volume)  # the next head has it
             raise
@@ -248,7 +242,7 @@ class ServedVolumes:
         if applied is not None:
             # Without an address, nothing else keeps them from answering.
             units = (*plan.object_servers(applied.volume), *applied.volume.serving.units)
-            await self._systemd.kill(units)
+            await self.systemd.kill(units)
 
     async def stop(self, volume: ServedVolume) -> None:
         directory = self._directory(volume.volume)
@@ -259,10 +253,10 @@ class ServedVolumes:
             if applied is None and volume.serving.address:
                 self._adopt_address(volume, directory)
             # The target first, so that initiators learn that their connections are closed.
-            await self._iscsi.stop(volume)
+            await self.iscsi.stop(volume)
             await self.withdraw_address(volume.volume)
         if directory.has("steps"):
-            await self._systemd.reset_failed([plan.unit("*", volume.volume)])
+            await self.systemd.reset_failed([plan.unit("*", volume.volume)])
             directory.remove()
 
     def _adopt_address(self, volume: ServedVolume, directory: SettingsDirectory) -> None:
@@ -273,13 +267,13 @@ class ServedVolumes:
     async def _stop_mounted(self, volume: ServedVolume, directory: SettingsDirectory) -> None:
         await self.withdraw_address(volume.volume)
         directory.clear_problem()
-        await self._systemd.job("stop", plan.units(volume))
+        await self.systemd.job("stop", plan.units(volume))
         if not directory.has("mounted"):
             return
         reason = directory.problem() or "the volume is still mounted"
         # The next attempt must find an active unit, or systemd would do nothing.
         with suppress(DeviceError):
-            await self._systemd.job("start", plan.foundations(volume)[:1])
+            await self.systemd.job("start", plan.foundations(volume)[:1])
         raise BusyError(reason, hint="`fuser -vm` with the mount point lists the programs using it")
 
 

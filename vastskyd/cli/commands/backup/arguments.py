@@ -2,17 +2,16 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import click
 
 from vastskyd.cli.completion import backup_target_names, volume_names
 from vastskyd.cli.connect import Client
-from vastskyd.cli.options import not_empty, option
+from vastskyd.cli.options import F, not_empty, option
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import NotFoundError, VastskyError
 
-F = TypeVar("F", bound=Callable[..., Any])
 N = TypeVar("N", str, tuple[str, ...], str | None)
 
 

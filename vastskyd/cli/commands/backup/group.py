@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 from functools import cache, partial, reduce
+from typing import Any
 
 import click
 
@@ -191,9 +192,8 @@ def _ask_volumes(client: Client, names: tuple[str, ...]) -> views.BackupOverview
 def verify(
     volumes: tuple[str, ...],
     target: str | None,
-    repair: bool,
-    compare: bool,
     options: RequestOptions,
+    **flags: Any,
 ) -> None:
     """Read all backups of one or more volumes, and check them for damage.
 
@@ -209,10 +209,7 @@ def verify(
     With --json: Job; JobList for several volumes.
     """
     changes = {
-        name: requests.VerifyBackups(
-            volume=name, target=target or "", repair=repair, compare=compare
-        )
-        for name in volumes
+        name: requests.VerifyBackups(volume=name, target=target or "", **flags) for name in volumes
     }
     with connect() as client:
         changes = options.apply_each(changes)

@@ -2,8 +2,7 @@
 
 import os
 import re
-from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 import msgspec
@@ -17,15 +16,13 @@ from vastskyd.cli.commands.backup.arguments import (
 from vastskyd.cli.commands.volume.arguments import ask_volume
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import print_accepted, send_settings
-from vastskyd.cli.options import DURATION, RequestOptions, change_options, option
+from vastskyd.cli.options import DURATION, F, RequestOptions, change_options, option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.backup import describe_schedule
 from vastskyd.cli.output.text import format_time, print_json, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.backups import KEEP_MEMBERS
 from vastskyd.model.errors import InvalidError
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 LOCAL_TIME = "/etc/localtime"
 _SETTINGS = ("every_s", "at", "time_zone", *KEEP_MEMBERS)

@@ -56,8 +56,8 @@ def _store_options(command: Callable[..., None]) -> Callable[..., None]:
 @click.argument("name")
 @size_argument
 @_store_options
-@option("--index-size", field=requests.CreateStore.index_size_bytes, metavar="SIZE",
-        callback=optional_size_bytes,
+@option("--index-size", "index_size_bytes", field=requests.CreateStore.index_size_bytes,
+        metavar="SIZE", callback=optional_size_bytes,
         default_text="a fiftieth of the set, from 512M to 64G")  # fmt: skip
 @copies_option
 @thin_option
@@ -67,11 +67,9 @@ def create(
     name: str,
     size: int,
     settings: dict[str, Any],
-    index_size: int,
-    copies: int,
-    thin: bool,
     no_key: bool,
     options: RequestOptions,
+    **members: Any,
 ) -> None:
     """Create an S3 object store.
 
@@ -89,12 +87,9 @@ def create(
     With --no-wait, or if the command is interrupted, the cluster completes the store without a key.
     Add one with `objects key add`.
     """
-    if settings["index_url"] and index_size:
+    if settings["index_url"] and members["index_size_bytes"]:
         raise click.UsageError("use either --index or --index-size")
-    request = requests.CreateStore(
-        name=name, size_bytes=size, index_size_bytes=index_size, copies=copies, thin=thin,
-        **settings,
-    )  # fmt: skip
+    request = requests.CreateStore(name=name, size_bytes=size, **members, **settings)
     _start(request, options, no_key=no_key)
 
 

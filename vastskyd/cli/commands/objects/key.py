@@ -2,6 +2,7 @@
 
 import os
 from base64 import b32encode
+from typing import Any
 
 import click
 
@@ -58,14 +59,7 @@ def list_(store: str, watch: bool) -> None:
 @option("--dry-run", field=requests.ChangeRequest.dry_run, is_flag=True)
 @json_option
 def add(
-    store: str,
-    name: str,
-    read_only: bool,
-    append_only: bool,
-    buckets: tuple[str, ...],
-    key_id: str | None,
-    secret_file: str | None,
-    dry_run: bool,
+    store: str, name: str, key_id: str | None, secret_file: str | None, dry_run: bool, **access: Any
 ) -> None:
     """Add an access key, and show its secret once.
 
@@ -80,14 +74,9 @@ def add(
 
     With --json: StoreAccess.
     """
+    secret = secret_from(secret_file, "secret key") if secret_file else new_secret()
     request = requests.AddStoreKey(
-        store=store,
-        name=name,
-        key_id=key_id or new_key_id(),
-        secret=secret_from(secret_file, "secret key") if secret_file else new_secret(),
-        read_only=read_only,
-        append_only=append_only,
-        buckets=buckets,
+        store=store, name=name, key_id=key_id or new_key_id(), secret=secret, **access
     )
     with connect() as client:
         if dry_run:

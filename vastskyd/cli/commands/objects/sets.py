@@ -64,13 +64,7 @@ sets.name = "set"
 @thin_option
 @job_options
 def add(
-    store: str,
-    size: int,
-    weight: int,
-    heads: dict[str, Any],
-    copies: int,
-    thin: bool,
-    options: RequestOptions,
+    store: str, size: int, heads: dict[str, Any], options: RequestOptions, **members: Any
 ) -> None:
     """Add a set on a new volume.
 
@@ -82,9 +76,7 @@ def add(
 
     With --json: StoreView; Job with --no-wait.
     """
-    request = requests.AddStoreSet(
-        store=store, size_bytes=size, weight=weight, copies=copies, thin=thin, **heads
-    )
+    request = requests.AddStoreSet(store=store, size_bytes=size, **members, **heads)
     with connect() as client:
         if found := change_store(client, store, request, options):
             show_parts(found, ask_statistics(client, found))

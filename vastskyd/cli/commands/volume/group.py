@@ -382,7 +382,7 @@ def _confirm_fencing(client: Client, request: requests.FailoverVolume) -> None:
     "--keep", field=requests.ScrubVolume.keep, default="", metavar="NODE", shell_complete=node_names
 )
 @job_options
-def scrub(names: tuple[str, ...], rewrite_parity: bool, keep: str, options: RequestOptions) -> None:
+def scrub(names: tuple[str, ...], options: RequestOptions, **members: Any) -> None:
     """Verify the copies or the parity of attached volumes.
 
     The volumes stay online. With three or more copies, a mismatch is repaired if a majority agrees;
@@ -400,10 +400,7 @@ def scrub(names: tuple[str, ...], rewrite_parity: bool, keep: str, options: Requ
     Parity cannot tell which leg is wrong, so a parity mismatch is only reported. Verify the data
     first, because --rewrite-parity makes the parity match the data even if the data is wrong.
     """
-    changes = {
-        name: requests.ScrubVolume(volume=name, rewrite_parity=rewrite_parity, keep=keep)
-        for name in names
-    }
+    changes = {name: requests.ScrubVolume(volume=name, **members) for name in names}
     with connect() as client:
         start_jobs(client, changes, options)
 

@@ -1,5 +1,7 @@
 """Defines `vastskyctl volume promote`."""
 
+from typing import Any
+
 import click
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, names_argument
@@ -18,7 +20,7 @@ from vastskyd.model.errors import ConflictError
 @option("--if-standby", is_flag=True, help="Skip volumes that are not standby volumes.")
 @job_options
 def promote(
-    names: tuple[str, ...], force: bool, no_update: bool, if_standby: bool, options: RequestOptions
+    names: tuple[str, ...], if_standby: bool, options: RequestOptions, **flags: Any
 ) -> None:
     """Turn standby volumes into ordinary volumes.
 
@@ -31,10 +33,7 @@ def promote(
 
     With --json: Job; JobList for several volumes.
     """
-    changes = {
-        name: requests.PromoteVolume(volume=name, force=force, no_update=no_update)
-        for name in names
-    }
+    changes = {name: requests.PromoteVolume(volume=name, **flags) for name in names}
     with connect() as client:
         left = {
             name: request

@@ -46,16 +46,15 @@ def require_full_backups(context: PlanningContext, volume: Volume) -> None:
     """Makes the next backup to each target read all data, also after one that is running. The
     bases are kept for comparisons."""
     for task in tasks_of(context, volume.id):
-        context.records.put(msgspec.structs.replace(task, legs=""))
-    volume = msgspec.structs.replace(volume, backups=_without_trusted_bases(volume.backups))
-    context.records.put(volume)
+        context.records.update(task, legs="")
+    context.records.update(volume, backups=_without_trusted_bases(volume.backups))
 
 
 def suspect_backups(context: PlanningContext, volume: Volume) -> None:
     """Marks the existing and running backups. Only the latest can still be compared."""
     for task in tasks_of(context, volume.id):
         work = msgspec.structs.replace(task.work, suspect_s=task.work.made_s + _INSTANT_S)
-        context.records.put(msgspec.structs.replace(task, work=work))
+        context.records.update(task, work=work)
     for target in context.records.backup_targets:
         if last_s := results_of(context, volume.repository, target).last_success_s:
             change_results(context, volume.repository, target, suspect_s=last_s + _INSTANT_S)

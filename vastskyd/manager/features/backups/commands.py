@@ -422,7 +422,7 @@ def promote_volume(context: PlanningContext, request: requests.PromoteVolume) ->
         if task or not is_paused:
             try_update(context, volume, origin)
     elif task and task.outcome:
-        context.records.put(msgspec.structs.replace(task, again=False))
+        context.records.update(task, again=False)
     elif task:
         fail_task(context, task, CancelledError(f"volume {volume.name} was promoted"))
     return context.ensure_job(JobKind.PROMOTE, volume.id, volume.name)

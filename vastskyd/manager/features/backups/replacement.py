@@ -26,7 +26,7 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     for extension in context.extensions:
         extension.on_deleted(context, new)  # its own backups remain under its former identity
     stopped = replace(old, name=name, serving=None, schedule=None, backups=())
-    context.records.put(replace(stopped, identity=new_volume_id(context)))
+    context.records.update(stopped, identity=new_volume_id(context))
     context.records.put(heir)
     message = f"volume {new.name} has replaced volume {old.name}, which remains as {name}"
     context.event(Severity.INFO, "volume-renamed", new.id, message)

@@ -93,7 +93,7 @@ def create_restored_volume(
         selector=f"{backup.volume_id}@{backup.label}",
         volume=msgspec.structs.replace(original, id=volume.id, name=name),
     )
-    context.records.put(msgspec.structs.replace(task, work=work, head=None, run=None, runs=0))
+    context.records.update(task, work=work, head=None, run=None, runs=0)
 
 
 def _check_reports(context: PlanningContext, original: BackedUpVolume) -> None:
@@ -159,7 +159,7 @@ def finish_restores(context: PlanningContext) -> None:
             kept = volume if task or is_kept else _without_name(context, volume)
             _detach(context, kept, complete=task is not None)
         elif task is None and is_kept:
-            context.records.put(msgspec.structs.replace(volume, restoring=False))
+            context.records.update(volume, restoring=False)
         elif task is None:
             _delete(context, volume)
         else:

@@ -68,7 +68,7 @@ def release_source(context: PlanningContext, task: BackupTask) -> None:
     volume = context.records.volumes.get(task.volume)
     source = None if volume is None else volume.backup_source
     if volume is not None and source is not None and source.device == task.work.device:
-        context.records.put(msgspec.structs.replace(volume, backup_source=None))
+        context.records.update(volume, backup_source=None)
 
 
 def end_task(context: PlanningContext, task: BackupTask, message: str) -> None:
@@ -172,7 +172,7 @@ def _opened(context: PlanningContext, task: BackupTask, status: RunStatus) -> No
     target = before or BackupTarget(
         name=work.target, access=work.access, head=task.head, created_s=context.wall_s
     )
-    context.records.put(msgspec.structs.replace(target, access=work.access, head=task.head))
+    context.records.update(target, access=work.access, head=task.head)
     record_catalog(context, work.target, status, has_moved=target.access.url != work.access.url)
     message = (
         f"backup target {work.target} {'added' if before is None else 'changed'}: {status.message}"
@@ -286,7 +286,7 @@ def _restored(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
         outcome += f"; it does not inherit the backup schedule of {original.name} without"
         outcome += f" `vastskyctl volume replace {original.name} {volume.name}`"
     outcome += _suspicion(context, task.work.target, status.backups)
-    context.records.put(msgspec.structs.replace(task, head=None, run=None, outcome=outcome))
+    context.records.update(task, head=None, run=None, outcome=outcome)
 
 
 def _change_plan(context: PlanningContext, task: BackupTask, **members: object) -> None:
@@ -312,9 +312,7 @@ def _verified(context: PlanningContext, task: BackupTask, status: RunStatus) -> 
         work = msgspec.structs.replace(
             task.work, target=target.name, access=target.access, device=0
         )
-        context.records.put(
-            msgspec.structs.replace(task, work=work, head=None, run=None, runs=0, note=note)
-        )
+        context.records.update(task, work=work, head=None, run=None, runs=0, note=note)
         return
     about, targets = context.records.jobs[task.id].about, task.targets or (task.work.target,)
     where = ", ".join(each for each in targets if each in context.records.backup_targets)

@@ -50,7 +50,7 @@ def start_backup(
         note = f"volume {volume.name} now has a thin pool, for which {raw} were allocated on disks"
     pool = with_step(pool, StepKind.SNAPSHOT, pool.device)
     pool = msgspec.structs.replace(pool, backups=(*pool.backups, pool.last))
-    context.records.put(msgspec.structs.replace(volume, pool=pool))
+    context.records.update(volume, pool=pool)
     work = Work(
         operation=Operation.BACK_UP,
         target=target.name,
@@ -143,4 +143,4 @@ def _delete_unused(context: PlanningContext, volume: Volume) -> None:
     for device in set(pool.backups) - used:
         left = tuple(each for each in pool.backups if each != device)
         pool = msgspec.structs.replace(without_device(pool, device), backups=left)
-    context.records.put(msgspec.structs.replace(volume, pool=pool))
+    context.records.update(volume, pool=pool)

@@ -62,7 +62,7 @@ def start_update(context: PlanningContext, volume: Volume, origin: Origin) -> Jo
     """Returns a job that applies the backups that exist now."""
     if (task := update_of(context, volume.id)) is not None:
         has_chosen = task.run is not None or task.work.operation is Operation.RESTORE
-        context.records.put(msgspec.structs.replace(task, again=has_chosen))
+        context.records.update(task, again=has_chosen)
         return context.records.jobs[task.id]
     for job in context.running_jobs(JobKind.PROMOTE, subject=volume.id):
         return job
@@ -108,7 +108,7 @@ def queue_update(context: PlanningContext, task: BackupTask, backup: FoundBackup
         selector=f"{backup.volume_id}@{backup.label}",
         volume=BackedUpVolume(id=volume.id, name=volume.name, size_bytes=size_bytes),
     )
-    context.records.put(msgspec.structs.replace(task, work=work, head=None, run=None, runs=0))
+    context.records.update(task, work=work, head=None, run=None, runs=0)
 
 
 def with_working_copy(volume: Volume, size_bytes: int) -> Volume:
@@ -153,7 +153,7 @@ def refuse_promotion(context: PlanningContext, task: BackupTask, error: VastskyE
 def follow_promotion(context: PlanningContext, job: Job) -> None:
     volume = context.job_volume(job)
     if volume.origin and not volume.restoring and not update_of(context, volume.id):
-        context.records.put(msgspec.structs.replace(volume, origin=None))
+        context.records.update(volume, origin=None)
         context.new_volumes.append(volume.id)
         contents = f"equals backup {volume.origin.backup}" if volume.origin.backup else ""
         message = f"volume {volume.name} is promoted, and {contents or 'may be incomplete'}"

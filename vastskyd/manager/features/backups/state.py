@@ -48,7 +48,7 @@ def put_plan(context: PlanningContext, volume_id: VolumeId, plan: BackupPlan) ->
     if plan != BackupPlan(target=plan.target):
         plans = sorted((*plans, plan), key=lambda each: each.target)
         retain(context, volume.repository, BackupPlan(target=plan.target))
-    context.records.put(msgspec.structs.replace(volume, backups=tuple(plans)))
+    context.records.update(volume, backups=tuple(plans))
 
 
 def names_of(plan: BackupPlan) -> tuple[str, ...]:
@@ -72,7 +72,7 @@ def retain(context: PlanningContext, volume: VolumeId, plan: BackupPlan) -> None
         retained.append(RetainedBackups(volume=volume, results=results))
     if len(retained) > REPOSITORIES_MAX:
         retained.remove(min(retained, key=lambda each: bool(each.results.damage)))
-    context.records.put(msgspec.structs.replace(target, retained=tuple(retained)))
+    context.records.update(target, retained=tuple(retained))
 
 
 def retain_plans(context: PlanningContext, volume: Volume) -> None:
@@ -225,7 +225,7 @@ def start_task(
         volume=volume or VolumeId(""),
         wanted_head=wanted_head,
     )
-    context.records.put(msgspec.structs.replace(task, **members))
+    context.records.update(task, **members)
     return job
 
 

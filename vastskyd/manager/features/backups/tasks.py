@@ -155,7 +155,7 @@ def free_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
 
 def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
     """Reserves the head. detached_repair.py attaches a detached volume there for a backup."""
-    context.records.put(msgspec.structs.replace(task, head=head))
+    context.records.update(task, head=head)
     volume, work = own_volume(context, task), task.work
     if volume is None or work.volume is None:
         return
@@ -167,10 +167,10 @@ def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
             return
         work = msgspec.structs.replace(work, device=plan.base)
         size_bytes = plan.size_bytes or volume.size_bytes
-        context.records.put(msgspec.structs.replace(task, head=head, work=work))
+        context.records.update(task, head=head, work=work)
     if reads_snapshot(work):
         source = BackupSource(device=work.device, size_bytes=size_bytes, head=head)
-        context.records.put(msgspec.structs.replace(volume, backup_source=source))
+        context.records.update(volume, backup_source=source)
     elif volume.attachment is None:
         volume = with_working_copy(volume, size_bytes) if work.update else volume
         begin_attachment(context, volume, head)
@@ -183,7 +183,7 @@ def _follow(context: PlanningContext, task: BackupTask) -> None:
     status = run_status(context, task)
     if status is not None and status.total_bytes:
         job = context.records.jobs[task.id]
-        context.records.put(msgspec.structs.replace(job, total_bytes=status.total_bytes))
+        context.records.update(job, total_bytes=status.total_bytes)
     if error := _obstacle(context, task):
         fail_task(context, task, error)
     elif task.head is None:
@@ -293,7 +293,7 @@ def _requeue(context: PlanningContext, task: BackupTask) -> None:
         return
     release_source(context, task)
     context.clear_job_timers(task.id)
-    context.records.put(msgspec.structs.replace(task, head=None, run=None))
+    context.records.update(task, head=None, run=None)
 
 
 def _start_run(context: PlanningContext, task: BackupTask, head: NodeId) -> None:
@@ -323,9 +323,7 @@ def _start_run(context: PlanningContext, task: BackupTask, head: NodeId) -> None
         work=work,
         epoch=0 if volume is None else volume.epoch,
     )
-    context.records.put(
-        msgspec.structs.replace(task, run=run, boot_id=report.boot_id, runs=task.runs + 1)
-    )
+    context.records.update(task, run=run, boot_id=report.boot_id, runs=task.runs + 1)
 
 
 def _prepare_backup(

@@ -274,7 +274,7 @@ def _record_store(
         locations=request.locations,
         dns_names=dns_names,
     )
-    context.records.put(msgspec.structs.replace(index, store=settings))
+    context.records.update(index, store=settings)
     message = f"object store {request.name} is created at {address}"
     context.event(Severity.INFO, "store-created", index.id, message)
     return Store(context.records.volumes[index.id], settings)

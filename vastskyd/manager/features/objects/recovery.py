@@ -74,14 +74,14 @@ def _number(volume: Volume) -> int:
 def _settle_unlisted(records: Transaction, store: Store, volume: Volume) -> tuple[Store, str]:
     number, settings = _number(volume), store.settings
     if number <= settings.last_set:
-        records.put(msgspec.structs.replace(volume, serving=None))
+        records.update(volume, serving=None)
         return store, f"volume {volume.name} is a removed set of {store.name}, and can be deleted"
     head = next(iter(volume.standby), None)
     node = None if head is None else records.nodes.get(head)
     location = (node.rack if node else "") or head or ""
     found = StoreSet(id=number, volume=volume.id, location=location, joining=True)
     settings = msgspec.structs.replace(settings, sets=(*settings.sets, found), last_set=number)
-    records.put(msgspec.structs.replace(store.index, store=settings))
+    records.update(store.index, store=settings)
     note = f"the settings of object store {store.name} lacked set {number}; check its access keys"
     return Store(records.volumes[store.id], settings), note
 

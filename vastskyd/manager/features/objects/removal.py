@@ -26,10 +26,8 @@ from vastskyd.model.ids import ANY_HEAD
 
 
 def drain_job(context: PlanningContext, store: Store, old: StoreSet) -> Job:
-    for job in context.running_jobs(JobKind.DRAIN, subject=old.volume):
-        return job
     volume = context.records.volumes.get(old.volume)
-    return context.start_job(JobKind.DRAIN, old.volume, volume.name if volume else store.name)
+    return context.ensure_job(JobKind.DRAIN, old.volume, volume.name if volume else store.name)
 
 
 def begin_set_deletion(
@@ -97,7 +95,7 @@ def _release(context: PlanningContext, store: Store, volume: Volume) -> str:
     elif adopted and volume.id == store.id and volume.pool is None and not volume.protected:
         delete_detached(context, volume)
         return ""
-    context.records.put(msgspec.structs.replace(volume, serving=None, store=None))
+    context.records.update(volume, serving=None, store=None)
     return volume.name
 
 
@@ -123,7 +121,7 @@ def _follow_drain(context: PlanningContext, store: Store, old: StoreSet) -> None
     elif volume is not None and (report := current_report(context, volume)) is not None:
         job, head = drain_job(context, store, old), head_of(volume)
         if report.undrained_bytes > job.total_bytes:
-            context.records.put(msgspec.structs.replace(job, total_bytes=report.undrained_bytes))
+            context.records.update(job, total_bytes=report.undrained_bytes)
         # An earlier drain that was cancelled had the same settings, but an earlier revision.
         if report.drained and head is not None and context.node_status[head].current:
             begin_set_deletion(context, store, old)

@@ -91,7 +91,7 @@ def put_settings(context: PlanningContext, store: Store, **changes: object) -> S
     settings = msgspec.structs.replace(store.settings, **changes)
     if settings != store.settings:
         index = context.records.volumes[store.id]
-        context.records.put(msgspec.structs.replace(index, store=settings))
+        context.records.update(index, store=settings)
     return Store(context.records.volumes[store.id], settings)
 
 

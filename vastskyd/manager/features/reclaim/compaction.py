@@ -51,7 +51,7 @@ def compact_volume(context: PlanningContext, request: CompactVolume) -> Job:
     if not hosts_without(context, Capability.IDENTITIES):
         values["identity"] = source.repository
     clone = replace(add_clone(context, clone_request, sparse=True), **values)
-    context.records.put(replace(clone, replaces=Replacement(source=source.id, name=source.name)))
+    context.records.update(clone, replaces=Replacement(source=source.id, name=source.name))
     return context.start_job(JobKind.COMPACT, clone.id, source.name, missing_bytes(context, clone))
 
 
@@ -111,7 +111,7 @@ def _succeed(context: PlanningContext, source: Volume, clone: Volume) -> None:
             BackupPlan(target=p.target, schedule=p.schedule) for p in source.backups if p.schedule
         )
     defer_deletion(context, source)
-    context.records.put(replace(clone, backups=plans))
+    context.records.update(clone, backups=plans)
 
 
 def _with_final_name(records: Transaction, clone: Volume, name: str) -> Volume:
@@ -139,7 +139,7 @@ def undo_prepared(records: Transaction) -> Iterator[str]:
         for each in (clone, *(e for e in records.extents.values() if e.volume == clone.id)):
             records.delete(each)
         if clone.replaces and clone.name == clone.replaces.name:
-            records.put(replace(source, name=clone.name))
+            records.update(source, name=clone.name)
         yield f"the compaction of volume {records.volumes[source.id].name} is undone; repeat it"
 
 
@@ -157,7 +157,7 @@ def end_preparation(records: Transaction, source: Volume) -> None:
     """Makes the clone of a deleted source final, so that it stays if the source is kept too."""
     for clone in list(records.volumes.values()):
         if clone.replaces is not None and clone.replaces.source == source.id:
-            records.put(replace(clone, replaces=None))
+            records.update(clone, replaces=None)
 
 
 def _follow(context: PlanningContext, job: Job) -> None:

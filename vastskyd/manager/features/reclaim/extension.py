@@ -2,8 +2,6 @@
 
 from collections.abc import Iterator
 
-from msgspec.structs import replace
-
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.rules.deletion import delete_detached, is_needed
 from vastskyd.manager.state.cluster_state import Transaction
@@ -34,7 +32,7 @@ def _finish_recovery(records: Transaction) -> Iterator[str]:
         related = (volume, *(records.volumes.get(each.clone) for each in sources))
         if any(each is None or may_be_outdated(records, each) for each in related):
             compaction.end_preparation(records, volume)
-            records.put(replace(volume, deleting=False))
+            records.update(volume, deleting=False)
             yield f"volume {volume.name} is kept, because it or a clone of it was not found in full"
 
 

@@ -240,7 +240,7 @@ def delete_share(context: PlanningContext, request: requests.DeleteShare) -> Job
 
 
 def _remove_share(context: PlanningContext, volume: Volume) -> None:
-    context.records.put(msgspec.structs.replace(volume, serving=None))
+    context.records.update(volume, serving=None)
     context.event(Severity.INFO, "share-removed", volume.id, f"share {volume.name} is removed")
 
 

@@ -71,6 +71,5 @@ def _put(context: PlanningContext, volume: Volume, users: Iterable[ShareUser]) -
     _, serving, share = find_share(context, volume.id)
     share = msgspec.structs.replace(share, users=tuple(sorted(users, key=lambda user: user.name)))
     check_share(volume.name, share)
-    volume = msgspec.structs.replace(volume, serving=msgspec.structs.replace(serving, share=share))
-    context.records.put(volume)
+    volume = context.records.update(volume, serving=msgspec.structs.replace(serving, share=share))
     return start_share_job(context, volume)

@@ -74,7 +74,7 @@ def begin_attachment(
         volume = _lost_by(volume, last)
     if volume.shared and (old := volume.attachment) and last and old.state in HEAD_HAS_VOLUME:
         volume = after_fencing(volume, last, head)
-    context.records.put(msgspec.structs.replace(volume, epoch=epoch, attachment=attachment))
+    context.records.update(volume, epoch=epoch, attachment=attachment)
 
 
 def _key_digits(context: PlanningContext, volume: Volume, head: NodeId) -> int:
@@ -134,7 +134,7 @@ def detach(context: PlanningContext, volume: Volume) -> Job:
     job = context.start_job(JobKind.DETACH, volume.id, volume.name)
     if volume.attachment is not None and volume.attachment.mending:
         repair_only = msgspec.structs.replace(volume.attachment, then=None)
-        context.records.put(msgspec.structs.replace(volume, attachment=repair_only))
+        context.records.update(volume, attachment=repair_only)
     if volume.user_attachment() is None or volume.attachment is None or volume.attachment.mending:
         context.end_job(job, f"volume {volume.name} is not attached")
         return context.records.jobs[job.id]
@@ -165,7 +165,7 @@ def begin_detach(
             attachment = with_boot_id(context, attachment)
         changed = msgspec.structs.replace(attachment, state=AttachmentState.DETACHING, then=then)
     changed = msgspec.structs.replace(changed, since_s=context.wall_s)
-    context.records.put(msgspec.structs.replace(volume, attachment=changed))
+    context.records.update(volume, attachment=changed)
 
 
 def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
@@ -189,7 +189,7 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
             since_s=context.wall_s,
             forced=False,
         )
-    context.records.put(msgspec.structs.replace(volume, attachment=changed))
+    context.records.update(volume, attachment=changed)
 
 
 def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:

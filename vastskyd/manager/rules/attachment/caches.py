@@ -23,7 +23,7 @@ def follow_caches(context: PlanningContext) -> None:
     for volume in context.volumes():
         wanted = may_cache(volume)
         if wanted is not volume.cached and (wanted or _is_flushed(context, volume)):
-            context.records.put(msgspec.structs.replace(volume, cached=wanted))
+            context.records.update(volume, cached=wanted)
 
 
 def _is_flushed(context: PlanningContext, volume: Volume) -> bool:
@@ -59,7 +59,7 @@ def restart_after_cache_loss(context: PlanningContext) -> None:
             context.event(Severity.ERROR, "cache-lost", volume.id, message)
             attach_on(context, volume, on.head)
             restarted = context.records.volumes[volume.id]
-            context.records.put(msgspec.structs.replace(restarted, move_to=volume.move_to))
+            context.records.update(restarted, move_to=volume.move_to)
 
 
 def _has_lost_writes(

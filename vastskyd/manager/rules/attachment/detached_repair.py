@@ -385,7 +385,7 @@ def _begin_detach(
     after = msgspec.structs.replace(
         attachment, state=AttachmentState.DETACHING, since_s=context.wall_s, then=then
     )
-    context.records.put(msgspec.structs.replace(volume, attachment=after))
+    context.records.update(volume, attachment=after)
 
 
 def _follow_detach(
@@ -408,9 +408,7 @@ def finish_detach(context: PlanningContext, volume: Volume, attachment: Attachme
     if attachment.then is not None:
         attach_on(context, volume, attachment.then, forced=attachment.forced)
         return
-    context.records.put(
-        msgspec.structs.replace(with_unclean_head(context, volume), attachment=None)
-    )
+    context.records.update(with_unclean_head(context, volume), attachment=None)
     for job in context.running_jobs(JobKind.REBUILD, subject=volume.id):
         why = f"it continues when the repair of volume {volume.name} resumes"
         context.fail_job(job, ConflictError(why))
@@ -439,7 +437,7 @@ def attach_for_use(
         attached = on.state is AttachmentState.ATTACHED
         state = AttachmentState.ATTACHING if attached else on.state
         after = msgspec.structs.replace(on, state=state, mending=False, since_s=context.wall_s)
-        context.records.put(msgspec.structs.replace(volume, attachment=after))
+        context.records.update(volume, attachment=after)
     else:
         _begin_detach(context, volume, msgspec.structs.replace(on, forced=forced), then=head)
     return context.start_job(JobKind.ATTACH, volume.id, volume.name)

@@ -19,7 +19,7 @@ def record_file_systems(context: PlanningContext) -> None:
         if report is not None and report.mounted and report.settings == serving.digest():
             mount = msgspec.structs.replace(serving.mount, create=False, created=True)
             serving = msgspec.structs.replace(serving, mount=mount)
-            context.records.put(msgspec.structs.replace(volume, serving=serving))
+            context.records.update(volume, serving=serving)
 
 
 def attach_new_service(context: PlanningContext, volume: Volume) -> None:

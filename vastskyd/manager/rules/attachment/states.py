@@ -100,7 +100,7 @@ def _with_state(
     context: PlanningContext, volume: Volume, attachment: Attachment, state: AttachmentState
 ) -> None:
     changed = msgspec.structs.replace(attachment, state=state, since_s=context.wall_s)
-    context.records.put(msgspec.structs.replace(volume, attachment=changed))
+    context.records.update(volume, attachment=changed)
 
 
 def fenced_legs(context: PlanningContext, segment: Segment, epoch: int) -> list[ExtentId]:
@@ -490,7 +490,7 @@ def _detaching(context: PlanningContext, volume: Volume, attachment: Attachment)
             keep_on(context, attachment.head, volume, users)
         for job in jobs:
             why = f"volume {volume.name} is in use: {users}"[:TEXT_LENGTH_MAX]
-            context.records.put(msgspec.structs.replace(job, message=why))
+            context.records.update(job, message=why)
     else:
         _fail_late_detach(context, volume, attachment, jobs)
 
@@ -522,9 +522,7 @@ def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) 
     if volume.shared and attachment.then is not None:
         continue_hand_over(context, volume, attachment)
         return
-    context.records.put(
-        msgspec.structs.replace(with_unclean_head(context, volume), attachment=None)
-    )
+    context.records.update(with_unclean_head(context, volume), attachment=None)
     for job in context.running_jobs(JobKind.REBUILD, subject=volume.id):
         context.fail_job(job, ConflictError(f"it continues when volume {volume.name} is attached"))
     for job in context.running_jobs(JobKind.DETACH, subject=volume.id):

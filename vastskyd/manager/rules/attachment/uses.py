@@ -108,7 +108,7 @@ def _follow_detach(context: PlanningContext, volume: Volume, use: Use) -> None:
         keep_on(context, use.node, volume, "; ".join(status.users) or "it is open")
         why = f"volume {volume.name} is in use on {use.node}: {'; '.join(status.users)}"
         for job in jobs:
-            context.records.put(msgspec.structs.replace(job, message=why[:TEXT_LENGTH_MAX]))
+            context.records.update(job, message=why[:TEXT_LENGTH_MAX])
         return
     for job in jobs:
         if context.job_waited_s(job, "use") >= context.policy.attach_timeout_s:
@@ -136,13 +136,13 @@ def end_use(context: PlanningContext, volume: Volume, use: Use) -> None:
 def _detach_unused(context: PlanningContext, volume: Volume, last: NodeId) -> None:
     """Detaches the volume. The last user's job waits for that, so that a deletion can follow."""
     for job in context.running_jobs(JobKind.DETACH, subject=volume.id, node=last):
-        context.records.put(msgspec.structs.replace(job, node=""))
+        context.records.update(job, node="")
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         context.fail_job(job, ConflictError(f"volume {volume.name}: cancelled by a detach request"))
     on = volume.attachment
     if on is not None and on.mending:
         repair_only = msgspec.structs.replace(on, then=None)
-        context.records.put(msgspec.structs.replace(volume, attachment=repair_only))
+        context.records.update(volume, attachment=repair_only)
     elif on is not None and (on.state is not AttachmentState.DETACHING or on.then is not None):
         begin_detach(context, volume, on)
 
@@ -156,8 +156,7 @@ def _follow_attachment(context: PlanningContext, volume: Volume) -> None:
         for job in context.running_jobs(JobKind.DETACH, subject=volume.id):
             context.end_job(job, f"volume {volume.name} is not attached")
         if volume.uses or volume.move_to or volume.moved_from:
-            free = msgspec.structs.replace(volume, uses=(), move_to=None, moved_from=None)
-            context.records.put(free)
+            context.records.update(volume, uses=(), move_to=None, moved_from=None)
     elif is_ending(on):
         for use in volume.uses:  # the attach has failed, or was cancelled
             if use.state in (UseState.PENDING, UseState.ATTACHING):

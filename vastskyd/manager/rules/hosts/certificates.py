@@ -52,7 +52,7 @@ def _note_ca(context: PlanningContext, now: CaChange, has_new_key: bool) -> None
         now = msgspec.structs.replace(now, since_s=context.wall_s)
         context.event(Severity.INFO, "ca-changes", cluster.id, _CA_EVENTS[now.step])
     if now != cluster.ca:
-        context.records.put(msgspec.structs.replace(cluster, ca=now))
+        context.records.update(cluster, ca=now)
 
 
 def renew_ca(context: PlanningContext) -> None:
@@ -67,7 +67,7 @@ def renew_ca(context: PlanningContext) -> None:
     wanted = msgspec.structs.replace(cluster.ca, wanted=True)
     # Whoever has the CA's key, from a manager or a backup, has the sealing key too.
     key = cluster.sealing_key and context.new_token(SECRET_DIGITS)
-    context.records.put(msgspec.structs.replace(cluster, ca=wanted, sealing_key=key))
+    context.records.update(cluster, ca=wanted, sealing_key=key)
 
 
 def certificate_problems(context: PlanningContext) -> list[str]:

@@ -182,10 +182,9 @@ def refused_automatic(context: PlanningContext, disk: Disk, error: VastskyError)
     """Records that the host refused to enrol the disk. After TRIES_MAX attempts no more follow."""
     key = disk_name(disk)
     before = context.records.candidates.get(key) or Candidate(key=key, node=disk.node)
-    after = msgspec.structs.replace(
+    after = context.records.update(
         before, tries=before.tries + 1, tried_s=context.wall_s, reason=error.message
     )
-    context.records.put(after)
     if after.tries == TRIES_MAX:
         message = (
             f"{disk_name(disk)} {MATCHES}, but was refused {TRIES_MAX} times, the last time"

@@ -1,7 +1,5 @@
 """Marks disks as failing when SMART or a user reports it, and emits events for SMART warnings."""
 
-import msgspec
-
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.records import Severity
@@ -22,8 +20,7 @@ def follow_smart(context: PlanningContext, disk: Disk, reading: SmartReading) ->
     limits = context.policy.smart
     history = follow(disk.smart, reading, limits, context.wall_s)
     before = disk_warnings(context, disk)
-    disk = msgspec.structs.replace(disk, smart=history)
-    context.records.put(disk)
+    disk = context.records.update(disk, smart=history)
     for warning in news(before, warnings(history, limits)):
         message = f"{disk_name(disk)}: {warning.message}"
         context.event(Severity.WARNING, "disk-warning", disk.id, message)
@@ -32,15 +29,14 @@ def follow_smart(context: PlanningContext, disk: Disk, reading: SmartReading) ->
 
 def _mark(context: PlanningContext, disk: Disk, last: SmartReading) -> None:
     if last.health is SmartHealth.FAILING and not disk.smart_ignored:
-        failing = msgspec.structs.replace(disk, state=DiskState.FAILING, reason=last.reason)
-        context.records.put(failing)
+        context.records.update(disk, state=DiskState.FAILING, reason=last.reason)
         if disk.state is not DiskState.FAILING:
             message = f"{disk_name(disk)} reports that it is failing: {last.reason}"
             context.event(Severity.ERROR, "disk-failing", disk.id, message)
     elif (
         last.health is SmartHealth.PASSED and disk.state is DiskState.FAILING and not disk.reported
     ):
-        context.records.put(msgspec.structs.replace(disk, state=DiskState.ONLINE, reason=""))
+        context.records.update(disk, state=DiskState.ONLINE, reason="")
         message = f"{disk_name(disk)} no longer reports that it is failing"
         context.event(Severity.INFO, "disk-well", disk.id, message)
 
@@ -51,13 +47,11 @@ def follow_report(context: PlanningContext, disk: Disk) -> None:
     Marks it as online again if the report was withdrawn and SMART does not report a failure either.
     """
     if disk.reported and disk.state is DiskState.ONLINE:
-        context.records.put(
-            msgspec.structs.replace(disk, state=DiskState.FAILING, reason=disk.reported)
-        )
+        context.records.update(disk, state=DiskState.FAILING, reason=disk.reported)
         message = f"{disk_name(disk)} is reported as failing: {disk.reported}"
         context.event(Severity.ERROR, "disk-failing", disk.id, message)
     elif not disk.reported and disk.state is DiskState.FAILING and not _smart_is_failing(disk):
-        context.records.put(msgspec.structs.replace(disk, state=DiskState.ONLINE, reason=""))
+        context.records.update(disk, state=DiskState.ONLINE, reason="")
         message = f"{disk_name(disk)} is no longer reported as failing"
         context.event(Severity.INFO, "disk-well", disk.id, message)
 

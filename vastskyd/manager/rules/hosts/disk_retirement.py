@@ -151,8 +151,7 @@ def _continue_retirement(context: PlanningContext, disk: Disk) -> None:
     """Deletes the disk's record once no leg is left on it. A disk that was missing when its
     retirement began is marked as draining when it returns."""
     if disk.state is DiskState.ONLINE:
-        disk = msgspec.structs.replace(disk, state=DiskState.DRAINING)
-        context.records.put(disk)
+        disk = context.records.update(disk, state=DiskState.DRAINING)
     move_single_copies(context, legs_on(context, disk))
     if legs_on(context, disk) or _is_being_wiped(context, disk):
         return
@@ -202,7 +201,7 @@ def _keep_disk(
 ) -> None:
     context.fail_job(job, error)
     if disk.state is DiskState.DRAINING:
-        context.records.put(msgspec.structs.replace(disk, state=DiskState.ONLINE))
+        context.records.update(disk, state=DiskState.ONLINE)
     for volume, segment, _ in legs_on(context, disk):
         if volume.layout is segment.layout is SINGLE_COPY:
             unmarked = msgspec.structs.replace(segment, layout=None)

@@ -29,7 +29,7 @@ def follow_disks(context: PlanningContext) -> None:
             continue
         if disk.state is DiskState.ENROLLING:
             if status.condition is DiskCondition.PRESENT:
-                online = msgspec.structs.replace(
+                online = context.records.update(
                     _with_path(disk, status),
                     path=disk.path,
                     state=DiskState.ONLINE,
@@ -39,7 +39,6 @@ def follow_disks(context: PlanningContext) -> None:
                     wipe=False,
                     automatic=False,
                 )
-                context.records.put(online)
                 forget_retired(context, online)
                 how = f" automatically: {MATCHES}" if disk.automatic else ""
                 if _gains_from_write_back(context, online):
@@ -95,23 +94,23 @@ def _follow_disk(
 ) -> None:
     there = disk.state in SERVING or disk.state is DiskState.MISSING
     if there and condition is DiskCondition.FAILED:
-        context.records.put(msgspec.structs.replace(disk, state=DiskState.FAILED, reason=message))
+        context.records.update(disk, state=DiskState.FAILED, reason=message)
         context.event(
             Severity.ERROR, "disk-failed", disk.id, f"{disk_name(disk)} failed: {message}"
         )
     elif disk.state in SERVING and condition is DiskCondition.MISSING:
-        context.records.put(msgspec.structs.replace(disk, state=DiskState.MISSING, reason=message))
+        context.records.update(disk, state=DiskState.MISSING, reason=message)
         text = f"{disk_name(disk)} is missing: {message}"
         context.event(Severity.ERROR, "disk-missing", disk.id, text)
     elif disk.state is DiskState.MISSING and condition is DiskCondition.PRESENT:
-        context.records.put(msgspec.structs.replace(disk, state=DiskState.ONLINE, reason=""))
+        context.records.update(disk, state=DiskState.ONLINE, reason="")
         context.event(Severity.INFO, "disk-returned", disk.id, f"{disk_name(disk)} is back")
 
 
 def _follow_latency(context: PlanningContext, disk: Disk, slow_ms: int) -> None:
     if disk.slow == (slow_ms > 0):
         return
-    context.records.put(msgspec.structs.replace(disk, slow=slow_ms > 0))
+    context.records.update(disk, slow=slow_ms > 0)
     if slow_ms:
         message = f"{disk_name(disk)} is slow: a request takes {slow_ms / 1000:.1f} s"
         context.event(Severity.WARNING, "disk-slow", disk.id, message)
@@ -122,10 +121,9 @@ def _follow_latency(context: PlanningContext, disk: Disk, slow_ms: int) -> None:
 def _follow_size(context: PlanningContext, disk: Disk, status: DiskStatus) -> None:
     # A disk that was absent during a database rebuild has no area until the rebuild examines it.
     if 0 < disk.area_end_bytes < status.area_end_bytes:
-        grown = msgspec.structs.replace(
+        context.records.update(
             disk, size_bytes=status.size_bytes, area_end_bytes=status.area_end_bytes
         )
-        context.records.put(grown)
         message = f"{disk_name(disk)} has grown to {format_size(status.size_bytes)}"
         context.event(Severity.INFO, "disk-grown", disk.id, message)
 
@@ -166,10 +164,9 @@ def follow_moved_disks(context: PlanningContext) -> None:
             ):
                 continue
             before = disk_name(disk)
-            moved = msgspec.structs.replace(
+            moved = context.records.update(
                 _with_path(disk, status), node=node, state=DiskState.ONLINE, reason=""
             )
-            context.records.put(moved)
             message = f"disk {before} was moved: it is {disk_name(moved)} now"
             context.event(Severity.INFO, "disk-moved", disk.id, message)
 
@@ -196,8 +193,7 @@ def follow_extents(context: PlanningContext) -> None:
         if status is None or not node_status.online:
             continue
         if extent.state is ExtentState.PREPARING and status.condition is ExtentCondition.READY:
-            ready = msgspec.structs.replace(extent, state=ExtentState.READY, wipe_first=False)
-            context.records.put(ready)
+            context.records.update(extent, state=ExtentState.READY, wipe_first=False)
         elif extent.state is ExtentState.RELEASED and status.condition is ExtentCondition.GONE:
             _delete_extent(context, disk, extent)
 
@@ -206,5 +202,5 @@ def _delete_extent(context: PlanningContext, disk: Disk, extent: Extent) -> None
     # If it was released before its host had wiped it, the range may still hold old data.
     if not extent.wipe_first:
         span = (extent.offset_bytes, extent.offset_bytes + extent.length_bytes)
-        context.records.put(msgspec.structs.replace(disk, clean=with_range(disk.clean, span)))
+        context.records.update(disk, clean=with_range(disk.clean, span))
     context.records.delete(extent)

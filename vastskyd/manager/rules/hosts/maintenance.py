@@ -99,7 +99,7 @@ def use_error(context: PlanningContext, node: Node, plan: Maintenance) -> BusyEr
 
 
 def _put(context: PlanningContext, node: Node, plan: Maintenance | None) -> None:
-    context.records.put(msgspec.structs.replace(node, maintenance=plan))
+    context.records.update(node, maintenance=plan)
 
 
 def end_maintenance(context: PlanningContext, node: Node, why: str) -> None:
@@ -130,7 +130,7 @@ def _move_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> No
         if not volume.shared:
             begin_detach(context, volume, attachment, then=head)
         elif volume.move_to is None and not plan.shutting_down:
-            context.records.put(msgspec.structs.replace(volume, move_to=head))
+            context.records.update(volume, move_to=head)
 
 
 def _stop_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> None:

@@ -1,14 +1,12 @@
 """Chooses the managers unless the administrator has, and follows the job of a change."""
 
-from msgspec.structs import replace
-
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.support import check_hosts, reported_hosts
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY
-from vastskyd.model.cluster.records import Cluster, Role
+from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import CancelledError, FailedError, NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability
@@ -31,7 +29,7 @@ def start_change(context: PlanningContext, wanted: tuple[NodeId, ...], *leaving:
         # Older releases neither keep abandoned managers nor notice that etcd was founded again.
         check_hosts(context, Capability.REPLACING_CHANGES, reported_hosts(context, wanted))
     abandoned = tuple(dict.fromkeys((*leaving, *cluster.abandoned_managers, *cluster.new_managers)))
-    context.records.put(replace(cluster, new_managers=wanted, abandoned_managers=abandoned))
+    context.records.update(cluster, new_managers=wanted, abandoned_managers=abandoned)
     return context.start_job(JobKind.MANAGE, cluster.id, ", ".join(wanted))
 
 
@@ -52,8 +50,11 @@ def add_managers(context: PlanningContext) -> None:
         if is_stuck and len(cluster.new_managers) > 1:
             if all(context.node_status[node].online for node in cluster.new_managers):
                 error = f"{job.about} could not become the managers ({job.message})"
-                context.records.put(replace(cluster, managers_error=error))
+                context.records.update(cluster, managers_error=error)
             undo_change(context, job, FailedError(job.message), cluster.manager)
+        return
+    oldest = oldest_candidate(context)
+    if cluster.managers and (oldest in cluster.managers or not can_manage(context, oldest)):
         return
     wanted = _choose(context)
     if len(wanted) > 1 and wanted[0] not in cluster.managers:
@@ -62,24 +63,37 @@ def add_managers(context: PlanningContext) -> None:
             start_change(context, wanted)
 
 
-def candidates(context: PlanningContext) -> list[NodeId]:
-    """Returns the oldest host, on which scripts expect a manager, then the managers and the other
-    heads by age. Storage hosts are not trusted with the CA."""
-    nodes = [node for node in context.records.nodes.values() if {*node.roles} != STORAGE_ONLY]
-    nodes.sort(key=lambda node: (node.joined_s, Role.MANAGER not in node.roles))
-    nodes[1:] = sorted(nodes[1:], key=lambda node: Role.MANAGER not in node.roles)
-    return [node.id for node in nodes]
+def candidates(context: PlanningContext) -> list[Node]:
+    """Returns the hosts that may become managers. Storage hosts are not trusted with the CA."""
+    return [node for node in context.records.nodes.values() if {*node.roles} != STORAGE_ONLY]
+
+
+def oldest_candidate(context: PlanningContext) -> NodeId:
+    """Returns the host on which scripts expect a manager."""
+    return min(candidates(context), key=lambda n: (n.joined_s, Role.MANAGER not in n.roles)).id
+
+
+def can_manage(context: PlanningContext, node: NodeId) -> bool:
+    report = context.node_status[node].report
+    return bool(report and report.can_manage) and context.takes_extents(node)
+
+
+def able_candidates(context: PlanningContext) -> list[NodeId]:
+    """Returns those that can manage now: the oldest, then the managers and the others by age."""
+    oldest = oldest_candidate(context)
+    able = [node for node in candidates(context) if can_manage(context, node.id)]
+    able.sort(key=lambda node: (node.id != oldest, Role.MANAGER not in node.roles, node.joined_s))
+    return [node.id for node in able]
 
 
 def _choose(context: PlanningContext, leaving: str = "") -> tuple[NodeId, ...]:
     """Returns three managers, else a current one, else none. A leader is succeeded by a current
     manager, because hosts that are offline now would reject any other."""
     cluster = context.records.the_cluster()
-    reports = {node: context.node_status[node].report for node in context.records.nodes}
-    able = {node for node, report in reports.items() if report and report.can_manage} - {leaving}
-    wanted = [node for node in candidates(context) if node in able and context.takes_extents(node)]
+    reports = [context.node_status[node].report for node in context.records.nodes]
+    wanted = [node for node in able_candidates(context) if node != leaving]
     three, staying = wanted[:AUTO_MANAGERS], [n for n in wanted if n in managers_of(cluster)]
-    is_upgrading = len({report.version for report in reports.values() if report}) > 1
+    is_upgrading = len({report.version for report in reports if report}) > 1
     may_add = cluster.manager in wanted and not (is_upgrading or cluster.managers_error)
     return tuple(three if may_add and len(three) == AUTO_MANAGERS else staying[:1])
 
@@ -91,7 +105,7 @@ def make_way(context: PlanningContext, node: NodeId, *, for_good: bool = True) -
     involved = (*cluster.managers, *cluster.new_managers, *cluster.abandoned_managers)
     if not cluster.auto_managers or node not in involved or (plan and plan.replacing):
         return False
-    stays = for_good and node in candidates(context)[:1] and context.node_status[node].online
+    stays = for_good and node == oldest_candidate(context) and context.node_status[node].online
     if not stays and (node in cluster.abandoned_managers or _choose(context, node)):
         context.displaced.append(node)
     return node in context.displaced

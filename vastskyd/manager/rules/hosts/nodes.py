@@ -39,7 +39,7 @@ def clear_returned_nodes(context: PlanningContext) -> None:
     """Clears the `lost` flag of nodes that are back online."""
     for node in list(context.records.nodes.values()):
         if node.lost and context.node_status[node.id].online:
-            context.records.put(msgspec.structs.replace(node, lost=False))
+            context.records.update(node, lost=False)
 
 
 def remove(context: PlanningContext, node: Node) -> None:
@@ -63,15 +63,14 @@ def remove(context: PlanningContext, node: Node) -> None:
         if node.id in volume.standby:
             standby = tuple(head for head in volume.standby if head != node.id)
             is_lost = volume.lost_standby or volume.id in exposed
-            after = msgspec.structs.replace(volume, standby=standby, lost_standby=is_lost)
-            context.records.put(after)
+            context.records.update(volume, standby=standby, lost_standby=is_lost)
     for volume in list(context.records.volumes.values()):
         attachment = volume.attachment
         if attachment is not None and attachment.mending and attachment.head == node.id:
             finish_detach(context, volume, attachment)
     for target in list(context.records.backup_targets.values()):
         if target.head == node.id:
-            context.records.put(msgspec.structs.replace(target, head=NodeId("")))
+            context.records.update(target, head=NodeId(""))
             if target.access.url.startswith("/"):
                 context.warnings.append(lost_head_note(target.name, target.access.url))
     context.records.delete(node)

@@ -8,8 +8,6 @@ from collections.abc import Iterable, Iterator
 from functools import cached_property
 from itertools import chain, islice
 
-import msgspec
-
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.move_planner import NO_SPACE, Move, MovePlanner
 from vastskyd.manager.rules.legs.moves import abandon, mark
@@ -49,8 +47,7 @@ def follow_classes(context: PlanningContext) -> None:
         is_outside = is_outside_class(context, volume)
         racks = crowded_racks(context, volume) if is_racked else 0
         if (volume.outside_class, volume.crowded_racks) != (is_outside, racks):
-            after = msgspec.structs.replace(volume, outside_class=is_outside, crowded_racks=racks)
-            context.records.put(after)
+            context.records.update(volume, outside_class=is_outside, crowded_racks=racks)
 
 
 def balance(context: PlanningContext) -> None:
@@ -207,8 +204,7 @@ class _Round:
         if not volume or not head:
             return False
         if head != volume.home:
-            volume = msgspec.structs.replace(volume, home=head)
-            self._context.records.put(volume)
+            volume = self._context.records.update(volume, home=head)
         if len(self._moving) >= _MOVES_MAX // 2:
             return True
         moves = list(islice(self._planner.local_moves(volume, head), _PLANNED_PER_VOLUME))
@@ -267,9 +263,7 @@ class _Round:
         if done_bytes := self._mark(moves):
             done_bytes += job.done_bytes
             total_bytes = max(job.total_bytes, done_bytes)
-            self._context.records.put(
-                msgspec.structs.replace(job, done_bytes=done_bytes, total_bytes=total_bytes)
-            )
+            self._context.records.update(job, done_bytes=done_bytes, total_bytes=total_bytes)
         elif moves:
             limit = self._context.policy.rebuilds_per_disk
             waits = f"other copies use its disks, and rebuild.per_disk allows {limit} at a time"

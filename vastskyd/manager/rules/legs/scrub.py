@@ -58,7 +58,8 @@ def begin_scrub(
 ) -> Job:
     """Starts a scrub. Only a user may ask for `rewrite_parity`: it makes wrong data look right."""
     kept = _kept_legs(context, volume, attachment, keep) if keep else ()
-    job = context.start_job(JobKind.SCRUB, volume.id, volume.name, total_bytes=_length(volume))
+    total_bytes = sum(segment.length_bytes for segment in volume.segments)
+    job = context.start_job(JobKind.SCRUB, volume.id, volume.name, total_bytes)
     scrub = Scrub(
         job=job.id, epoch=attachment.epoch, rewrite_parity=rewrite_parity, keep=kept, keep_name=keep
     )
@@ -92,7 +93,7 @@ def _kept_legs(
 def _order_scrub(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
     """Requests a scrub of the next segment, with a new sequence number."""
     order = volume.scrub_order + 1
-    context.records.put(msgspec.structs.replace(volume, scrub=scrub, scrub_order=order))
+    context.records.update(volume, scrub=scrub, scrub_order=order)
 
 
 def start_due_scrubs(context: PlanningContext) -> None:
@@ -129,10 +130,6 @@ def _is_due(context: PlanningContext, volume: Volume) -> bool:
 
 def _is_whole(segment: Segment) -> bool:
     return len(segment.legs) > 1 and len(segment.in_sync()) == len(segment.legs)
-
-
-def _length(volume: Volume) -> int:
-    return sum(segment.length_bytes for segment in volume.segments)
 
 
 # --- admitting scrubs --------------------------------------------------------------------
@@ -306,7 +303,7 @@ def _wait(context: PlanningContext, volume: Volume, scrub: Scrub, *, waits: bool
     if waits != bool(scrub.waits_since_s):
         since_s = context.wall_s if waits else 0.0
         changed = msgspec.structs.replace(scrub, waits_since_s=since_s)
-        context.records.put(msgspec.structs.replace(volume, scrub=changed))
+        context.records.update(volume, scrub=changed)
     elif waits and context.wall_s - scrub.waits_since_s >= WAIT_MAX_S:
         if volume.attachment is None or context.node_status[volume.attachment.head].online:
             why = _obstacle(context, volume, scrub) or _DISKS_BUSY
@@ -351,7 +348,7 @@ def _finish(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
         message=text,
     )
     if scrub.checked_bytes:
-        context.records.put(msgspec.structs.replace(volume, scrub=None, scrubbed=result))
+        context.records.update(volume, scrub=None, scrubbed=result)
         for job in context.running_jobs(JobKind.SCRUB, subject=volume.id):
             context.end_job(job, text)
         message = f"volume {volume.name} is scrubbed: {text}"
@@ -368,7 +365,7 @@ def cancel_scrub(context: PlanningContext, volume: Volume, scrub: Scrub, why: st
 
 def _abort(context: PlanningContext, volume: Volume, scrub: Scrub, error: VastskyError) -> None:
     volume = context.put_with_changed_data(volume)  # its last repairs may not have been reported
-    context.records.put(msgspec.structs.replace(volume, scrub=None, scrub_failed_s=context.wall_s))
+    context.records.update(volume, scrub=None, scrub_failed_s=context.wall_s)
     done = f"; {format_size(scrub.checked_bytes)} were compared" if scrub.checked_bytes else ""
     for job in context.running_jobs(JobKind.SCRUB, subject=volume.id):
         context.fail_job(job, from_code(error.code, f"{error.message}{done}", error.hint))

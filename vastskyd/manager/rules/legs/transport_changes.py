@@ -97,7 +97,7 @@ def _change(context: PlanningContext, volume: Volume, extents: frozenset[ExtentI
         return
     segments = tuple(_changed(segment, extents, volume.transport) for segment in volume.segments)
     journals = tuple(_changed(journal, extents, volume.transport) for journal in volume.journals)
-    context.records.put(msgspec.structs.replace(volume, segments=segments, journals=journals))
+    context.records.update(volume, segments=segments, journals=journals)
 
 
 def _changed(segment: Segment, extents: frozenset[ExtentId], transport: Transport) -> Segment:

@@ -97,7 +97,7 @@ def follow_clones(context: PlanningContext) -> None:
             is_used = context.records.extents_on(source_disk(volume.id, source.device))
             if current.pool is not None and not is_used and not _may_return(context, source):
                 pool = _without_source(current.pool, source.device)
-                context.records.put(msgspec.structs.replace(current, pool=pool))
+                context.records.update(current, pool=pool)
 
 
 def _may_return(context: PlanningContext, source: CloneSource) -> bool:
@@ -110,7 +110,7 @@ def _may_return(context: PlanningContext, source: CloneSource) -> bool:
 def _forget_near(context: PlanningContext, clone: Volume) -> None:
     """A clone has its preferred node as `home` for as long as it may be extended."""
     if (current := context.records.volumes.get(clone.id)) and is_mapped(context, current):
-        context.records.put(msgspec.structs.replace(current, home=None))
+        context.records.update(current, home=None)
 
 
 def _without_source(pool: Pool, device: int) -> Pool:
@@ -147,7 +147,7 @@ def _follow_overflow(context: PlanningContext, volume: Volume, source: CloneSour
             f" that the contents of volume {volume.name} need: {error.message}"
         )
         if volume.deleting:  # its user may have relied on the clone
-            context.records.put(msgspec.structs.replace(volume, deleting=False))
+            context.records.update(volume, deleting=False)
             message += f"; volume {volume.name} is kept until it is deleted again"
         abandon_clone(context, clone, NoSpaceError(message, hint=error.hint))
 
@@ -167,14 +167,14 @@ def _extend(
     pool = with_clone(volume.pool, thin_clone_devices(source.device)[0], clone, space)
     disk, offset_bytes = source_disk(volume.id, pool.last), 0
     before, clone = clone.segments, with_clone_segments(context, disk, clone, more)
-    context.records.put(msgspec.structs.replace(volume, pool=pool))
+    context.records.update(volume, pool=pool)
     for segment in before:
         context.release_extent(segment.legs[0].extent)
         leg = _source_leg(context, disk, clone, segment, offset_bytes)
         clone = context.put_segment(clone, msgspec.structs.replace(segment, legs=(leg,)))
         offset_bytes += segment.length_bytes
     for job in context.running_jobs(*CLONE_JOBS, subject=clone.id):
-        context.records.put(msgspec.structs.replace(job, total_bytes=missing_bytes(context, clone)))
+        context.records.update(job, total_bytes=missing_bytes(context, clone))
 
 
 def abandon_clone(context: PlanningContext, clone: Volume, error: VastskyError) -> None:

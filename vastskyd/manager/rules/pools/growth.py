@@ -58,9 +58,7 @@ def begin_growth(context: PlanningContext, volume: Volume, size_bytes: int) -> i
     more_bytes = align_up(size_bytes) - align_up(volume.size_bytes)
     if is_thin(volume) or not more_bytes:
         to_bytes = size_bytes if volume.growing else 0  # these segments only extend its pool
-        context.records.put(
-            msgspec.structs.replace(volume, size_bytes=size_bytes, growing_to_bytes=to_bytes)
-        )
+        context.records.update(volume, size_bytes=size_bytes, growing_to_bytes=to_bytes)
         size = format_unrounded(size_bytes - volume.header_bytes)
         message = f"volume {volume.name} has {size} now"
         context.event(Severity.INFO, "volume-grown", volume.id, message)
@@ -71,9 +69,7 @@ def begin_growth(context: PlanningContext, volume: Volume, size_bytes: int) -> i
         metadata_bytes = min(wanted_bytes, metadata_left_bytes(volume.all_segments()))
     volume, segments = place_more(context, volume, more_bytes + metadata_bytes, metadata_bytes)
     growing = (*volume.growing, *segments)
-    context.records.put(
-        msgspec.structs.replace(volume, growing=growing, growing_to_bytes=size_bytes)
-    )
+    context.records.update(volume, growing=growing, growing_to_bytes=size_bytes)
     return extent_bytes(context, with_journals(volume, growing))
 
 
@@ -91,7 +87,7 @@ def _begin_queued(context: PlanningContext, clone: Volume) -> None:
         context.event(Severity.WARNING, "growth-failed", clone.id, message)
         return
     for job in context.running_jobs(JobKind.GROW, subject=clone.id):
-        context.records.put(msgspec.structs.replace(job, total_bytes=total_bytes))
+        context.records.update(job, total_bytes=total_bytes)
 
 
 def grow_volumes(context: PlanningContext) -> None:
@@ -113,7 +109,7 @@ def follow_growth(context: PlanningContext, job: Job) -> None:
 
 def give_up_growth(context: PlanningContext, volume: Volume) -> None:
     pool = volume.pool if has_metadata(volume) else None
-    context.records.put(msgspec.structs.replace(_without_growth(context, volume), pool=pool))
+    context.records.update(_without_growth(context, volume), pool=pool)
 
 
 def _without_growth(context: PlanningContext, volume: Volume) -> Volume:
@@ -191,7 +187,7 @@ def _move_leg(context: PlanningContext, volume: Volume, index: int, lost: Leg) -
     changed = msgspec.structs.replace(segment, legs=tuple(legs), revision=segment.revision + 1)
     growing = tuple(changed if s is segment else s for s in volume.growing)
     journals = tuple(changed if s is segment else s for s in volume.journals)
-    context.records.put(msgspec.structs.replace(volume, growing=growing, journals=journals))
+    context.records.update(volume, growing=growing, journals=journals)
     return True
 
 
@@ -241,14 +237,13 @@ def _finish_if_ready(context: PlanningContext, volume: Volume) -> None:
     size_bytes = volume.growing_to_bytes or (
         volume.size_bytes + sum(part.length_bytes for part in volume.growing)
     )
-    grown = msgspec.structs.replace(
+    grown = context.records.update(
         volume,
         segments=volume.all_segments(),
         growing=(),
         growing_to_bytes=0,
         size_bytes=size_bytes,
     )
-    context.records.put(grown)
     if size_bytes > volume.size_bytes:
         message = f"volume {volume.name} has {format_unrounded(grown.usable_bytes)} now"
         context.event(Severity.INFO, "volume-grown", volume.id, message)
@@ -260,7 +255,7 @@ def _lend_to_pool(context: PlanningContext, volume: Volume, ready: tuple[Segment
     report = pool_report(context, volume)
     if ready and report and is_growing(volume) and missing_space(volume, report):
         segments, growing = (*volume.segments, *ready), volume.growing[len(ready) :]
-        context.records.put(msgspec.structs.replace(volume, segments=segments, growing=growing))
+        context.records.update(volume, segments=segments, growing=growing)
 
 
 def _has_new_size(context: PlanningContext, volume: Volume) -> bool:

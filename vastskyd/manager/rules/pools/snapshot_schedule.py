@@ -72,7 +72,7 @@ def _record_failure(
     if failure == schedule.failure:
         return
     changed = msgspec.structs.replace(schedule, failure=failure)
-    context.records.put(msgspec.structs.replace(volume, schedule=changed))
+    context.records.update(volume, schedule=changed)
     if not schedule.failure:
         message = f"volume {volume.name} gets no snapshots by its schedule: {failure}"
         context.event(Severity.WARNING, "snapshot-failed", volume.id, message)

@@ -147,7 +147,7 @@ def _record_steps(context: PlanningContext, volume: Volume, pool: Pool, report: 
     steps = tuple(step for step in pool.steps if step.number > report.step)
     followed = msgspec.structs.replace(pool, steps=steps, mapped=True)
     if followed != pool:
-        context.records.put(msgspec.structs.replace(volume, pool=followed))
+        context.records.update(volume, pool=followed)
 
 
 # --- space --------------------------------------------------------------------------------
@@ -216,7 +216,7 @@ def _fail(context: PlanningContext, volume: Volume, snapshot: Snapshot, why: Vas
     assert volume.pool is not None  # noqa: S101 - it has the snapshot
     message = f"snapshot {volume.name}@{snapshot.name} cannot be created: {why.message}"
     pool = without_device(volume.pool, snapshot.device)
-    context.records.put(msgspec.structs.replace(volume, pool=pool))
+    context.records.update(volume, pool=pool)
     for job in context.running_jobs(JobKind.SNAPSHOT, subject=volume.id):
         if _snapshot_name(job) == snapshot.name:
             context.fail_job(job, type(why)(message, hint=why.hint))
