@@ -296,7 +296,7 @@ async def test_rejoining_revokes_the_nodes_older_certificates(hosts: Hosts) -> N
     new = hosts.lab.enrol(S1)
     issued = parse_certificate((new / "server-cert.pem").read_text())
     joined = msgspec.structs.replace(shown_by(issued, S1), joined=True)
-    await manager.certificates.joined(joined)
+    await manager.certificates._certifier.joined(joined)
     for host, name in ((other, S2), (manager, M1)):
         await until(lambda host=host: host.certificates._members.get(S1) == joined.life.begins_s)
         assert str(joined.life.begins_s) in (host.tls / MEMBERS).read_text()

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from tests.kernel.calls_here import CallsHere
 from tests.node.host_files import complete_host, put
@@ -18,13 +19,14 @@ from vastskyd.config.settings import Config
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import JOINING_ROLES, Encryption, Role, Transport
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.errors import DeniedError, NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.node import bootstrap, daemon, preflight
 from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.daemon import Host
 from vastskyd.node.manager_storage import ManagerStorage
 from vastskyd.node.prerequisites import find_missing
+from vastskyd.peers.join_token import parse_token
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.simulator.kernel.host import FakeKernel
 from vastskyd.simulator.world import World
@@ -184,6 +186,30 @@ async def test_one_command_displaces_a_manager(start: Start, command: str) -> No
             assert (await third.join(join())).problems == ()
     seen = await status(first)
     assert (seen.manager, seen.managers, seen.nodes) == ("a", (), 2 if command == "remove" else 3)
+
+
+@pytest.mark.usefixtures("fake_etcd")
+@pytest.mark.long
+async def test_token_is_valid_after_a_change_of_leader(start: Start) -> None:
+    first = start("a")
+    await first.init(init())
+    token = await first.forward(requests.CreateToken(roles=JOINING_ROLES, valid_s=3600))
+    assert isinstance(token, requests.Token)
+    join = partial(requests.JoinCluster, token=token.token)
+    await start("b").join(join(node="b", addresses=("127.0.0.2",)))
+    await start("c").join(join(node="c", addresses=("127.0.0.3",)))
+    async with asyncio.timeout(60):
+        while not (seen := await status(first)).managers or seen.jobs_running:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+        await first._node().manager.hand_over()
+        while (await status(first)).manager == "a":  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    forged = replace(parse_token(token.token), secret="0" * 32).encode()
+    fourth = start("d")
+    with pytest.raises(DeniedError, match="no longer knows the token"):
+        await fourth.join(join(token=forged, node="d", addresses=("127.0.0.4",)))
+    assert (await fourth.join(join(node="d", addresses=("127.0.0.4",)))).problems == ()
+    assert (await status(fourth)).nodes == 4
 
 
 @pytest.mark.parametrize("one_manager", [False, True])

@@ -37,6 +37,7 @@ from vastskyd.model.protocol.certificates import (
 )
 from vastskyd.model.protocol.manager_requests import KeepCa
 from vastskyd.model.record import Record
+from vastskyd.peers.ca import parse_certificate, shown_by
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -69,6 +70,8 @@ class Records(Protocol):
     def records(self) -> ClusterState | None: ...
 
     async def execute(self, request: Record) -> Record: ...
+
+    async def admit(self, request: peer_requests.Join) -> peer_requests.Joined: ...
 
 
 class ClusterCa(Protocol):
@@ -152,6 +155,15 @@ class Certifier:
         """Records the certificate of a host that connected, and updates the host's trust."""
         self._sent.pop(shown.node, None)
         self._shown[shown.node] = shown
+
+    async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
+        joined = await self._manager.admit(request)
+        shown = shown_by(parse_certificate(joined.certificate_pem), joined.node)
+        try:
+            await self.joined(msgspec.structs.replace(shown, joined=True))
+        except VastskyError as error:
+            log.warning("older certificates of node %s are still accepted: %s", joined.node, error)
+        return joined
 
     async def joined(self, shown: ShownCertificate) -> None:
         """Records the certificate of a host that joined. Earlier ones are no longer accepted."""

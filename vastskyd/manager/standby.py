@@ -3,7 +3,7 @@
 import contextlib
 import logging
 
-from vastskyd.model.errors import ConflictError, NotLeadingError, UnreachableError, VastskyError
+from vastskyd.model.errors import NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
@@ -64,11 +64,7 @@ class Standby:
         return True
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
-        is_final = self._leader not in ("", self._node)  # else the host tries again
-        raise (ConflictError if is_final else UnreachableError)(
-            self._error().message,
-            hint="create a new token, which names the current leader: `vastskyctl cluster token`",
-        )
+        raise self._error()
 
     async def route(self, peer: NodeId, request: Record) -> Record:
         raise self._error()

@@ -8,8 +8,16 @@ import logging
 from collections.abc import Callable
 from typing import Protocol
 
+import msgspec
+
 from vastskyd.manager.certificates import Certifier
-from vastskyd.model.errors import DeniedError, InvalidError, UnreachableError, VastskyError
+from vastskyd.model.errors import (
+    DeniedError,
+    InvalidError,
+    NotLeadingError,
+    UnreachableError,
+    VastskyError,
+)
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import (
@@ -23,6 +31,7 @@ from vastskyd.model.protocol.certificates import (
 )
 from vastskyd.model.record import Record
 from vastskyd.node.managers import Managers
+from vastskyd.peers.messages import SAME_VERSION
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Handler, Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -36,6 +45,7 @@ _RETRY_MAX_S = 6 * 3600.0
 # A change of managers waits for the certificates of the new ones.
 _RETRY_NEW_MANAGER_S = 5.0
 _ASK_TIMEOUT_S = 20.0
+_RELAY_TIMEOUT_S = 8.0  # a joining host waits for 10 s
 _LOG_INTERVAL_S = DAY_S
 _SERVERS_TIMEOUT_S = 5.0
 # Gives the head time to reconnect before the next export server is restarted.
@@ -115,6 +125,8 @@ class Certificates:
         async def answer(peer: NodeId, request: Record) -> Record:
             if isinstance(request, _REQUESTS):
                 return await self.answer(peer, request)
+            if isinstance(request, peer_requests.RelayJoin) and peer in self._managers.hosts:
+                return await self._admit(request.join)
             return await handler(peer, request)
 
         def tell(node: NodeId, up: bool) -> None:
@@ -226,10 +238,26 @@ class Certificates:
         if self._certifier is not None:
             self._certifier.met(shown)
 
-    async def joined(self, shown: ShownCertificate) -> None:
-        """Notifies the certifier of a host that has joined with a token."""
-        if self._certifier is not None:
-            await self._certifier.joined(shown)
+    async def join(self, request: peer_requests.Join) -> peer_requests.Joined:
+        """Admits a host that has a token. That names one manager, which may no longer lead."""
+        try:
+            return await self._admit(request)
+        except NotLeadingError:
+            if (leader := self._managers.leader) == self._node:
+                raise  # the host tries again
+        relayed = peer_requests.RelayJoin(join=request)
+        try:
+            answer = await self._peers.call(leader, relayed, _RELAY_TIMEOUT_S)
+        except InvalidError as error:
+            if error.hint == SAME_VERSION:  # the leader runs an older release
+                error.hint = "create a new token, which names the current leader"
+            raise
+        return msgspec.convert(answer, peer_requests.Joined)
+
+    async def _admit(self, request: peer_requests.Join) -> peer_requests.Joined:
+        if self._certifier is None:
+            raise DeniedError(f"{self._node} is not a manager")
+        return await self._certifier.admit(request)
 
     def _check(self, shown: ShownCertificate) -> None:
         if not self._members or shown.node in self._managers.hosts:

@@ -55,7 +55,7 @@ from vastskyd.node.preflight import Preflight, missing_for
 from vastskyd.node.shutdown_notice import is_shutting_down
 from vastskyd.node.transports import end_kernel_targets, make_target
 from vastskyd.peers import private_files
-from vastskyd.peers.ca import finish_save, parse_certificate, shown_by
+from vastskyd.peers.ca import finish_save
 from vastskyd.peers.hello import Identity as PeerIdentity
 from vastskyd.peers.hub import HubOptions, PeerHub
 from vastskyd.peers.join_token import parse_token
@@ -324,21 +324,12 @@ class Host:
         return manager is None or manager.is_member(NodeId(node))
 
     async def _on_join(self, request: peer_requests.Join, address: str) -> peer_requests.Joined:
-        if self._member is None or self._member.manager is None:
+        if self._certificates is None:
             raise ConflictError(
                 "this node is not ready to admit others yet", hint="try again in a moment"
             )
         log.info("join of %s from %s", request.node, address)
-        joined = await self._member.manager.admit(request)
-        if self._certificates is not None:
-            shown = shown_by(parse_certificate(joined.certificate_pem), joined.node)
-            try:
-                await self._certificates.joined(msgspec.structs.replace(shown, joined=True))
-            except VastskyError as error:
-                log.warning(
-                    "older certificates of node %s are still accepted: %s", joined.node, error
-                )
-        return joined
+        return await self._certificates.join(request)
 
     # --- used by the D-Bus service --------------------------------------------------------
 

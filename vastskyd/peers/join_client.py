@@ -157,7 +157,8 @@ async def _trusted_stream(
         raise UnreachableError(
             f"the manager cannot be reached: {error.message}",
             hint="check `systemctl status vastskyd` on the manager; if it is running, open"
-            f" TCP port {token.port} of {', '.join(token.addresses)} to this host",
+            f" TCP port {token.port} of {', '.join(token.addresses)} to this host; if another"
+            " manager has taken over, create a new token",
         ) from error
     return stream, found[stream]
 

@@ -245,6 +245,12 @@ class Joined(Record):
     ca_pem: str
 
 
+class RelayJoin(Record):
+    """Follower to leader: a host has asked to join. Answer: Joined."""
+
+    join: Join
+
+
 class RenewCertificate(Record):
     """Node to manager: issue a new certificate. `csr_pem` as in Join. Answer: Renewed."""
 
@@ -282,6 +288,7 @@ _REPORT_METHODS: Methods = {
     "send_report": (SendReport, Done),
     "patch_report": (PatchReport, Done),
     "renew_certificate": (RenewCertificate, Renewed),
+    "relay_join": (RelayJoin, Joined),
 }
 _JOIN_METHODS: Methods = {"join": (Join, Joined)}
 
