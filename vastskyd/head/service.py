@@ -390,7 +390,7 @@ class HeadRole:
         if users := self._snapshot_users.get(spec.id):
             plan = plan.with_pool(users=users)
         problem = self._problems.get(spec.id)
-        if problem is None or plan.status is None or plan.status.message:
+        if problem is None or plan.status is None or plan.status.error_code:
             return plan
         return plan.explained(problem)
 

@@ -80,6 +80,9 @@ class Plan(msgspec.Struct, frozen=True):
     releases: tuple[StopQueueing, ...] = ()
 
     def explained(self, error: VastskyError) -> "Plan":
+        if self.status is not None and self.status.message:
+            # The failed action may be the reason for the wait, or older than it.
+            return self._with(message=f"{self.status.message}; last error: {error.message}")
         plan = self._with(message=error.message, error_code=error.code, hint=error.hint)
         if isinstance(error, ThinDeviceError):
             return plan.with_pool(failed_device=error.device, needed_bytes=error.needed_bytes)

@@ -210,7 +210,10 @@ def _fencing(context: PlanningContext, volume: Volume, epoch: int) -> str:
 
 def waiting_for_head(context: PlanningContext, volume: Volume, action: str) -> str:
     head = "its head" if volume.attachment is None else volume.attachment.head
-    return head_obstacle(context, volume) or joined(Waiting(f"waiting for {head} to "), action)
+    status = volume_status(context, volume)
+    detail = f"; {head} reports: {status.message}" if status is not None and status.message else ""
+    waiting = Waiting(f"waiting for {head} to ")
+    return head_obstacle(context, volume) or joined(waiting, action, detail)
 
 
 def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) -> str:
