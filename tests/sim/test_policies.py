@@ -10,7 +10,7 @@ import pytest
 from tests.sim import backups, shapes, stores
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, run_drivers
-from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
+from tests.sim.fixtures.recovery import RECORDED_S, heard, lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.shares import new_share
 from tests.sim.sharing import TWO_HOSTS
@@ -220,10 +220,13 @@ async def test_settings_outlive_their_policy_in_a_rebuild(cluster: SimCluster) -
     await cluster.do(volume())
     await asyncio.sleep(RECORDED_S)
     await lose(cluster)
+    assert "policies" in (await heard(cluster)).notes[-1]
     await recover(cluster)
     view = await cluster.volume("v")
     assert (view.standby, view.protected, view.snapshot_every_s) == (("any",), True, DAY_S)
     assert set(cluster.state().nodes) == {"n1", "n2"}
+    await cluster.ask(requests.BeginRecovery())
+    assert not (await heard(cluster)).notes, "--again keeps them"
 
 
 @pytest.mark.long

@@ -38,6 +38,10 @@ _CONNECT_TIME_S = 20.0
 _INTRODUCE_TIMEOUT_S = 10.0
 _DESCRIBE_TIMEOUT_S = 20.0
 
+LOST_NOTE = (
+    "disks do not store policies, backup targets, backup schedules or the defaults of new volumes;"
+    " set them again afterwards"
+)
 NEXT = (
     "`vastskyctl cluster recover` on this host rebuilds them from what the other hosts and"
     " their disks report; attached volumes keep working meanwhile"
@@ -253,7 +257,7 @@ class RecoveryMode:
             missing=rebuilt.missing,
             blocked=rebuilt.blocked,
             listens_s=self._connect_time_left_s(),
-            notes=rebuilt.notes,
+            notes=rebuilt.notes if self._before.cluster else (*rebuilt.notes, LOST_NOTE),
         )
 
     async def finish(self, request: requests.FinishRecovery) -> answers.RecoveryView:

@@ -30,10 +30,10 @@ def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool) -> Non
     """Rebuild the manager's lost database from the hosts and their disks.
 
     Start all hosts first. Attached volumes stay online, and the old database file is kept. Jobs,
-    events, join tokens and backup targets are lost, because the disks do not store them.
+    events, join tokens, policies and backup targets are lost, because the disks do not store them.
 
-    Missing hosts can be added later with --again, which keeps events, tokens and targets. Until
-    then, volumes with missing legs need `volume attach --force`.
+    Missing hosts can be added later with --again, which keeps all but the jobs. Until then,
+    volumes with missing legs need `volume attach --force`.
 
     \b
     Examples:
