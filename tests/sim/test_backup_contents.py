@@ -55,7 +55,9 @@ async def test_backup_after_a_repair_has_the_repaired_data(
     target.grain_s = 0
     await succeeds(cluster, job)
     assert target.backups[-1].grains != contents(cluster)
+    assert "latest backup of volume v may" in str((await cluster.status()).notes)
     await cluster.do(BACK_UP)
+    assert "latest backup" not in str((await cluster.status()).notes)
     assert target.backups[-1].grains == contents(cluster)
     warning = f"; {target.backups[0].found.name} on nas may have wrong data"
     restore = requests.RestoreBackup(backup=target.backups[0].found.name, name="r")

@@ -97,6 +97,13 @@ def backup_notes(context: PlanningContext) -> Iterator[str]:
     for target in context.records.backup_targets.values():
         if target.access.url.startswith("/") and target.head not in context.records.nodes:
             yield lost_head_note(target.name, target.access.url)
+    plans = ((volume, plan) for volume in volumes_with_plans(context) for plan in volume.backups)
+    if names := sorted({v.name for v, plan in plans if plan.last_success_s < plan.suspect_s}):
+        others = f" and {len(names) - 1} more" if names[1:] else ""
+        yield (
+            f"the latest backup of volume {names[0]}{others} may have been read from a corrupt"
+            f" replica; create another: `vastskyctl backup create {names[0]}`"
+        )
 
 
 def _age(context: PlanningContext, name: str, made_s: float) -> str:
