@@ -63,7 +63,7 @@ AREAS = {
         "/test_share_ /test_shares_ /test_serve_",
     ),
     "shared": Area(
-        "uses.py use_ hand_over.py volume/move.py",
+        "uses.py use_ hand_over.py",
         "kernel[dm] kernel[transports] /test_shared_volumes_",
     ),
     "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),

@@ -31,6 +31,21 @@ def test_a_waiting_job_prints_its_reason_once(
     assert (done.exit_code, done.stderr.count("waiting for")) == (0, int(not stalled_s))
 
 
+@pytest.mark.parametrize(
+    ("message", "waiting", "printed"),
+    [("queued", True, 1), ("copying waitlist", False, 0), ("waiting for a disk", None, 1)],
+)
+def test_the_manager_says_whether_a_job_waits(
+    run: Run, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, message, waiting, printed
+) -> None:
+    monkeypatch.setattr(job_wait, "STALLED_S", 0)
+    monkeypatch.setattr(job_wait, "PAUSE_S", 0)
+    step = msgspec.structs.replace(job(message=message), waiting=waiting)
+    cluster.steps = [msgspec.structs.replace(step, hint="x" * count) for count in range(6)]
+    cluster.steps.append(job(state=JobState.DONE))
+    assert run("volume", "create", "new", "1G").stderr.count(message) == printed
+
+
 def test_status_names_the_only_manager(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     status = msgspec.structs.replace(STATUS, tolerated_failures=1, blocking_manager="host1")
     monkeypatch.setattr("tests.dbus.fake_cluster.STATUS", status)

@@ -89,7 +89,7 @@ MUTANTS = (
         "store-keeps-a-foreign-volume",
         "a volume that was adopted by mistake stays in the store",
         _RULES,
-        ("and is_foreign(report.problem):", "and False:"),
+        ("is None else report.foreign:", 'is None else "":'),
         "tests/sim/test_store_adoption.py::test_a_mistaken_adoption_is_undone",
     ),
     mutant(

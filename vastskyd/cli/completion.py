@@ -129,20 +129,14 @@ def disk_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> l
     if incomplete.startswith("/"):
         here = _here()
         local = [disk for disk in disks if disk.node == here]
-        return _first_matching(
-            ([_short(disk) for disk in local], [disk.path for disk in local]),
-            ctx,
-            param,
-            incomplete,
-        )
-    return _first_matching(
-        (
+        candidates = [[_short(disk) for disk in local], [disk.path for disk in local]]
+    else:
+        candidates = [
             [f"{disk.node}:{_short(disk)}" for disk in disks],
             [f"{disk.node}:{disk.path}" for disk in disks],
             [disk.id for disk in disks],
-        ),
-        ctx, param, incomplete,
-    )  # fmt: skip
+        ]
+    return _first_matching(candidates, ctx, param, incomplete)
 
 
 def _short(disk: views.DiskView) -> str:

@@ -33,6 +33,10 @@ def connect(timeout_s: float | None = None) -> AbstractContextManager[Client]:
     return client.Client(timeout_s=limit_s, ask_password=ask_password, observe=_observe)
 
 
+def ask_local(client: Client) -> views.LocalView:
+    return client.ask(requests.ShowLocal(), views.LocalView)
+
+
 def _observe(client: Client, request: Record, result: Record | VastskyError) -> None:
     """Notes the result of each request. Dry runs that only validate one are no change."""
     if isinstance(result, NotFoundError) and not isinstance(request, _ON_TARGETS):

@@ -277,7 +277,8 @@ def _reason_printer() -> Callable[[Job], None]:
     def show(job: Job) -> None:
         nonlocal last, since_s
         reason = re.sub(r"\d+", "", job.message)  # without countdowns
-        waits = "wait" in reason or job.kind in (JobKind.RETIRE, JobKind.MAINTAIN)
+        waits = "wait" in reason if job.waiting is None else job.waiting  # None from 0.5.0
+        waits |= job.kind in (JobKind.RETIRE, JobKind.MAINTAIN)
         if last != (job.done_bytes, reason):
             last, since_s = (job.done_bytes, reason), time.monotonic()
         elif waits and reason not in printed and time.monotonic() - since_s >= STALLED_S:

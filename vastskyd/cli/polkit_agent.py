@@ -75,16 +75,10 @@ def _start() -> _Agent | None:
     terminal = sys.stdin.fileno()
     settings = termios.tcgetattr(terminal)
     registered, notify_fd = os.pipe()
-    command = [
-        PROGRAM,
-        "--process",
-        f"{os.getpid()},{_start_time()}",
-        "--notify-fd",
-        str(notify_fd),
-    ]
+    subject = f"{os.getpid()},{_start_time()}"
     try:
         process = subprocess.Popen(
-            [*command, "--fallback"],
+            [PROGRAM, "--process", subject, "--notify-fd", str(notify_fd), "--fallback"],
             pass_fds=(notify_fd,),
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,  # vastskyd reports the missing permission

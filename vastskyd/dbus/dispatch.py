@@ -71,7 +71,7 @@ class Service:
             _check_signature(call, "")
             return "s", [await self._introspect(call.path, ref)]
         if ref is None and call.path != ROOT:
-            self._check_parent(call.path)
+            await self._introspect(call.path, None)  # fails unless there are objects below it
         elif interface == _PROPERTIES:
             return await self._answer_properties(ours, ref, call)
         elif interface == _OBJECT_MANAGER and ref is None and call.member == "GetManagedObjects":
@@ -82,11 +82,6 @@ class Service:
         raise ProtocolError("UnknownMethod", f"{call.path} has no method {interface}.{call.member}")
 
     # --- objects ------------------------------------------------------------------------
-
-    def _check_parent(self, path: str) -> None:
-        """Raises UnknownObject unless there are objects below the path."""
-        if parent_xml(path, self.exported.paths()) is None:
-            raise _no_object(path)
 
     async def _introspect(self, path: str, ref: ObjectRef | None) -> str:
         if path == ROOT:

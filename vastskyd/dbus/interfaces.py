@@ -27,6 +27,13 @@ def _volume_path(attached: views.LocalVolume) -> str:
     return ObjectRef(Kind.VOLUME, attached.id).path
 
 
+def _look_up(name: str, request: type[Record], noun: str) -> Method:
+    return Method(
+        name, request, f"Returns the path of a {noun}.",
+        arguments=(noun,), options=(), returns_path=True, raises=(NotFoundError,),
+    )  # fmt: skip
+
+
 MANAGER = Interface(
     "Manager", "The cluster as a whole, and the state of this host.", views.LocalView,
     methods=(
@@ -69,26 +76,10 @@ MANAGER = Interface(
             "Enables the Changed signal until Unsubscribe is called or the caller disconnects.",
         ),
         Method("Unsubscribe", requests.Unsubscribe, "Cancels the caller's subscription."),
-        Method(
-            "GetNode", requests.ListNodes, "Returns the path of a node.",
-            arguments=("node",), options=(), returns_path=True,
-            raises=(NotFoundError,),
-        ),
-        Method(
-            "GetDisk", requests.ListDisks, "Returns the path of a disk.",
-            arguments=("disk",), options=(), returns_path=True,
-            raises=(NotFoundError,),
-        ),
-        Method(
-            "GetVolume", requests.ListVolumes, "Returns the path of a volume.",
-            arguments=("volume",), options=(), returns_path=True,
-            raises=(NotFoundError,),
-        ),
-        Method(
-            "GetJob", requests.ShowJob, "Returns the path of a job.",
-            arguments=("job",), options=(), returns_path=True,
-            raises=(NotFoundError,),
-        ),
+        _look_up("GetNode", requests.ListNodes, "node"),
+        _look_up("GetDisk", requests.ListDisks, "disk"),
+        _look_up("GetVolume", requests.ListVolumes, "volume"),
+        _look_up("GetJob", requests.ShowJob, "job"),
         Method(
             "ExplainPlacement", requests.ExplainPlacement,
             "Reports whether a volume of this size would fit, with the reason for each disk.",

@@ -9,6 +9,7 @@ import msgspec
 
 from vastskyd.head.planning.serving import ServiceGoal, claims, is_draining, lacks_space, needs_stop
 from vastskyd.model.cluster.object_services import GatewayReport
+from vastskyd.model.cluster.stores import foreign_cause
 from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.reported_state import ServiceReport
@@ -127,6 +128,7 @@ class VolumeServices:
             drained=drain.drained,
             drain_problem=drain.drain_problem[:TEXT_LENGTH_MAX],
             problem=self.problem,
+            foreign=foreign_cause(self.problem) if self._goal.objects else None,
             used_bytes=self._space[0],
             free_bytes=self._space[1],
         )

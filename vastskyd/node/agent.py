@@ -272,13 +272,10 @@ class NodeAgent:
         """
         if len(self._reported) < len(self._services):
             return 0
-        revisions = [revision for _, revision in self._reported_in_order()]
+        revisions = [self._reported[name][1] for name in self._services]
         if not all(revisions):
             return 0
         return revisions[-1] if revisions else self._revision()
-
-    def _reported_in_order(self) -> list[tuple[Any, int]]:
-        return [self._reported[name] for name in self._services]
 
     async def _report_loop(self) -> None:
         again_s = 0.0

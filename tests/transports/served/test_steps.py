@@ -12,7 +12,7 @@ from tests.transports.served.namespace import namespace
 from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Mount
-from vastskyd.model.cluster.stores import StorePart, is_foreign
+from vastskyd.model.cluster.stores import StorePart, foreign_cause
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import PreviousVersion
 from vastskyd.transports.served import file_system, plan
@@ -138,12 +138,12 @@ def test_a_store_does_not_take_over_a_foreign_volume(head, device, number, simil
     part = StorePart(store=ID, number=number, port=19200)
     adopted = replace(NEW, serving=replace(NEW.serving, mount=Mount(owner="daemon"), store=part))
     head.configure(adopted, device)
-    assert is_foreign(head.step("mount_start"))  # it has no file system yet
+    assert foreign_cause(head.step("mount_start"))  # it has no file system yet
     head.configure(NEW, device)
     assert head.step("mount_start") == ""
     head.sh(f"cd {MOUNT}; install -D /dev/null {similar}; mkdir set-2-notes; chown -R 4001 .")
     head.configure(adopted, device)
-    assert is_foreign(head.step("mount_start"))
+    assert foreign_cause(head.step("mount_start"))
     assert head.sh(f"find {MOUNT} ! -uid 4001") == ""
     head.sh(f"install -D /dev/null {MOUNT}/{own}")
     assert head.step("mount_start") == ""

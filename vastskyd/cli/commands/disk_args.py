@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 
-from vastskyd.cli.connect import Client
+from vastskyd.cli.connect import Client, ask_local
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import SHORT_ID_DIGITS
@@ -19,7 +19,7 @@ def nodes_and_paths(client: Client, typed: Sequence[str]) -> list[tuple[str, str
 def disks(client: Client, typed: Sequence[str]) -> list[str]:
     """Returns the NODE:PATH or id of each disk, without duplicates."""
     names = dict.fromkeys(_by_serial(client, each) for each in _joined(typed))
-    return [f"{_here(client)}:{each}" if each.startswith("/") else each for each in names]
+    return [f"{ask_local(client).node}:{each}" if each.startswith("/") else each for each in names]
 
 
 def _by_serial(client: Client, word: str) -> str:
@@ -46,7 +46,7 @@ def _names_disk(word: str) -> bool:
 
 def _node_and_path(client: Client, where: str) -> tuple[str, str]:
     if where.startswith("/"):
-        return _here(client), where
+        return ask_local(client).node, where
     node, colon, path = where.partition(":")
     if node and colon and path:
         return node, path
@@ -54,7 +54,3 @@ def _node_and_path(client: Client, where: str) -> tuple[str, str]:
         f"{where!r} does not name a disk",
         hint="write it as `store1 /dev/sdb` or `store1:/dev/sdb`; see `vastskyctl disk list --all`",
     )
-
-
-def _here(client: Client) -> str:
-    return client.ask(requests.ShowLocal(), views.LocalView).node

@@ -72,20 +72,18 @@ def show(job_id: str) -> None:
 def _show(found: Job) -> None:
     done = f"{format_size(found.done_bytes)} of {format_size(found.total_bytes)}"
     print_properties(
-        (
-            ("Job", found.id),
-            ("Operation", f"{found.kind} {found.about}"),
-            ("State", paint(found.state)),
-            ("Done", done if found.total_bytes else ""),
-            ("Rate", f"{format_size(found.rate_bytes)}/s" if found.rate_bytes else ""),
-            ("Started", format_time(found.started_s)),
-            ("Started by", found.started_by or "the cluster"),
-            ("Expected end", format_time(found.expected_end_s)),
-            ("Ended", format_time(found.ended_s)),
-            ("Error", found.error_code),
-            ("Message", found.message),
-            ("Hint", found.hint),
-        )
+        ("Job", found.id),
+        ("Operation", f"{found.kind} {found.about}"),
+        ("State", paint(found.state)),
+        ("Done", done if found.total_bytes else ""),
+        ("Rate", f"{format_size(found.rate_bytes)}/s" if found.rate_bytes else ""),
+        ("Started", format_time(found.started_s)),
+        ("Started by", found.started_by or "the cluster"),
+        ("Expected end", format_time(found.expected_end_s)),
+        ("Ended", format_time(found.ended_s)),
+        ("Error", found.error_code),
+        ("Message", found.message),
+        ("Hint", found.hint),
     )
 
 

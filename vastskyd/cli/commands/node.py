@@ -113,38 +113,29 @@ def _show_one(
     volumes: Sequence[views.VolumeView],
 ) -> None:
     print_properties(
-        (
-            ("Node", view.id),
-            ("State", node_state(view)),
-            ("Maintenance", view.maintenance),
-            ("Roles", ", ".join(view.roles)),
-            ("Addresses", ", ".join(view.addresses)),
-            ("Unreachable at", ", ".join(view.unreached)),
-            ("Rack", view.rack),
-            ("Capacity", _capacity(view)),
-            ("vastskyd", view.version),
-            ("Kernel", view.kernel_fault),
-            ("Keys", ", ".join(view.key_ids)),
-            ("Volumes", ", ".join(f"{each.name} ({health(each)})" for each in volumes)),
-            ("Standby for", f"{view.standby_for} volumes" if view.standby_for else ""),
-        )
+        ("Node", view.id),
+        ("State", node_state(view)),
+        ("Maintenance", view.maintenance),
+        ("Roles", ", ".join(view.roles)),
+        ("Addresses", ", ".join(view.addresses)),
+        ("Unreachable at", ", ".join(view.unreached)),
+        ("Rack", view.rack),
+        ("Capacity", _capacity(view)),
+        ("vastskyd", view.version),
+        ("Kernel", view.kernel_fault),
+        ("Keys", ", ".join(view.key_ids)),
+        ("Volumes", ", ".join(f"{each.name} ({health(each)})" for each in volumes)),
+        ("Standby for", f"{view.standby_for} volumes" if view.standby_for else ""),
     )
     enrolled = [each for each in disks if each.id]
     if enrolled:
         say()
-        print_table(
-            _DISK_COLUMNS,
-            [
-                (
-                    short_name(each),
-                    format_size(each.size_bytes),
-                    format_size(each.free_bytes),
-                    paint(each.state),
-                    ",".join(each.volumes),
-                )
-                for each in enrolled
-            ],
-        )
+        print_table(_DISK_COLUMNS, [_disk_row(each) for each in enrolled])
+
+
+def _disk_row(disk: views.DiskView) -> tuple[str, ...]:
+    sizes = map(format_size, (disk.size_bytes, disk.free_bytes))
+    return short_name(disk), *sizes, paint(disk.state), ",".join(disk.volumes)
 
 
 @node.command()

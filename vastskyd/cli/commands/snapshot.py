@@ -17,8 +17,7 @@ from vastskyd.cli.completion import volume_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, print_accepted, start_job, start_jobs
 from vastskyd.cli.options import RequestOptions, change_options, job_options, not_empty, yes_option
-from vastskyd.cli.outcome import wants_json
-from vastskyd.cli.output.text import format_time, print_json, say
+from vastskyd.cli.output.text import format_time, say
 from vastskyd.cli.output.volume import print_snapshots
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
@@ -175,10 +174,7 @@ def rollback(name: str, yes: bool, options: RequestOptions) -> None:
             print_accepted()
             return
         view = ask_volume(client, volume)
-    if wants_json():
-        print_json(view)
-    else:
-        _report_rollback(view, target)
+    print_answer(lambda: view, lambda _: _report_rollback(view, target))
 
 
 def _confirm_rollback(client: Client, name: str, request: requests.RollBackVolume) -> None:

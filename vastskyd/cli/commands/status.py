@@ -4,7 +4,7 @@ from functools import partial
 
 import click
 
-from vastskyd.cli.connect import Client, connect
+from vastskyd.cli.connect import ask_local, connect
 from vastskyd.cli.options import option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.table import Column, print_table
@@ -59,14 +59,14 @@ def status(watch: bool, local: bool, check: bool) -> None:
         click.get_current_context().exit(_check())
     with connect() as client:
         if local:
-            print_answer(lambda: _local(client), _show_local, watch=watch)
+            print_answer(lambda: ask_local(client), _show_local, watch=watch)
             return
         try:
             ask = partial(client.ask, requests.ShowStatus(), views.ClusterStatus)
-            print_answer(ask, lambda found: _show(found, _local(client)), watch=watch)
+            print_answer(ask, lambda found: _show(found, ask_local(client)), watch=watch)
         except UnreachableError:
             if not wants_json():
-                _show_local(_local(client))
+                _show_local(ask_local(client))
             raise
 
 
@@ -91,34 +91,28 @@ def _check() -> int:
     return code
 
 
-def _local(client: Client) -> views.LocalView:
-    return client.ask(requests.ShowLocal(), views.LocalView)
-
-
 def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
     lacking = view.volumes_without_backup
     print_properties(
+        ("Cluster", f"{view.name} ({view.cluster})"),
+        ("Health", paint(view.health)),
+        ("Manager", _managers(view)),
+        ("Nodes", f"{view.nodes_online} of {view.nodes} online"),
+        ("Disks", f"{view.disks_online} of {view.disks} online"),
+        ("Volumes", _volumes(view)),
+        ("No backup", f"{lacking} of {view.volumes} volumes" if lacking else ""),
+        ("Tolerance", _tolerance(view)),
         (
-            ("Cluster", f"{view.name} ({view.cluster})"),
-            ("Health", paint(view.health)),
-            ("Manager", _managers(view)),
-            ("Nodes", f"{view.nodes_online} of {view.nodes} online"),
-            ("Disks", f"{view.disks_online} of {view.disks} online"),
-            ("Volumes", _volumes(view)),
-            ("No backup", f"{lacking} of {view.volumes} volumes" if lacking else ""),
-            ("Tolerance", _tolerance(view)),
-            (
-                "Capacity",
-                f"{format_size(view.capacity_bytes)}, {format_size(view.free_bytes)} free",
-            ),
-            ("Allocated", _allocated(view)),
-            ("Unusable", _unusable(view)),
-            ("Data path", "encrypted (TLS)" if view.encryption == "tls" else "not encrypted"),
-            ("Copies", f"on different {view.copies_apart}s"),
-            ("Trust", "storage hosts may change the cluster" if view.trust_storage_hosts else ""),
-            ("Jobs", f"{view.jobs_running} running"),
-            ("This host", _describe(local)),
-        )
+            "Capacity",
+            f"{format_size(view.capacity_bytes)}, {format_size(view.free_bytes)} free",
+        ),
+        ("Allocated", _allocated(view)),
+        ("Unusable", _unusable(view)),
+        ("Data path", "encrypted (TLS)" if view.encryption == "tls" else "not encrypted"),
+        ("Copies", f"on different {view.copies_apart}s"),
+        ("Trust", "storage hosts may change the cluster" if view.trust_storage_hosts else ""),
+        ("Jobs", f"{view.jobs_running} running"),
+        ("This host", _describe(local)),
     )
     print_list("Problems", view.problems)
     print_list("Notes", view.notes)
@@ -153,7 +147,7 @@ def _allocated(view: views.ClusterStatus) -> str:
 
 
 def _show_local(view: views.LocalView) -> None:
-    print_properties((("Cluster", view.cluster_name), ("This host", _describe(view))))
+    print_properties(("Cluster", view.cluster_name), ("This host", _describe(view)))
     print_list("Problems on this host", view.problems)
     if view.volumes:
         say("\nVolumes on this host:")

@@ -17,20 +17,18 @@ def show_disk(view: views.DiskView) -> None:
         free += f", {format_size(view.free_bytes)} free"
     flush = f"{view.flush_us / 1000:.2f} ms{' (slow)' * view.slow_flush}"
     print_properties(
-        (
-            ("Disk", f"{view.node}:{view.path} ({view.id or 'not enrolled'})"),
-            ("Device", view.device if view.device != view.path else ""),
-            ("Serial", view.serial),
-            ("Class", view.disk_class),
-            ("Size", free),
-            ("Zeroed", _zeroed(view)),
-            ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
-            ("Flush", flush if view.flush_us else ""),
-            ("State", paint(view.state)),
-            ("Volumes", ", ".join(view.volumes)),
-            ("Message", view.message),
-            *(_health(view.smart) if view.id else ()),
-        )
+        ("Disk", f"{view.node}:{view.path} ({view.id or 'not enrolled'})"),
+        ("Device", view.device if view.device != view.path else ""),
+        ("Serial", view.serial),
+        ("Class", view.disk_class),
+        ("Size", free),
+        ("Zeroed", _zeroed(view)),
+        ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
+        ("Flush", flush if view.flush_us else ""),
+        ("State", paint(view.state)),
+        ("Volumes", ", ".join(view.volumes)),
+        ("Message", view.message),
+        *(_health(view.smart) if view.id else ()),
     )
 
 

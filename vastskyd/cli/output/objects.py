@@ -43,19 +43,17 @@ def show_stores(found: views.StoreList) -> None:
 
 def show_store(store: views.StoreView, statistics: views.StoreStatistics) -> None:
     print_properties(
-        (
-            ("Store", store.name),
-            ("State", paint(store.state)),
-            ("Message", store.message),
-            ("Endpoint", store.endpoint),
-            ("Address", store.address),
-            ("DNS names", ", ".join(store.dns_names)),
-            ("CA expires", format_time(store.ca_expires_s)),
-            ("Index", store.index_url),
-            ("Locations", str(store.locations)),
-            ("Keys", ", ".join(key.name for key in store.keys) or "none"),
-            *spread_properties(store.spread),
-        )
+        ("Store", store.name),
+        ("State", paint(store.state)),
+        ("Message", store.message),
+        ("Endpoint", store.endpoint),
+        ("Address", store.address),
+        ("DNS names", ", ".join(store.dns_names)),
+        ("CA expires", format_time(store.ca_expires_s)),
+        ("Index", store.index_url),
+        ("Locations", str(store.locations)),
+        ("Keys", ", ".join(key.name for key in store.keys) or "none"),
+        *spread_properties(store.spread),
     )
     say()
     show_parts(store, statistics)

@@ -42,23 +42,21 @@ def _used(share: views.ShareView) -> str:
 def show_share(share: views.ShareView) -> None:
     networks = (nfs_text(each.network, each.read_only, each.root_squash) for each in share.nfs)
     print_properties(
-        (
-            ("Share", share.name),
-            ("State", paint(share.state)),
-            ("Message", share.message),
-            ("Size", format_size(share.size_bytes)),
-            ("Used", _used(share) and f"{format_size(share.used_bytes)} ({_used(share)})"),
-            ("Free", _used(share) and format_size(share.free_bytes)),
-            ("Health", paint(share.health)),
-            ("Address", share.address),
-            ("Gateway", share.gateway),
-            ("Head", share.head),
-            ("Standby", ", ".join(share.standby) or "none"),
-            ("Clients", str(share.clients)),
-            ("NFS", " ".join(networks) or "off"),
-            ("SMB", "on" if share.smb else "off"),
-            ("Users", ", ".join(user.name for user in share.users)),
-        )
+        ("Share", share.name),
+        ("State", paint(share.state)),
+        ("Message", share.message),
+        ("Size", format_size(share.size_bytes)),
+        ("Used", _used(share) and f"{format_size(share.used_bytes)} ({_used(share)})"),
+        ("Free", _used(share) and format_size(share.free_bytes)),
+        ("Health", paint(share.health)),
+        ("Address", share.address),
+        ("Gateway", share.gateway),
+        ("Head", share.head),
+        ("Standby", ", ".join(share.standby) or "none"),
+        ("Clients", str(share.clients)),
+        ("NFS", " ".join(networks) or "off"),
+        ("SMB", "on" if share.smb else "off"),
+        ("Users", ", ".join(user.name for user in share.users)),
     )
     if not share.head and share.state == "stopped":
         head = next(iter(share.standby), "HEAD")

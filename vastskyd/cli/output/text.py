@@ -110,7 +110,7 @@ def columns(rows: Sequence[Sequence[str]]) -> list[str]:
     return [(" " * _GAP).join(map(pad, row, widths)).rstrip() for row in rows]
 
 
-def print_properties(properties: Sequence[tuple[str, str]]) -> None:
+def print_properties(*properties: tuple[str, str]) -> None:
     """Prints name-value pairs, omitting empty values."""
     shown = [(heading(name), value) for name, value in properties if value]
     hang = max((width(name) for name, _ in shown), default=0) + _GAP

@@ -79,38 +79,36 @@ def show_volume(view: views.VolumeView) -> None:
     exact = f" ({view.size_bytes} bytes)" if view.size_bytes % MIB else ""
     thin = (", thin" if view.thin else "") + (", shared" if view.shared else "")
     print_properties(
-        (
-            ("Volume", f"{view.name} ({view.id})"),
-            ("Identity", "" if view.identity == view.id else view.identity),
-            ("Size", f"{format_size(view.size_bytes)}, {_legs(view)}, {view.layout}{thin}"),
-            ("Raw size", raw_cell(view)),
-            ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
-            ("Guest disk", f"yes{exact}" if view.for_guest else ""),
-            ("Labels", " ".join(view.labels)),
-            ("Protected", "against deletion and overwriting" if view.protected else ""),
-            ("Encryption", f"LUKS2, key {view.key_id}" if view.key_id else ""),
-            ("Created", format_time(view.created_s) if view.created_s else ""),
-            ("State", paint(view.state)),
-            ("Health", health(view)),
-            ("Tolerance", may_fail(view.tolerated_failures)),
-            ("Head", f"{view.head} ({paint(view.attachment)})" if view.attachment else view.head),
-            ("Used on", _users(view)),
-            ("Standby", ", ".join(view.standby)),
-            ("Device", view.device),
-            ("Class", view.disk_class + " (some legs are in another class)" * view.outside_class),
-            ("Local copy", _local_copy(view)),
-            ("Transport", view.transport if view.transport is not Transport.NBD else ""),
-            ("Cache", _cache(view)),
-            ("Initiators", ", ".join(view.initiators)),
-            *service_properties(view),
-            ("Scrubbed", _scrubbed(view.scrubbed) if view.copies > 1 else ""),
-            ("Snapshots", _schedule(view)),
-            *backup_properties(view),
-            ("Policies", "; ".join(map(str, view.policies))),
-            ("Space used", _space_used(view)),
-            ("Reclaimable", format_size(view.reclaimable_bytes) if view.reclaimable_bytes else ""),
-            ("Message", view.message),
-        )
+        ("Volume", f"{view.name} ({view.id})"),
+        ("Identity", "" if view.identity == view.id else view.identity),
+        ("Size", f"{format_size(view.size_bytes)}, {_legs(view)}, {view.layout}{thin}"),
+        ("Raw size", raw_cell(view)),
+        ("Sectors", f"{view.sector_bytes} bytes" if view.sector_bytes else ""),
+        ("Guest disk", f"yes{exact}" if view.for_guest else ""),
+        ("Labels", " ".join(view.labels)),
+        ("Protected", "against deletion and overwriting" if view.protected else ""),
+        ("Encryption", f"LUKS2, key {view.key_id}" if view.key_id else ""),
+        ("Created", format_time(view.created_s) if view.created_s else ""),
+        ("State", paint(view.state)),
+        ("Health", health(view)),
+        ("Tolerance", may_fail(view.tolerated_failures)),
+        ("Head", f"{view.head} ({paint(view.attachment)})" if view.attachment else view.head),
+        ("Used on", _users(view)),
+        ("Standby", ", ".join(view.standby)),
+        ("Device", view.device),
+        ("Class", view.disk_class + " (some legs are in another class)" * view.outside_class),
+        ("Local copy", _local_copy(view)),
+        ("Transport", view.transport if view.transport is not Transport.NBD else ""),
+        ("Cache", _cache(view)),
+        ("Initiators", ", ".join(view.initiators)),
+        *service_properties(view),
+        ("Scrubbed", _scrubbed(view.scrubbed) if view.copies > 1 else ""),
+        ("Snapshots", _schedule(view)),
+        *backup_properties(view),
+        ("Policies", "; ".join(map(str, view.policies))),
+        ("Space used", _space_used(view)),
+        ("Reclaimable", format_size(view.reclaimable_bytes) if view.reclaimable_bytes else ""),
+        ("Message", view.message),
     )
     _show_segments(view)
     if view.snapshots:
@@ -213,13 +211,11 @@ def _snapshot_row(volume: str, snapshot: views.SnapshotView) -> tuple[str, ...]:
 
 def show_snapshot(name: str, view: views.SnapshotView) -> None:
     print_properties(
-        (
-            ("Snapshot", name),
-            ("Created", _created(view)),
-            ("Size", format_size(view.size_bytes)),
-            ("Device", view.device or "not attached"),
-            ("Creator", "schedule (deleted automatically)" if view.automatic else ""),
-        )
+        ("Snapshot", name),
+        ("Created", _created(view)),
+        ("Size", format_size(view.size_bytes)),
+        ("Device", view.device or "not attached"),
+        ("Creator", "schedule (deleted automatically)" if view.automatic else ""),
     )
 
 

@@ -34,8 +34,7 @@ def set_managers(context: PlanningContext, request: SetManagers, *, is_choice: b
 
 def _choose_manually(context: PlanningContext) -> Cluster:
     cluster = context.records.the_cluster()
-    context.records.update(cluster, auto_managers=False, managers_error="")
-    return context.records.the_cluster()
+    return context.records.update(cluster, auto_managers=False, managers_error="")
 
 
 def cancel_change(context: PlanningContext, job: Job) -> None:

@@ -10,6 +10,7 @@ from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.manager.state.waits import Waiting
 from vastskyd.model.api.requests import (
     RemoveNode,
     SetClusterCopies,
@@ -92,7 +93,9 @@ def _role_obstacle(context: PlanningContext, node: NodeId, role: Role) -> str:
 
 
 def node_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
-    return 0, waiting_for_nodes(context, [NodeId(job.subject)]) or f"waiting for {job.about}"
+    return 0, waiting_for_nodes(context, [NodeId(job.subject)]) or Waiting(
+        f"waiting for {job.about}"
+    )
 
 
 def follow_node(context: PlanningContext, job: Job) -> None:

@@ -177,8 +177,7 @@ def delete_snapshot(context: PlanningContext, request: DeleteSnapshot) -> None:
             f"snapshot {full_name} is attached",
             hint=f"detach it first: `vastskyctl volume detach {full_name}`",
         )
-    pool = without_device(pool, snapshot.device)
-    context.records.update(volume, pool=pool)
+    context.records.update(volume, pool=without_device(pool, snapshot.device))
     message = f"snapshot {full_name} is deleted"
     context.event(Severity.INFO, "snapshot-deleted", volume.id, message)
 

@@ -32,6 +32,11 @@ def check_not_shared_and_served(volume: Volume) -> None:
         )
 
 
+def not_attached(volume: Volume) -> ConflictError:
+    hint = f"attach it: `vastskyctl volume attach {volume.name} HEAD`"
+    return ConflictError(f"volume {volume.name} is not attached", hint=hint)
+
+
 def not_shared(volume: Volume) -> ConflictError:
     return ConflictError(
         f"volume {volume.name} is not shared",
@@ -110,10 +115,7 @@ def move_head(context: PlanningContext, volume: Volume, head: NodeId) -> Job:
     if not volume.shared:
         raise not_shared(volume)
     if on is None or not live_uses(volume):
-        raise ConflictError(
-            f"volume {volume.name} is not attached",
-            hint=f"attach it: `vastskyctl volume attach {volume.name} HEAD`",
-        )
+        raise not_attached(volume)
     jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
     is_due = (volume.move_to or on.then or on.head) == head
     if not is_due and (jobs or on.state is not AttachmentState.ATTACHED):

@@ -10,7 +10,13 @@ from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.commands.transports import check_initiators
-from vastskyd.manager.commands.uses import add_user, move_head, not_shared, remove_users
+from vastskyd.manager.commands.uses import (
+    add_user,
+    move_head,
+    not_attached,
+    not_shared,
+    remove_users,
+)
 from vastskyd.manager.rules import deletion
 from vastskyd.manager.rules.attachment.attach import attach_on, detach, is_interrupted, next_standby
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
@@ -186,10 +192,7 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
     volume = context.records.volume(request.volume)
     attachment = volume.user_attachment()
     if attachment is None:
-        raise ConflictError(
-            f"volume {volume.name} is not attached",
-            hint=f"attach it: `vastskyctl volume attach {volume.name} HEAD`",
-        )
+        raise not_attached(volume)
     target = request.head or next_standby(context, volume)
     if target is None:
         known = ", ".join(volume.standby) or "none are set"

@@ -57,6 +57,7 @@ def with_progress(context: PlanningContext, job: Job) -> Job:
         rate_bytes=rate_bytes,
         expected_end_s=expected_end_s,
         message=job.message or str(message) or "finishing",
+        waiting=bool(job.message) or isinstance(message, Waiting),
         hint=_thin_hint(context, job, expected_end_s - context.wall_s) or job.hint,
     )
 
@@ -246,7 +247,7 @@ def create_progress(context: PlanningContext, job: Job, volume: Volume) -> Progr
 
 def grow_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     if volume.queued_bytes and (source := source_of(context, volume)) is not None:
-        return 0, f"waiting until volume {volume.name} has been copied from {source.name}"
+        return 0, Waiting(f"waiting until volume {volume.name} has been copied from {source.name}")
     if not is_growing(volume):
         return job.total_bytes, waiting_for_head(context, volume, "extend the device")
     done_bytes, message = _preparation(context, new_extents(volume, volume.growing))
@@ -357,7 +358,7 @@ def enrol_progress(context: PlanningContext, job: Job) -> Progress:
     disk = context.records.disks.get(DiskId(job.subject))
     if disk is None:
         return 0, ""
-    writing = f"waiting for {disk.node} to check the disk and write its metadata"
+    writing = Waiting(f"waiting for {disk.node} to check the disk and write its metadata")
     return 0, waiting_for_nodes(context, [disk.node]) or writing
 
 

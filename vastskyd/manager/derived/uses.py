@@ -5,7 +5,7 @@ from vastskyd.manager.rules.attachment.uses import awaited_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.uses import is_working, live_uses, use_on, use_problem
-from vastskyd.manager.state.waits import Lack, Obstacle
+from vastskyd.manager.state.waits import Lack, Obstacle, Waiting
 from vastskyd.model.api.views import UserView
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import AttachmentState, Volume
@@ -81,7 +81,7 @@ def shared_job_progress(context: PlanningContext, job: Job, volume: Volume) -> s
         use = next((use for use in leaving if job.node in ("", use.node)), None)
     elif on is None or on.state is not AttachmentState.ATTACHED:
         is_leaving = on is not None and on.then is not None
-        return f"waiting for {on.head} to hand it over" if on and is_leaving else ""
+        return Waiting(f"waiting for {on.head} to hand it over") if on and is_leaving else ""
     elif job.node:
         use = use_on(volume, NodeId(job.node))
     elif volume.move_to is not None:

@@ -145,7 +145,7 @@ class JobState(StrEnum):
 class Job(Record):
     """A long-running operation."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"node": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"node": 2, "waiting": 4}
 
     id: JobId
     """The job's id, 16 hexadecimal digits."""
@@ -186,16 +186,19 @@ class Job(Record):
     """When the job will end at that rate; 0 if unknown."""
     node: str = ""
     """The node that is added to or removed from the users of a shared volume, else empty."""
+    waiting: bool | None = None
+    """Whether the `message` of a running job says what it waits for. Absent before 0.6.0."""
 
     def goes_on_as(self, seen: "Job | None") -> bool:
         """Returns whether the job still runs and has not changed since it was `seen`. Ignores its
-        rate, which changes all the time, its start, which D-Bus rounds, and its kind, which is
-        replaced for older releases."""
+        rate, which changes all the time, its start, which D-Bus rounds, and its kind and `waiting`,
+        which older releases do not receive."""
         if self.state is not JobState.RUNNING:
             return False
         return seen is None or seen == msgspec.structs.replace(
             self,
             kind=seen.kind,
+            waiting=seen.waiting,
             started_s=seen.started_s,
             rate_bytes=seen.rate_bytes,
             expected_end_s=seen.expected_end_s,

@@ -33,9 +33,10 @@ _FOREIGN: Final = (
 )
 
 
-def is_foreign(problem: str) -> bool:
-    """Returns whether a head's problem shows that the volume has other contents than its part."""
-    return any(each in problem for each in _FOREIGN)
+def foreign_cause(problem: str) -> str:
+    """Returns how a head's problem shows that the volume has other contents than its part, if it
+    does. The advice that follows is omitted, because it is meant for a damaged volume."""
+    return problem.partition(";")[0] if any(each in problem for each in _FOREIGN) else ""
 
 
 class StorePart(SparseRecord):

@@ -278,7 +278,7 @@ class PoolReport(SparseRecord):
 class ServiceReport(SparseRecord):
     """The services of a served volume, as its head sees them."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3, "foreign": 4}
 
     mounted: bool = False
     ready: bool = False
@@ -289,6 +289,8 @@ class ServiceReport(SparseRecord):
     """The floating address is withdrawn, because writes wait for a quorum."""
     clients: int = 0
     problem: str = ""
+    foreign: str | None = None
+    """Why the volume is not its part of an object store, if so. None from 0.5.0."""
     objects: str = ""
     """The digest of the gateway's settings that the report refers to; empty without a gateway."""
     configured: bool = False

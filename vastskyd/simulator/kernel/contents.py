@@ -33,10 +33,6 @@ class Contents:
         before = self.of(number)
         return self.number(before[:at] + content + before[at + len(content) :])
 
-    def flipped(self, at: int, number: int) -> int:
-        """Returns the number for the content of `number` with a bit of the byte at `at` flipped."""
-        return self.patched(at, bytes([self.of(number)[at] ^ 1]), number)
-
     def number(self, content: bytes) -> int:
         """Returns the number for a grain with this content, padded with zeros."""
         word = content[:_WORD_BYTES]

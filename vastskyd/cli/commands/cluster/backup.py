@@ -167,13 +167,11 @@ def _show(view: "BackupView") -> None:
     missing = [address for address in view.addresses if not _is_local(address)]
     lacks = f" (this host does not have {', '.join(missing)})" if missing else ""
     print_properties(
-        (
-            ("Cluster", f"{view.cluster_name} ({view.cluster})"),
-            ("Node", view.node),
-            ("Addresses", f"{', '.join(view.addresses)}{lacks}"),
-            ("Records", f"{view.nodes} nodes, {view.disks} disks, {view.volumes} volumes"),
-            ("Created", shown_time(view.made_s) if view.made_s else "unknown"),
-        )
+        ("Cluster", f"{view.cluster_name} ({view.cluster})"),
+        ("Node", view.node),
+        ("Addresses", f"{', '.join(view.addresses)}{lacks}"),
+        ("Records", f"{view.nodes} nodes, {view.disks} disks, {view.volumes} volumes"),
+        ("Created", shown_time(view.made_s) if view.made_s else "unknown"),
     )
 
 

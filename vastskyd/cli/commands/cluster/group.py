@@ -11,10 +11,9 @@ import click
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.cluster.backup import backup, restore
 from vastskyd.cli.commands.cluster.key import key
-from vastskyd.cli.commands.cluster.rebalance import rebalance
 from vastskyd.cli.commands.cluster.recover import recover
 from vastskyd.cli.completion import node_names
-from vastskyd.cli.connect import Client, connect
+from vastskyd.cli.connect import Client, ask_local, connect
 from vastskyd.cli.job_wait import change_now, change_settings, check_request, start_job
 from vastskyd.cli.options import (
     Choice,
@@ -210,6 +209,34 @@ def token(roles: tuple[Role, ...], valid_s: float) -> None:
 
 
 @cluster.command()
+@job_options
+def rebalance(options: RequestOptions) -> None:
+    """Move data from full disks to empty ones.
+
+    Run this after adding disks. It also moves legs back into the class of their volume, and into
+    separate racks. Volumes stay online and fully redundant, and the job can be cancelled at any
+    time. With --dry-run, show how much would move.
+
+    \b
+    Examples:
+      vastskyctl cluster rebalance --dry-run
+      vastskyctl cluster rebalance --no-wait
+
+    With --json: Job; RebalancePlan with --dry-run.
+    \f
+    Legs move between disks of the same class and sector size whose fill levels differ by more than
+    ten percentage points. Local copies stay on their hosts, and volumes with a single copy are left
+    out.
+    """
+    with connect() as client:
+        if not options.dry_run:
+            start_job(client, requests.Rebalance(), options)
+            return
+        plan = client.ask(requests.PlanRebalance(), views.RebalancePlan)
+    print_result(plan, "\n".join((f"dry run: {plan.message}", *plan.notes)))
+
+
+@cluster.command()
 @yes_option
 @job_options
 def stop(yes: bool, options: RequestOptions) -> None:
@@ -314,7 +341,7 @@ def join(token: str, roles: tuple[Role, ...], **fields: Any) -> None:
 def _skip_member(client: Client, is_wanted: Callable[[views.LocalView], bool]) -> None:
     """With --if-not-exists, ends the command if this host is in the wanted cluster already."""
     if outcome().if_not_exists:
-        here = client.ask(requests.ShowLocal(), views.LocalView)
+        here = ask_local(client)
         if here.node and is_wanted(here):
             raise excused(ExistsError(f"this host is in {here.cluster_name} already"))
 
@@ -345,7 +372,6 @@ def _report(host: views.Initialised, *, dry_run: bool) -> None:
         say(f"warning: {problem}", err=True)
 
 
-cluster.add_command(rebalance)
 cluster.add_command(key)
 cluster.add_command(recover)
 cluster.add_command(backup)

@@ -111,12 +111,10 @@ _COLUMNS = (
 
 def _show(view: views.RecoveryView) -> None:
     print_properties(
-        (
-            ("Reason", view.why),
-            ("Nodes", ", ".join(view.nodes)),
-            ("Disks", str(view.disks)),
-            ("Volumes", str(len(view.volumes))),
-        )
+        ("Reason", view.why),
+        ("Nodes", ", ".join(view.nodes)),
+        ("Disks", str(view.disks)),
+        ("Volumes", str(len(view.volumes))),
     )
     if view.volumes:
         say()

@@ -76,4 +76,4 @@ def spread(
     if found is not None and found.spread is None:
         say(f"the SpreadOSD API of object store {found.name} is off")
     elif found is not None:
-        print_properties(spread_properties(found.spread))
+        print_properties(*spread_properties(found.spread))

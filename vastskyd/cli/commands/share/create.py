@@ -1,7 +1,7 @@
 """Defines `vastskyctl share create` and `vastskyctl share adopt`."""
 
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from typing import Any
 
 import click
@@ -13,9 +13,8 @@ from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import class_names
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import NETWORK, Choice, RequestOptions, job_options, option
-from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.share import show_started
-from vastskyd.cli.output.text import print_json
+from vastskyd.cli.output.watch import print_answer
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Transport
 
@@ -114,7 +113,6 @@ def adopt(name: str, settings: dict[str, Any], options: RequestOptions) -> None:
 def _start(request: requests.NewShare, options: RequestOptions) -> None:
     with connect() as client:
         share = change_share(client, request, options)
-    if share is not None and wants_json():
-        print_json(share)
-    elif share is not None:
-        show_started(share, adopted=isinstance(request, requests.ShareVolume))
+    if share is not None:
+        adopted = isinstance(request, requests.ShareVolume)
+        print_answer(lambda: share, partial(show_started, adopted=adopted))

@@ -16,9 +16,7 @@ from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import NETWORK, RequestOptions, job_options, not_empty, option, yes_option
-from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.share import show_share, show_shares
-from vastskyd.cli.output.text import print_json
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 
@@ -129,7 +127,7 @@ def set_(
     with connect() as client:
         found = change_share(client, request, options)
     if found is not None:
-        (print_json if wants_json() else show_share)(found)
+        print_answer(lambda: found, show_share)
 
 
 @share.command()

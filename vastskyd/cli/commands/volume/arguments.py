@@ -12,7 +12,7 @@ from vastskyd.cli.completion import (
     volume_and_snapshot_names,
     volume_names,
 )
-from vastskyd.cli.connect import Client
+from vastskyd.cli.connect import Client, ask_local
 from vastskyd.cli.job_wait import run_in_sequence, start_job
 from vastskyd.cli.options import RequestOptions, not_empty, option
 from vastskyd.cli.outcome import outcome
@@ -151,7 +151,7 @@ def create_and_attach(
 
 def this_head(client: Client) -> NodeId:
     """Returns this host's name. Raises InvalidError if it is not a head."""
-    here = client.ask(requests.ShowLocal(), views.LocalView)
+    here = ask_local(client)
     if here.node and Role.HEAD not in here.roles:
         nodes = client.ask(requests.ListNodes(), views.NodeList).nodes
         heads = ", ".join(each.id for each in nodes if Role.HEAD in each.roles)

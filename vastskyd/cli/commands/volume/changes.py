@@ -8,7 +8,7 @@ from vastskyd.cli.commands.volume.arguments import (
     split_name,
     until_argument,
 )
-from vastskyd.cli.connect import Client, connect
+from vastskyd.cli.connect import Client, ask_local, connect
 from vastskyd.cli.options import json_option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.table import Column, print_table
@@ -58,7 +58,7 @@ def changes(name: str, until: str) -> None:
 def volume_here(client: Client, name: str) -> views.VolumeView:
     """Returns the volume if it is attached to this host, or raises ConflictError."""
     view = ask_volume(client, name)
-    here = client.ask(requests.ShowLocal(), views.LocalView).node
+    here = ask_local(client).node
     if not view.head:
         raise ConflictError(
             f"volume {view.name} is not attached",

@@ -34,6 +34,7 @@ from vastskyd.cli.options import (
     size_bytes,
     yes_option,
 )
+from vastskyd.cli.outcome import excused
 from vastskyd.cli.output.load import Loads, ask_load, load_columns
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import confirm, format_time, has_screen, paint
@@ -50,6 +51,7 @@ from vastskyd.cli.output.volume import (
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import CacheMode, Transport
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -81,10 +83,8 @@ volume.commands = LazyCommands(
         "leave": "volume.local_attach:leave",
         "serve": "volume.serve:serve",
         "grow": "volume.grow:grow",
-        "promote": "volume.promote:promote",
         "rename": "volume.rename:rename",
-        "replace": "volume.replace:replace",
-        "move": "volume.move:move",
+        "replace": "volume.rename:replace",
         "delete": "volume.delete:delete",
         "snapshot": "volume.snapshot_aliases:snapshot",
         "clone": "volume.clone:clone",
@@ -376,6 +376,30 @@ def _confirm_fencing(client: Client, request: requests.FailoverVolume) -> None:
 
 
 @volume.command()
+@name_argument
+@click.argument("head", callback=not_empty, shell_complete=head_names)
+@job_options
+def move(name: str, head: str, options: RequestOptions) -> None:
+    """Make HEAD the head of a shared volume.
+
+    The volume's users keep their devices. Their I/O waits during the move, and does not fail. No
+    data is copied.
+
+    \b
+    Example:
+      vastskyctl volume move vm17 head2
+
+    With --json: Job.
+    \f
+    The move begins only while no write waits for a leg or for space. If the manager is lost during
+    the move, I/O waits until a manager runs again.
+    """
+    request = requests.MoveVolume(volume=name, head=NodeId(head))
+    with connect() as client:
+        start_job(client, request, options)
+
+
+@volume.command()
 @names_argument
 @option("--rewrite-parity", field=requests.ScrubVolume.rewrite_parity, is_flag=True)
 @option(
@@ -436,3 +460,35 @@ def _detach_request(name: str, head: str) -> requests.ChangeRequest:
     if snapshot:
         return requests.DetachSnapshot(volume=parent, snapshot=snapshot)
     return requests.DetachVolume(volume=name, head=head)
+
+
+@volume.command()
+@names_argument
+@option("--force", field=requests.PromoteVolume.force, is_flag=True)
+@option("--no-update", field=requests.PromoteVolume.no_update, is_flag=True)
+@option("--if-standby", is_flag=True, help="Skip volumes that are not standby volumes.")
+@job_options
+def promote(
+    names: tuple[str, ...], if_standby: bool, options: RequestOptions, **flags: Any
+) -> None:
+    """Turn standby volumes into ordinary volumes.
+
+    Each volume is first updated to the latest backup, and is not promoted if that fails. If the
+    target cannot be read, it is promoted with the backup that it has. The original is not stopped.
+
+    \b
+    Example:
+      vastskyctl volume promote data
+
+    With --json: Job; JobList for several volumes.
+    """
+    changes = {name: requests.PromoteVolume(volume=name, **flags) for name in names}
+    with connect() as client:
+        left = {
+            name: request
+            for name, request in options.apply_each(changes).items()
+            if not if_standby or ask_volume(client, name).origin
+        }
+        if not left:
+            raise excused(ConflictError(f"no standby volume among {', '.join(names)}"))
+        start_jobs(client, left, options, always_list=len(changes) > 1)

@@ -10,7 +10,7 @@ from typing import TypeVar
 import click
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
-from vastskyd.cli.connect import Client, connect
+from vastskyd.cli.connect import Client, ask_local, connect
 from vastskyd.cli.job_wait import ask_job, check_job
 from vastskyd.cli.options import duration_s, json_option, option
 from vastskyd.cli.output.text import print_result
@@ -133,7 +133,7 @@ def _leave(client: Client, name: str, deadline_s: float) -> None:
     job: Job | None = None
     while True:
         try:
-            me = client.ask(requests.ShowLocal(), views.LocalView).node
+            me = ask_local(client).node
             view = _view(client, name)
             is_user = any(user.node == me for user in view.users)
             if not me or not (is_user if view.users else view.head == me):
@@ -174,7 +174,7 @@ def _ask_manager(query: Callable[[], T]) -> T:
 
 
 def _local(client: Client) -> views.LocalView:
-    local = client.ask(requests.ShowLocal(), views.LocalView)
+    local = ask_local(client)
     if not local.node:
         raise UnreachableError("this host is not in a cluster")
     return local

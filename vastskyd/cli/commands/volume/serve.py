@@ -107,12 +107,10 @@ def _export(client: Client, request: requests.ServeVolume) -> None:
         print_json(found)
     else:
         print_properties(
-            (
-                ("Target", found.target),
-                ("Portal", ", ".join(found.portals) or "none until the volume is attached"),
-                ("User", found.user),
-                ("Secret", found.secret),
-            )
+            ("Target", found.target),
+            ("Portal", ", ".join(found.portals) or "none until the volume is attached"),
+            ("User", found.user),
+            ("Secret", found.secret),
         )
 
 

@@ -172,11 +172,9 @@ def _is_writing(task: BackupTask) -> bool:
 
 def _without_name(context: PlanningContext, volume: Volume) -> Volume:
     """Frees the name of an incomplete volume at once, so that the restore can be repeated."""
-    renamed = msgspec.structs.replace(volume, name=f"incomplete-{volume.id}")
-    if context.records.volume_named(renamed.name) is not None:
-        return volume
-    context.records.put(renamed)
-    return renamed
+    name = f"incomplete-{volume.id}"
+    is_taken = context.records.volume_named(name) is not None
+    return volume if is_taken else context.records.update(volume, name=name)
 
 
 def _detach(context: PlanningContext, volume: Volume, *, complete: bool) -> None:
@@ -206,7 +204,7 @@ def _release(context: PlanningContext, volume: Volume, task: BackupTask) -> None
     if origin and volume.origin:
         every_s, now_s = volume.origin.every_s, context.wall_s
         origin = msgspec.structs.replace(origin, every_s=every_s, checked_s=now_s, error="")
-    context.records.put(volume := msgspec.structs.replace(volume, restoring=False, origin=origin))
+    volume = context.records.update(volume, restoring=False, origin=origin)
     context.records.delete(task)
     if origin is None:
         context.new_volumes.append(volume.id)

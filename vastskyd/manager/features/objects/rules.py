@@ -31,7 +31,7 @@ from vastskyd.manager.state.services import is_stopped, service_report
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.cluster.stores import is_foreign
+from vastskyd.model.cluster.stores import foreign_cause
 from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
 from vastskyd.model.ids import VolumeId
 
@@ -147,9 +147,10 @@ def _refusal(context: PlanningContext, store: Store) -> str:
     """Returns why one of the volumes that are being adopted cannot be a part of the store."""
     for former in store.settings.adopted:
         volume = context.records.volumes.get(former.volume)
-        if volume and (report := current_report(context, volume)) and is_foreign(report.problem):
+        if not volume or not (report := current_report(context, volume)):
+            continue
+        if cause := foreign_cause(report.problem) if report.foreign is None else report.foreign:
             what = f"{part_name(store, volume)} of {store.name}"
-            cause = report.problem.partition(";")[0]  # its advice is meant for a damaged volume
             return f"volume {former.name} cannot be {what}: {cause}"
     return ""
 

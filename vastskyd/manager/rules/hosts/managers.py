@@ -4,6 +4,7 @@ from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.support import check_hosts, reported_hosts
+from vastskyd.manager.state.waits import Waiting
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY
 from vastskyd.model.cluster.records import Cluster, Node, Role
@@ -158,10 +159,12 @@ def change_progress(context: PlanningContext) -> str:
     cluster = context.records.the_cluster()
     present, wanted = managers_of(cluster), cluster.new_managers
     if not wanted:
-        return f"waiting for {', '.join(_reconnecting(context)) or 'the hosts'} to reconnect"
+        return Waiting(
+            f"waiting for {', '.join(_reconnecting(context)) or 'the hosts'} to reconnect"
+        )
     if unreachable := waiting_for_nodes(context, wanted):
         return unreachable
     if added := [node for node in wanted if node not in present]:
-        return f"waiting for etcd on {', '.join(added)} to start and copy the records"
+        return Waiting(f"waiting for etcd on {', '.join(added)} to start and copy the records")
     removed = [node for node in present if node not in wanted]
     return f"removing manager {', '.join(removed)}" if removed else "restoring the managers"

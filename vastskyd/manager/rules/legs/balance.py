@@ -267,7 +267,7 @@ class _Round:
         elif moves:
             limit = self._context.policy.rebuilds_per_disk
             waits = f"other copies use its disks, and rebuild.per_disk allows {limit} at a time"
-        self._context.balancing.waits[job.id] = waits and joined("waiting: ", waits)
+        self._context.balancing.waits[job.id] = waits and joined(Waiting("waiting: "), waits)
 
     def _mark(self, moves: Iterable[Move]) -> int:
         """Marks the moves that may begin now, and returns how much they copy."""

@@ -162,7 +162,8 @@ class FakeThinPools(FakeDm):
 
     def _status(self, name: PoolName) -> PoolStatus:
         pool, device = self._pool(name), self._present(name.dm_name())
-        below = frozenset(block.name for part in pool.blocks() for block in _below(part))
+        mapped = (part for part in pool.blocks() if isinstance(part, DmBlock))
+        below = frozenset(block.name for part in mapped for block in part.below())
         if pool.mode is Mode.FAIL:
             return PoolStatus(device.path, below, PoolCondition.DAMAGED)
         return PoolStatus(
@@ -392,10 +393,6 @@ class FakeThinPools(FakeDm):
     async def _call(self, name: PoolName, verb: str, work: Coroutine[Any, Any, None]) -> None:
         what, key = f"{verb} {name.dm_name()}", f"dm:{name.dm_name()}"
         await self._kernel.call(what, work, CALL_TIMEOUT_S, exclusive_key=key)
-
-
-def _below(block: Block) -> tuple[Block, ...]:
-    return block.below() if isinstance(block, DmBlock) else ()
 
 
 def _low(space_bytes: int) -> int:
