@@ -498,6 +498,8 @@ def test_a_manager_of_the_release_reads_todays_records(
         kind: {key: msgspec.msgpack.decode(content) for key, content in entries.items()}
         for kind, entries in database(state / "manager.db").items()
     }
+    for job in written["jobs"].values():
+        assert job.pop("waiting") is None  # it is derived for answers, and never stored
     for job in written["jobs"].values() if version == "0.3.0" else ():
         assert not job.pop("node")  # it is set only for shared volumes, which need newer managers
     for volume in written["volumes"].values():
