@@ -74,7 +74,7 @@ def test_a_connection_is_handed_over_with_all_that_was_negotiated(
     with socket.socket() as ours:
         family = netlink.Family(30, {})
         end = Endpoint(network=0, address="127.0.0.1", port=1, sector_bytes=4096)
-        to = initiator._To(end, "x", Encryption.NONE, NodeId("s1"), "", 3, Path("/nowhere"))
+        to = initiator._To(end, "x", Encryption.NONE, NodeId("s1"), "", 3, Path("/nowhere"), None)
         assert initiator._hand_over(family, ours, Negotiated(1 << 20, flags, 512), path, to) == 5
     (connection,) = handed
     assert (connection.block_bytes, connection.timeout_s) == (4096, 3)

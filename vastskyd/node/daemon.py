@@ -69,7 +69,6 @@ from vastskyd.udev.smartctl import LinuxSmart
 log = logging.getLogger(__name__)
 
 # systemd puts the credentials of each unit here.
-_CREDENTIALS = Path("/run/credentials")
 
 # At the first boot the network or the manager may not be up yet.
 _JOIN_RETRY_S = 10.0
@@ -227,7 +226,7 @@ class Host:
         storage = ManagerStorage(identity, config, self._clock, _run)
         ports = Ports(
             kernel=kernel,
-            exports=make_target(self._calls, config.runtime_path, _CREDENTIALS, _run),
+            exports=make_target(self._calls, config.runtime_path, _run, identity.node),
             disks=LinuxDisks(self._calls),
             smart=LinuxSmart(),
             backups=BackupUnits(config.runtime_path, _run),

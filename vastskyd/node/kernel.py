@@ -15,7 +15,7 @@ from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.kernel.md.arrays import LinuxMd
 from vastskyd.model.ids import NodeId
 from vastskyd.node.kernel_events import KernelEvents
-from vastskyd.node.transports import HostInitiator
+from vastskyd.node.transports import CREDENTIALS, HostInitiator
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.nbd.use_servers import QemuUseServers
 from vastskyd.transports.served.systemd import Systemd
@@ -27,7 +27,6 @@ _DISKSTATS = Path("/proc/diskstats")
 # The name, writes and requests in flight: Documentation/admin-guide/iostats.rst in the kernel.
 _ACTIVITY = re.compile(r" (dm-\d+)(?: \d+){4} (\d+)(?: \d+){3} (\d+)")
 _RUNTIME = Path("/run/vastsky")
-_CREDENTIALS = Path("/run/credentials")
 
 
 class HostKernel:
@@ -46,9 +45,9 @@ class HostKernel:
         self.pools = LinuxThinPools(self.dm)
         self.crypt = LinuxCrypt(self.dm, keys)
         self.md = LinuxMd(calls)
-        self.initiator = HostInitiator(calls, tls_dir, node, self._note)
+        self.initiator = HostInitiator(calls, tls_dir, runtime_dir, node, self._note)
         self.volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
-        self.use_servers = QemuUseServers(runtime_dir, _CREDENTIALS, subprocesses.run)
+        self.use_servers = QemuUseServers(runtime_dir, CREDENTIALS, subprocesses.run)
         self.statistics = LinuxBlockStatistics(calls)
         self._events = KernelEvents(self.initiator)
         self._activity: set[tuple[str, str, str]] = set()

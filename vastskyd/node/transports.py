@@ -26,21 +26,23 @@ from vastskyd.transports.iscsi import configfs as iscsi_targets
 from vastskyd.transports.iscsi.initiator import OpenIscsi
 from vastskyd.transports.kernel_target import KernelTarget
 from vastskyd.transports.nbd.initiator import LinuxNbd
-from vastskyd.transports.nbd.target import QemuExports
+from vastskyd.transports.nbd.target import QemuExports, own_socket
 from vastskyd.transports.nvme import configfs as nvme_targets
 from vastskyd.transports.nvme.initiator import NvmeOverTcp
 
 log = logging.getLogger(__name__)
 
+CREDENTIALS = Path("/run/credentials")
+
 
 class HostInitiator:
-    """The head's side of all transports. `tls_dir` contains this host's certificates, and `node` is
-    its name. `died` is as in LinuxNbd."""
+    """The head's side of all transports. `tls_dir` contains this host's certificates, `runtime` is
+    /run/vastsky, and `node` is the host's name. `died` is as in LinuxNbd."""
 
     def __init__(
-        self, calls: Calls, tls_dir: Path, node: NodeId, died: Callable[[str], None]
+        self, calls: Calls, tls_dir: Path, runtime: Path, node: NodeId, died: Callable[[str], None]
     ) -> None:
-        nbd = LinuxNbd(calls, tls_dir, died)
+        nbd = LinuxNbd(calls, tls_dir, died, {node: own_socket(runtime, node)})
         self.event_fd, self.take_events, self.close = nbd.event_fd, nbd.take_events, nbd.close
         self._all: Mapping[Transport, Initiator] = {
             Transport.NBD: nbd,
@@ -120,9 +122,8 @@ class HostTarget:
         await self._all[transport].end_paths(head, extent, epoch, write_back=write_back)
 
 
-def make_target(calls: Calls, runtime_dir: Path, credentials_dir: Path, run: Runner) -> HostTarget:
-    """Returns the storage host's side of all transports. The directories hold the export servers'
-    runtime files and credentials."""
-    nbd = QemuExports(runtime_dir, credentials_dir, run)
+def make_target(calls: Calls, runtime_dir: Path, run: Runner, node: NodeId) -> HostTarget:
+    """Returns the storage host's side of all transports."""
+    nbd = QemuExports(runtime_dir, CREDENTIALS, run, node=node)
     others = {Transport.ISCSI: iscsi_targets, Transport.NVME: nvme_targets}
     return HostTarget(nbd, {each: KernelTarget(others[each], calls, run) for each in others})

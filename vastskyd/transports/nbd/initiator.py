@@ -12,7 +12,7 @@ import os
 import re
 import socket
 import ssl
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial
 from itertools import compress
 from pathlib import Path
@@ -65,9 +65,17 @@ _SECTOR_MAX_BYTES = 4096
 
 
 class LinuxNbd:
-    """`died` is called with each device whose connection has died, or with ALL_DEVICES."""
+    """`died` is called with each device whose connection has died, or with ALL_DEVICES. `sockets`
+    are the Unix sockets of servers, which are used instead of TCP if they exist."""
 
-    def __init__(self, calls: Calls, tls_dir: Path, died: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        calls: Calls,
+        tls_dir: Path,
+        died: Callable[[str], None],
+        sockets: Mapping[NodeId, Path] | None = None,
+    ) -> None:
+        self._sockets = sockets or {}
         self._died = died
         self._calls = calls
         self._tls_dir = tls_dir
@@ -127,9 +135,8 @@ class LinuxNbd:
         for device in await self.paths({path.owner}):
             if device.name == path and device.alive:
                 return device.device
-        to = _To(
-            endpoint, export_name, encryption, server, source_address, timeout_s, self._tls_dir
-        )
+        files = self._tls_dir, self._sockets.get(server)
+        to = _To(endpoint, export_name, encryption, server, source_address, timeout_s, *files)
         act = partial(_connect, self._ready(), path, to)
         what = f"connect {format_path(path)} to {endpoint.address}:{endpoint.port}"
         index = await self._calls.call(partial(_translate_errors, what, act), CALL_TIMEOUT_S, what)
@@ -229,6 +236,7 @@ class _To(msgspec.Struct, frozen=True):
     source_address: str
     timeout_s: int
     tls_dir: Path
+    socket: Path | None
 
 
 def _connect(family: Family, path: PathName, to: _To) -> int:
@@ -252,10 +260,12 @@ def _disconnect(family: Family, index: int) -> None:
 
 def _handshake(to: _To) -> tuple[socket.socket, Negotiated]:
     start_tls: Callable[[socket.socket], ssl.SSLSocket] | None = None
-    if to.encryption is Encryption.TLS:
-        context = tls.client_context(to.tls_dir)
-        start_tls = lambda plain: tls.start(context, plain, to.server)  # noqa: E731
-    connection = _dial(to.endpoint, to.source_address)
+    if to.socket and to.socket.exists():
+        connection = _dial_socket(to.socket)
+    else:
+        if to.encryption is Encryption.TLS:
+            start_tls = partial(tls.start, tls.client_context(to.tls_dir), server=to.server)
+        connection = _dial(to.endpoint, to.source_address)
     try:
         connection, negotiated = negotiate(connection, to.export_name, start_tls)
         if isinstance(connection, ssl.SSLSocket):
@@ -264,6 +274,17 @@ def _handshake(to: _To) -> tuple[socket.socket, Negotiated]:
         connection.close()
         raise
     return connection, negotiated
+
+
+def _dial_socket(path: Path) -> socket.socket:
+    connection = socket.socket(socket.AF_UNIX)
+    connection.settimeout(STEP_TIMEOUT_S)
+    try:
+        connection.connect(str(path))
+    except OSError as error:
+        connection.close()
+        raise UnreachableError(f"no connection to {path}: {error}") from error
+    return connection
 
 
 def _dial(endpoint: Endpoint, source_address: str) -> socket.socket:

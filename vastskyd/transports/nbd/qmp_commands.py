@@ -22,6 +22,9 @@ from vastskyd.transports.nbd.handshake import WRITE_THROUGH
 SETTINGS_ID = "vastsky-settings"
 _TLS_ID = "vastsky-tls"
 _AUTHZ_ID = "vastsky-authz"
+# Marks the settings of a server on a Unix socket. Older releases cannot reach such a server; they
+# fail to decode its settings, and so replace it.
+_ON_SOCKET = "unix:"
 
 # Linux AIO, not io_uring: some distributions and administrators switch io_uring off
 # (kernel.io_uring_disabled), and with cache.direct both keep the queue full.
@@ -42,18 +45,21 @@ class _Settings(Record):
     encryption: Encryption
 
 
-def start_server(server: ExportServer, tls_dir: Path) -> tuple[Command, ...]:
-    """Returns the commands that make an idle daemon the head's server. The settings come last, so a
-    server that has them was set up completely."""
-    options: dict[str, Any] = {"max-connections": _CONNECTIONS_MAX}
+def start_server(server: ExportServer, tls_dir: Path, socket: Path | None) -> tuple[Command, ...]:
+    """Returns the commands that make an idle daemon the head's server. With `socket`, it listens
+    only there, without TLS. The settings come last, so a server that has them was set up
+    completely."""
+    inet = {"host": listen_host(server.addresses), "port": str(server.port)}
+    options = {"max-connections": _CONNECTIONS_MAX, "addr": {"type": "inet", "data": inet}}
     commands: list[Command] = []
-    if server.encryption is Encryption.TLS:
+    if socket:
+        options["addr"] = {"type": "unix", "data": {"path": str(socket)}}
+    elif server.encryption is Encryption.TLS:
         commands = [_credentials(tls_dir), _authorization(server.client or server.head)]
         options |= {"tls-creds": _TLS_ID, "tls-authz": _AUTHZ_ID}
-    inet = {"host": listen_host(server.addresses), "port": str(server.port)}
-    options["addr"] = {"type": "inet", "data": inet}
     commands.append(("object-add", {"qom-type": "authz-list", "id": WRITE_THROUGH}))
-    return (*commands, ("nbd-server-start", options), write_settings(server))
+    settings = write_settings(server, on_socket=socket is not None)
+    return (*commands, ("nbd-server-start", options), settings)
 
 
 def _credentials(tls_dir: Path) -> Command:
@@ -87,19 +93,19 @@ def listen_host(addresses: tuple[str, ...]) -> str:
     return "" if any(":" in address for address in addresses) else "0.0.0.0"  # noqa: S104
 
 
-def write_settings(server: ExportServer) -> Command:
+def write_settings(server: ExportServer, *, on_socket: bool) -> Command:
     settings = _Settings(port=server.port, addresses=server.addresses, encryption=server.encryption)
     return "object-add", {
         "qom-type": "authz-simple",
         "id": SETTINGS_ID,
-        "identity": msgspec.json.encode(settings).decode(),
+        "identity": _ON_SOCKET * on_socket + msgspec.json.encode(settings).decode(),
     }
 
 
 def read_settings(head: NodeId, text: object) -> ExportServer:
     """Returns the server's settings. Raises DamagedError if write_settings did not write them."""
     try:
-        settings = msgspec.json.decode(str(text), type=_Settings)
+        settings = msgspec.json.decode(str(text).removeprefix(_ON_SOCKET), type=_Settings)
     except DECODE_ERRORS as error:
         raise DamagedError(f"the settings of the export server for {head}: {error}") from error
     return ExportServer(head, settings.port, settings.addresses, settings.encryption)

@@ -47,13 +47,19 @@ _POLL_S = 0.02
 _LAST_MAJOR_WITHOUT_GRAPH_LOCK = 7
 
 
+def own_socket(runtime_dir: Path, node: NodeId) -> Path:
+    """Returns where a host's server for its own head listens. Like the QMP socket beside it, it is
+    accessible only to root and the group vastsky-export."""
+    return runtime_dir / "export" / node / "nbd"
+
+
 class QemuExports:
     """Controls the export servers of this host.
 
     `runtime_dir` is /run/vastsky, where each server has a directory as long as its unit runs.
     `credentials_dir` is /run/credentials, where systemd gives each unit a copy of this host's
     ca-cert.pem, server-cert.pem, server-key.pem and dh-params.pem. `threads_max` limits
-    the I/O threads of all servers together.
+    the I/O threads of all servers together. `node` is this host's name.
     """
 
     def __init__(
@@ -62,7 +68,9 @@ class QemuExports:
         credentials_dir: Path,
         run: Runner,
         threads_max: int = io_threads.HOST_MAX,
+        node: NodeId | None = None,
     ) -> None:
+        self._own_sockets = {node: own_socket(runtime_dir, node)} if node else {}
         self._threads_max = threads_max
         self._directories = runtime_dir / "export"
         self._credentials_dir = credentials_dir
@@ -121,16 +129,19 @@ class QemuExports:
         """Starts a server, or reconfigures the running one. A different port or encryption needs a
         new server, whose exports have to be added again. Address changes apply at once.
 
-        QEMU checks the head's certificate, and systemd's packet filter checks its address.
+        QEMU checks the head's certificate, and systemd's packet filter checks its address. A new
+        server for this host's own head uses a Unix socket instead. One that an older release has
+        started stays on TCP, so that an upgrade cuts no connection.
         """
         running = await self._settings(server.head)
         if running == server:
             return
         if running is not None and _same_listener(running, server):
             await self._admit(server)
+            on_socket = server.head in self._own_sockets and self._own_sockets[server.head].exists()
             async with self._server(server.head) as qmp:
                 await qmp.execute("object-del", QMP_TIMEOUT_S, id=qmp_commands.SETTINGS_ID)
-                await _execute(qmp, qmp_commands.write_settings(server))
+                await _execute(qmp, qmp_commands.write_settings(server, on_socket=on_socket))
             return
         if not 0 < self._start_attempts[server.head] < START_ATTEMPTS:
             await self.stop_server(server.head)
@@ -194,9 +205,10 @@ class QemuExports:
                 f"{unit} did not start within {START_TIMEOUT_S:g} s",
                 hint=f"see `journalctl -u {unit}`",
             )
+        socket = self._own_sockets.get(server.head)
         async with self._server(server.head) as qmp:
             del self._start_attempts[server.head]
-            for command in qmp_commands.start_server(server, self._credentials_dir / unit):
+            for command in qmp_commands.start_server(server, self._credentials_dir / unit, socket):
                 await _execute(qmp, command)
 
     # --- exports --------------------------------------------------------------------------
