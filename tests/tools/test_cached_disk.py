@@ -134,6 +134,14 @@ def test_plain_requests_do_not_wait_for_a_forced_write(make_rig: MakeRig) -> Non
     assert rig.disk.counts().forced_writes == 1
 
 
+def test_sata_disk_holds_requests_during_a_forced_write(make_rig: MakeRig) -> None:
+    rig = make_rig(flush_ms=300)
+    rig.disk.is_sata = True
+    rig.begin(write(0, 1, "-f", "aio_write"), write(1, 2))
+    assert poll(lambda: rig.disk.counts().writes == 2, HANG_LIMIT_S)
+    assert not rig.disk.is_cached(0)
+
+
 def test_flush_does_not_cover_later_writes(make_rig: MakeRig) -> None:
     rig = make_rig(flush_ms=1000)
     rig.run(write(0, 1, "-f", "aio_write"), f"read 0 {BLOCK}", write(1, 2))

@@ -23,10 +23,11 @@ from tools.bench import (
     snapshots,
 )
 from tools.bench.comparison import Disks
-from tools.bench.jobs import RUN_S, all_jobs, writing
+from tools.bench.jobs import RUN_S, all_jobs, batched_writes, writing
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
+from vastskyd.model.cluster.records import Encryption
 
 SIZE_MIB = 72
 LOOK_S = 12.0
@@ -68,10 +69,15 @@ def one_round(cluster: Cluster, writer: Writer, rate_kib_s: int) -> float:
 
 def partners_plan(options: argparse.Namespace) -> partners.Plan:
     extra = {f"extra{number}": how for number, how in enumerate(options.extra, 1)}
-    jobs = all_jobs(options.seconds)
-    chosen = writing(jobs) if options.writes else jobs
+    jobs = all_jobs(options.seconds) | batched_writes(options.seconds)
     return partners.Plan(
-        partners.TWICE | extra, chosen, options.rounds, options.disks, options.warm
+        twice=partners.TWICE | extra,
+        jobs=writing(jobs) if options.writes else jobs,
+        rounds=options.rounds,
+        disks=options.disks,
+        warm=options.warm,
+        encryption=Encryption(options.encryption),
+        pgbench_s=2 * options.seconds * options.pgbench,
     )
 
 
@@ -80,7 +86,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--deb", type=Path, nargs="+", default=())
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument("--data", action="store_true", help="two copies compared with one")
-    parser.add_argument("--encryption", choices=["tls", "none"], default="none", help="with --data")
+    parser.add_argument(
+        "--encryption", choices=["tls", "none"], help="default: tls with --partners, otherwise none"
+    )
     parser.add_argument("--partners", action="store_true", help="each transport, and DRBD")
     parser.add_argument(
         "--disks",
@@ -105,6 +113,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--warm", action="store_true", help="with --partners: steady state on throttled disks"
     )
+    parser.add_argument("--pgbench", action="store_true", help="with --partners: PostgreSQL too")
     parser.add_argument("--rebuild", action="store_true", help="rebuild rate after a disk loss")
     parser.add_argument("--parity", action="store_true", help="raid5, raid1 and md built by hand")
     parser.add_argument("--control", action="store_true", help="create, attach, detach, delete")
@@ -114,7 +123,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--scale", action="store_true", help="manager load in a large cluster")
     parser.add_argument("--volumes", type=int, default=10_000, help="with --scale")
     parser.add_argument("--nodes", type=int, default=100, help="with --scale")
-    return parser.parse_args()
+    options = parser.parse_args()
+    options.encryption = options.encryption or ("tls" if options.partners else "none")
+    return options
 
 
 def writes_during_rebuild(options: argparse.Namespace) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from functools import partial
 
-from tools.bench.jobs import Counts, Job, Speed, counts, warm_up, writing
+from tools.bench.jobs import JOBS, Counts, Job, Speed, counts, reading, warm_up, writing
 from tools.bench.rounds import interleave, ratios, spread
 from tools.lab.disks import MIB
 from tools.lab.guest import Guest
@@ -27,6 +27,7 @@ class Disks(StrEnum):
     FAST = "fast"
     THROTTLED = "throttled"
     SLOW_FLUSH = "slow-flush"
+    SATA = "sata"
 
     @property
     def heading(self) -> str:
@@ -34,9 +35,11 @@ class Disks(StrEnum):
             Disks.FAST: "CPU-bound",
             Disks.THROTTLED: f"{DISK_REQUESTS_S} IOPS and {DISK_BYTES_S // MIB} MiB/s per disk",
             Disks.SLOW_FLUSH: f"{FLUSH_MS} ms per flush or forced write",
+            Disks.SATA: f"like SATA: requests wait for a flush of {FLUSH_MS} ms",
         }[self]
 
 
+FLUSHING = (Disks.SLOW_FLUSH, Disks.SATA)
 Run = tuple[Speed, Counts]
 
 
@@ -65,8 +68,16 @@ def compare(
         contenders = {name: partial(measure, job, device) for name, device in devices.items()}
         results[what] = interleave(contenders, rounds)
         print(what, *job_lines(results[what]), sep="\n    ", flush=True)
-    writes = [results[what] for what in writing(jobs)]
-    print(f"all {len(writes)} jobs that write", *summary_lines(writes), sep="\n    ", flush=True)
+    for verb, group in (("write", writing(JOBS)), ("read", reading(JOBS))):
+        if runs := [results[what] for what in group if what in results]:
+            summary = summary_lines(runs)
+            print(f"{len(runs)} standard jobs that {verb}", *summary, sep="\n    ", flush=True)
+
+
+def use_flushing_disks(hosts: Sequence[Guest], kind: Disks) -> None:
+    for host in hosts:
+        for name in host.cached_disks:
+            host.disk_cache(name).is_sata = kind is Disks.SATA
 
 
 def job_lines(runs: Mapping[str, Sequence[Run]]) -> list[str]:

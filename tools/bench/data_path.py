@@ -12,8 +12,10 @@ from tools.bench.comparison import (
     DISK_BYTES_S,
     DISK_REQUESTS_S,
     FLUSH_MS,
+    FLUSHING,
     Disks,
     compare,
+    use_flushing_disks,
 )
 from tools.bench.jobs import JOBS, Job, stop_daemons, writing
 from tools.cluster.cluster import Cluster, make_cluster
@@ -47,10 +49,12 @@ class Bench:
                     self._compare(lab, Disks.FAST.heading)
                 if Disks.THROTTLED in disks:
                     self._throttled(cluster)
-        if Disks.SLOW_FLUSH in disks:
+        if kinds := [kind for kind in FLUSHING if kind in disks]:
             with Lab() as lab:
                 self._start(lab, FLUSH_MS)
-                self._compare(lab, Disks.SLOW_FLUSH.heading, writing(JOBS))
+                for kind in kinds:
+                    use_flushing_disks([lab[name] for name in STORES], kind)
+                    self._compare(lab, kind.heading, writing(JOBS))
 
     def _start(self, lab: Lab, flush_ms: float = 0) -> Cluster:
         cluster = make_cluster(

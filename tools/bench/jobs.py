@@ -96,6 +96,17 @@ def writing(jobs: Mapping[str, Job]) -> dict[str, Job]:
     return {what: job for what, job in jobs.items() if "write" in what or what == SMALL_FILES}
 
 
+def reading(jobs: Mapping[str, Job]) -> dict[str, Job]:
+    return {what: job for what, job in jobs.items() if what not in writing(jobs)}
+
+
+def batched_writes(seconds: int) -> dict[str, Job]:
+    """md's bitmap passes single submissions through a workqueue, but not batches."""
+    batches = "--iodepth_batch=4 --iodepth_batch_complete_min=4"
+    options = f"--rw=randwrite --bs=4k --iodepth=32 {batches} --runtime={seconds}"
+    return {"4 KiB random writes, queue depth 32, batches of 4": partial(run_fio, options)}
+
+
 JOBS = all_jobs()
 
 

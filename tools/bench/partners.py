@@ -3,7 +3,8 @@ kernel itself serves by NVMe over TCP. `./run bench --partners` runs it.
 
 Volumes of two copies have one on their head and one on the other host, as DRBD has: by NBD,
 write-through and write-back, and by NVMe. Volumes of a single copy, one for each transport, are on
-the other host, as the disk that is served to the head.
+the other host, as the disk that is served to the head. A cluster with TLS has only NBD. DRBD 8.4
+cannot encrypt.
 
 On fast disks the emulated CPUs are the bottleneck. Throttled disks take that role, as on servers.
 Disks with slow flushes show what durability costs.
@@ -14,12 +15,15 @@ from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
+from tools.bench import pgbench
 from tools.bench.comparison import (
     DISK_BYTES_S,
     DISK_REQUESTS_S,
     FLUSH_MS,
+    FLUSHING,
     Disks,
     compare,
+    use_flushing_disks,
 )
 from tools.bench.jobs import SMALL_FILES, Job, run_fio, stop_daemons, writing
 from tools.cluster.cluster import enrol, eventually, unite
@@ -27,7 +31,7 @@ from tools.cluster.hosts import Hosts
 from tools.lab.download import download
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
-from vastskyd.model.cluster.records import Transport
+from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.units import GIB, MIB
 
 HEAD, STORE = "head1", "store1"
@@ -121,21 +125,35 @@ def _new_disk(head: Guest, before: set[str]) -> str:
 
 
 class Plan(NamedTuple):
-    """`twice` is like TWICE. `warm`: on throttled disks, md's bitmap is set before each run."""
+    """`twice` is like TWICE. `warm`: on throttled disks, md's bitmap is set before each run.
+    `pgbench_s`: the duration of pgbench's runs; 0 for none."""
 
     twice: Mapping[str, str]
     jobs: Mapping[str, Job]
     rounds: int
     disks: Collection[Disks]
     warm: bool
+    encryption: Encryption
+    pgbench_s: int
+
+
+def _only_nbd(plan: Plan) -> Plan:
+    return plan._replace(twice={name: how for name, how in plan.twice.items() if "nvme" not in how})
+
+
+def _compare_pgbench(kind: Disks, hosts: list[Guest], copies: dict[str, str], plan: Plan) -> None:
+    if plan.pgbench_s:
+        with pgbench.servers(hosts[0], list(copies.values()), plan.pgbench_s) as job:
+            compare(kind.heading, hosts, copies, plan.rounds, job)
 
 
 def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
-    twice, jobs, rounds, disks, warm = plan
+    twice, jobs, rounds, disks = plan.twice, plan.jobs, plan.rounds, plan.disks
     hosts = [lab[HEAD], lab[STORE]]
     for name, how in twice.items():
         create(lab[HEAD], name, f"--copies 2 {how}")
-    singles = list(Transport) if Disks.FAST in disks and jobs != writing(jobs) else []
+    has_singles = Disks.FAST in disks and plan.encryption is Encryption.NONE
+    singles = list(Transport) if has_singles and jobs != writing(jobs) else []
     for each in singles:
         create(lab[HEAD], each, f"--copies 1 --transport {each}")
     copies = {how: attach(lab[HEAD], name) for name, how in twice.items()}
@@ -144,6 +162,7 @@ def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
     copies = {"DRBD": drbd(lab, drbd_utils)} | copies
     if Disks.FAST in disks:
         compare(Disks.FAST.heading, hosts, copies, rounds, jobs)
+        _compare_pgbench(Disks.FAST, hosts, copies, plan)
     if singles:
         one["a raw disk over NVMe"] = nvme_tcp(lab)
         compare(f"{Disks.FAST.heading}, one remote copy", hosts, one, rounds, jobs)
@@ -151,7 +170,7 @@ def run_without_cache(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
         for host, disk in product(hosts, (OURS, SPARE)):
             host.slow_disk(disk, DISK_BYTES_S, DISK_REQUESTS_S)
         timed = {what: job for what, job in jobs.items() if what != SMALL_FILES}
-        compare(Disks.THROTTLED.heading, hosts, copies, rounds, timed, warm=warm)
+        compare(Disks.THROTTLED.heading, hosts, copies, rounds, timed, warm=plan.warm)
 
 
 def run_with_slow_flushes(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
@@ -169,32 +188,43 @@ def run_with_slow_flushes(lab: Lab, drbd_utils: Path, plan: Plan) -> None:
     copies = {"DRBD": drbd(lab, drbd_utils)} | copies
     for device in copies.values():  # else DRBD's first run would pay for its activity log
         run_fio("--rw=write:4092k --bs=4k --iodepth=32 --runtime=5", lab[HEAD], device)
-    compare(Disks.SLOW_FLUSH.heading, hosts, copies, rounds, writing(jobs))
+    for kind in (each for each in FLUSHING if each in plan.disks):
+        use_flushing_disks(hosts, kind)
+        compare(kind.heading, hosts, copies, rounds, jobs)
+        if kind is Disks.SATA:
+            _compare_pgbench(kind, hosts, copies, plan)
 
 
-def start(lab: Lab, debs: Sequence[Path], disks: Mapping[str, Sequence[Disk]]) -> None:
+def start(
+    lab: Lab, debs: Sequence[Path], disks: Mapping[str, Sequence[Disk]], encryption: str = "none"
+) -> None:
     """Starts a cluster in which the first disk of each host is enrolled."""
     hosts = Hosts(lab, heads=(HEAD,), stores=(STORE,))
     lab.up(disks, debs=debs, prepare=hosts.put_programs)
-    unite(hosts, disks[HEAD][0].name)
+    lab.run("modprobe aesni-intel", 60)  # udev loads it on real hosts
+    unite(hosts, disks[HEAD][0].name, encryption)
+    if {disk.slow_flush for disk in hosts.disks()} != {disks[HEAD][0].has_cache}:
+        raise SystemExit("the flush latencies were measured wrongly; use an idle machine")
 
 
 def run(debs: Sequence[Path], build: Path, plan: Plan) -> None:
     drbd_utils = download("drbd-utils", build)
+    plan = _only_nbd(plan) if plan.encryption is Encryption.TLS else plan
     twice, disks = plan.twice, plan.disks
+    new_lab = pgbench.new_lab if plan.pgbench_s else Lab
     if Disks.FAST in disks or Disks.THROTTLED in disks:
         spare, served = Disk(SPARE, SIZE_MIB * MIB), Disk(SERVED, SIZE_MIB * MIB)
         ours = (len(twice) + 1) * SIZE_MIB * MIB
         # The volumes with a single copy are placed on the host with more space.
         fast = {HEAD: [Disk(OURS, ours), spare], STORE: [Disk(OURS, ours + GIB), spare, served]}
-        with Lab() as lab:
-            start(lab, debs, fast)
+        with new_lab() as lab:
+            start(lab, debs, fast, plan.encryption)
             run_without_cache(lab, drbd_utils, plan)
-    if Disks.SLOW_FLUSH in disks:
+    if any(kind in disks for kind in FLUSHING):
         # NVMe/TCP disables the cache, and such a disk is then too slow for its request timeout.
-        twice = {name: how for name, how in twice.items() if "nvme" not in how}
-        slow = [Disk(name, OWN_DISK_MIB * MIB, flush_ms=FLUSH_MS) for name in twice]
+        plan = _only_nbd(plan)
+        slow = [Disk(name, OWN_DISK_MIB * MIB, flush_ms=FLUSH_MS) for name in plan.twice]
         slow.append(Disk(SPARE, SIZE_MIB * MIB, flush_ms=FLUSH_MS))
-        with Lab() as lab:
-            start(lab, debs, {HEAD: slow, STORE: slow})
-            run_with_slow_flushes(lab, drbd_utils, plan._replace(twice=twice))
+        with new_lab() as lab:
+            start(lab, debs, {HEAD: slow, STORE: slow}, plan.encryption)
+            run_with_slow_flushes(lab, drbd_utils, plan)

@@ -12,12 +12,16 @@ import socket
 import struct
 import threading
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from operator import call
 from pathlib import Path
 from typing import BinaryIO
 
 CACHE_BYTES = 64 << 20
+# A SATA SSD, slowed down 50 times like a flush of 100 ms.
+SATA_REQUEST_S, SATA_BYTES_S = 0.001, 10 << 20
 
 # From the NBD protocol specification.
 _OPTION = struct.Struct(">QII")
@@ -50,11 +54,15 @@ class CachedDisk:
     durable. Flushing a clean cache takes no time, and other requests do not wait for a flush.
     Writes go to the file at once. A `volatile` disk remembers what they replaced, and restores that
     when it loses its cache.
+
+    With `is_sata`, reads and writes take time too, and wait for a flush, which SATA cannot queue
+    (ata_std_qc_defer in Linux's drivers/ata/libata-core.c).
     """
 
     def __init__(self, file: Path, path: Path, flush_ms: float, volatile: bool) -> None:
         self.path = path
         self.flush_ms = flush_ms
+        self.is_sata = False
         self._file = file
         self._volatile = volatile
         self._lock = threading.Lock()
@@ -145,16 +153,19 @@ class CachedDisk:
             _negotiate(client, stream, self._file.stat().st_size)
             while True:
                 _, flags, kind, cookie, offset, size = _REQUEST.unpack(_take(stream, _REQUEST.size))
+                submit: Callable[..., object] = call if self.is_sata else flusher.submit
+                if self.is_sata and size:
+                    self._off.wait(SATA_REQUEST_S + size / SATA_BYTES_S)
                 if kind == _READ:
                     reply(cookie, os.pread(file.fileno(), size, offset))
                 elif kind == _WRITE:
                     self._write(file.fileno(), offset, _take(stream, size))
                     if flags & _FUA:
-                        flusher.submit(flush, cookie, self._count_flush(forced=True))
+                        submit(flush, cookie, self._count_flush(forced=True))
                     else:
                         reply(cookie)
                 elif kind == _FLUSH:
-                    flusher.submit(flush, cookie, self._count_flush(forced=False))
+                    submit(flush, cookie, self._count_flush(forced=False))
                 elif kind == _DISCONNECT:
                     return
                 else:
