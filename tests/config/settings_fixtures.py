@@ -49,6 +49,7 @@ forget_d = 7
 [placement]
 segment_max = "1.5T"
 data_encryption = "none"
+write_back_disks = "all"
 [xmlrpc]
 listen = ["10.0.1.7"]
 port = 8891

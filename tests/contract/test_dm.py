@@ -7,7 +7,7 @@ import pytest
 from tests.contract.dm_fixtures import BLOCK, MIB, SIZE, VOLUME, device_of, eventually, held, told
 from tests.contract.world import World
 from vastskyd.model import device_names
-from vastskyd.model.device_names import LegName, VolumeDeviceName
+from vastskyd.model.device_names import LegName, SplitName, VolumeDeviceName
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError
 from vastskyd.model.ids import ExtentId
 from vastskyd.ports.devicemapper import LinearTarget, PathCondition
@@ -33,6 +33,31 @@ async def test_an_extent_is_its_range_of_the_disk(world: World) -> None:
     await dm.remove(name)
     assert await device_of(world, name) is None
     await dm.remove(name)
+
+
+async def test_split_device_sends_only_reads_to_its_first_device(world: World) -> None:
+    reads, writes = await world.make_legs(2, SIZE)
+    dm, name, other = world.kernel.dm, SplitName(EXTENT, 1, 0, 1), BLOCK[::-1]
+    await world.write(reads, MIB, other)
+    device = await dm.ensure_split(name, reads, writes, SIZE)
+    assert await dm.ensure_split(name, reads, writes, SIZE) == device
+    leg = await dm.ensure_leg(LEG, (device,), SIZE)
+    await world.write(leg, MIB, BLOCK)
+    before = await world.flushes(writes)
+    await world.flush(leg)
+    assert await world.flushes(writes) > before
+    assert await world.read(leg, MIB, 4096) == other
+
+    await dm.end_split(name)
+    assert await world.read(leg, MIB, 4096) == BLOCK
+    shown = await device_of(world, name.dm_name())
+    assert shown is not None
+    assert shown.slaves == (writes.removeprefix("/dev/"),)
+
+    for each in (LEG, name):
+        await dm.remove(each.dm_name())
+    await dm.end_split(name)
+    assert await device_of(world, name.dm_name()) is None
 
 
 async def test_written_bytes_are_counted(world: World) -> None:

@@ -67,6 +67,7 @@ POLICY = Policy(
     rebuild_delay_s=REBUILD_DELAY_S,
     segment_max_bytes=16 * MIB,
     attach_timeout_s=60.0,
+    write_back_on_fast_disks=True,  # simulated disks are fast, unless a test changes them
 )
 
 APART: Shape = {

@@ -14,8 +14,9 @@ from vastskyd.model.device_names import LegName
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import may_acknowledge
 from vastskyd.model.units import GRAIN_BYTES, MIB
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, MultipathTable
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 from vastskyd.simulator.kernel.devicemapper.pool import FakePool, Mode
+from vastskyd.simulator.kernel.devicemapper.tables import MultipathTable
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.nbd import NbdBlock
 

@@ -7,7 +7,8 @@ from vastskyd.model.device_names import LegName
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import Member
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, MultipathTable
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.tables import MultipathTable
 from vastskyd.simulator.kernel.parity import ParityArray
 
 LOOK_EVERY_S = 1.0

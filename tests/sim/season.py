@@ -24,7 +24,7 @@ from tests.sim.cluster import (
 )
 from tests.sim.invariants import Invariants
 from tests.sim.necessities import needed_legs
-from tests.sim.shapes import varied, varied_for_parity
+from tests.sim.shapes import mix_flush_speeds, varied, varied_for_parity
 from tests.sim.storm import GRAINS, ParityStorm, carry_out, next_request
 from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.leg_status import required_segments
@@ -78,6 +78,7 @@ class Season:
         )
         self.cluster.with_parity = with_parity
         self.cluster.write_back = mode in (Mode.CACHE_SAFETY, Mode.CACHE_LIVENESS)
+        mix_flush_speeds(self.cluster, seed)
         self.world = self.cluster.world
         self.world.tracing = tracing
         self.accidents = Accidents(self.cluster, self.world.rng("accidents"))

@@ -52,6 +52,16 @@ def varied_tuning(seed: int) -> Tuning:
     return msgspec.structs.replace(TUNING, zeroing_bytes_s=MIB * zeroes)
 
 
+def mix_flush_speeds(cluster: SimCluster, seed: int) -> None:
+    """In half of the seeds, only the disks with slow flushes use write-back, as by default. Call
+    this before the daemons run."""
+    rng = random.Random(f"{seed}:flushes")
+    if cluster.write_back and rng.random() < 0.5:
+        cluster.policy = msgspec.structs.replace(cluster.policy, write_back_on_fast_disks=False)
+        for media in (each for host in cluster.world.hosts.values() for each in host.media):
+            media.flush_s = rng.choice((media.flush_s, 0.008, 0.008))
+
+
 def varied_for_parity(seed: int) -> tuple[Shape, Hardware]:
     """Returns the cluster of a random run with parity: three hosts with disks, which leaves none to
     rebuild on, or up to six. Two thirds of the seeds have ROTATING hardware."""

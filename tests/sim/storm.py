@@ -12,7 +12,7 @@ from tests.sim import runs
 from tests.sim.cluster import APART, TOGETHER, SimCluster, kept_apart, with_managers
 from tests.sim.fixtures.fault_plans import RandomFaults
 from tests.sim.invariants import Invariants
-from tests.sim.shapes import varied, varied_for_parity, varied_tuning
+from tests.sim.shapes import mix_flush_speeds, varied, varied_for_parity, varied_tuning
 from tests.sim.survey import Watch
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -88,6 +88,7 @@ class Storm:
         )
         self.cluster.with_parity = self.with_parity
         self.cluster.write_back = self.write_back
+        mix_flush_speeds(self.cluster, seed)
         self.world = self.cluster.world
         self.copies = {name: rng.choice((2, 2, 2, 3, 1)) for name in NAMES}
         force = rng.choice((0.3, 1.0, 3.0))

@@ -17,7 +17,7 @@ from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.units import KIB, MIB
 from vastskyd.simulator.cluster import Shape
 from vastskyd.simulator.faults import Fault, FaultKind
-from vastskyd.simulator.kernel.devicemapper.dm import CipherTable
+from vastskyd.simulator.kernel.devicemapper.tables import CipherTable
 
 
 def run(body: Callable[[Rig], Awaitable[None]], shape: Shape = HEADS) -> None:

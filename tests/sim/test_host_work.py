@@ -14,7 +14,8 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB
 from vastskyd.ports import device_changes
 from vastskyd.simulator.faults import Door
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, FakeDm, MultipathTable
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, FakeDm
+from vastskyd.simulator.kernel.devicemapper.tables import MultipathTable
 from vastskyd.simulator.kernel.nbd import NbdBlock
 
 HEAD = "h1"

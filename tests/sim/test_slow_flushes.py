@@ -5,51 +5,26 @@ import random
 
 import pytest
 
-from tests.sim import runs
-from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.caches import with_caches
+from tests.sim.fixtures.slow_flushes import (
+    GRAINS,
+    HEAD,
+    PEER,
+    SCAN_S,
+    UNTRACED,
+    attached,
+    is_direct,
+    run,
+    simulated,
+)
 from tests.sim.parity import parity_cluster
 from tests.sim.refusing import refuse_writes
-from tests.sim.shapes import simulate
 from vastskyd.head.observer import observe
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.flushes import classify
-from vastskyd.model.cluster.records import CacheMode, Encryption, Layout, Role, Transport
+from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.errors import DeviceError
-from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import FakeDisks
-
-HEAD, PEER = "h1", "h2"
-PAIR = {HEAD: (tuple(Role), 1), PEER: ((Role.HEAD, Role.STORAGE), 1)}
-GRAINS = 16
-SCAN_S = 35
-UNTRACED = frozenset({""})
-
-
-def run(body, make=lambda: SimCluster(1, PAIR, encryption=Encryption.NONE), **traits):
-    def with_slow_disks():
-        cluster = make()
-        for media in with_caches(cluster.world):
-            vars(media).update({"flush_s": 0.008} | traits)
-        return cluster
-
-    simulate(body, with_slow_disks)
-
-
-simulated = runs.decorator(run)
-
-
-async def attached(cluster, head=HEAD, **options):
-    await cluster.do(requests.CreateVolume(name="v", size_bytes=GRAINS * MIB, **options))
-    await cluster.attach(head=head)
-    await asyncio.sleep(SCAN_S)
-    return cluster.world.hosts[head]
-
-
-async def is_direct(cluster, head=HEAD):
-    observed = await observe(cluster.world.ports(head).kernel)
-    return any(map(observed.is_local, observed.legs.values()))
 
 
 async def advice(cluster):

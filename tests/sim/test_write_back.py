@@ -7,13 +7,27 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from tests.sim import runs, shapes
-from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster, data_grain
+from tests.sim.cluster import ALONE, APART, REBUILD_DELAY_S, Shape, SimCluster
 from tests.sim.fixtures.caches import check_writers_are_killed_first, lose_all_cached_writes
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import has_old_contents, used
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
+from tests.sim.fixtures.write_back import (
+    BACK,
+    CACHED,
+    FLUSHED,
+    GRAINS,
+    HEAD,
+    IDLE_S,
+    MANAGER,
+    PAIR,
+    PLACE,
+    THROUGH,
+    Rig,
+    new_volume,
+)
 from tests.sim.served import served_on
 from tests.sim.shapes import simulate
 from vastskyd.head.observer import observe
@@ -23,7 +37,6 @@ from vastskyd.model.cluster.records import (
     Encryption,
     FailureDomain,
     Layout,
-    Role,
     Transport,
 )
 from vastskyd.model.errors import ConflictError, InvalidError
@@ -31,89 +44,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
-from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.storage.service import StorageRole
-
-BACK, THROUGH = CacheMode.WRITE_BACK, CacheMode.WRITE_THROUGH
-HEAD, MANAGER = "h2", "h1"
-GRAINS = 16
-FLUSHED, CACHED = 1, 2
-PLACE = 3
-# md has cleared its bitmap by then.
-IDLE_S = 30.0
-PAIR: Shape = {MANAGER: (tuple(Role), 1), HEAD: ((Role.HEAD, Role.STORAGE), 1)}
-
-
-class Rig:
-    """A volume of one segment on HEAD. PLACE has been written and flushed."""
-
-    def __init__(self, cluster: SimCluster) -> None:
-        self.cluster, self.world = cluster, cluster.world
-        self.head = self.world.hosts[HEAD]
-        self.hosts: list[str] = []
-
-    async def start(self, copies: int, cache: CacheMode) -> None:
-        lose_all_cached_writes(self.cluster)
-        await self.cluster.do(new_volume(copies=copies, cache=cache))
-        await self.cluster.attach(head=HEAD)
-        self.hosts = [leg.node for leg in (await self.cluster.volume("v")).segments[0].legs]
-        await self.head.write("v", PLACE, FLUSHED)
-        await self.head.flush("v")
-        await asyncio.sleep(IDLE_S)
-
-    async def write(self) -> None:
-        await self.head.write("v", PLACE, CACHED)
-
-    async def reboot(self, *hosts: str) -> None:
-        """The hosts are back before their legs time out."""
-        for host in hosts:
-            self.world.power_cut(host)
-        await asyncio.sleep(0.1)
-        self.cluster.power_on(*hosts)
-
-    def media(self, host: str) -> FakeMedia:
-        return self.world.hosts[host].media[0]
-
-    def stored(self) -> list[int]:
-        """Returns what each leg holds at PLACE."""
-        state = self.cluster.state()
-        return [
-            self.media(state.disk_of(leg.extent).node).data.get(
-                data_grain(state.extents[leg.extent]) + PLACE, 0
-            )
-            for leg in state.volume("v").segments[0].legs
-        ]
-
-    def durable(self) -> list[int]:
-        """Returns what each leg holds at PLACE after its disk has lost its cache."""
-        for host in self.world.hosts.values():
-            for media in host.media:
-                media.power_cut(random.Random())
-        return self.stored()
-
-    async def modes(self) -> list[bool]:
-        return [leg.write_back for leg in (await self.cluster.volume("v")).segments[0].legs]
-
-    async def until_modes(self, *wanted: bool) -> None:
-        async def are_reached() -> bool:
-            paths = (await observe(self.world.ports(HEAD).kernel)).paths
-            cached = sum(path.name.is_cached for path in paths if path.alive)
-            return sorted(await self.modes()) == sorted(wanted) and cached == sum(wanted)
-
-        await self.cluster.until(f"the legs' modes are {wanted}", 60, are_reached)
-
-    async def until_event(self, kind: str, within_s: float = 90) -> None:
-        async def has_happened() -> bool:
-            return kind in await self.cluster.events()
-
-        await self.cluster.until(kind, within_s, has_happened)
-
-    async def until_redundant(self) -> None:
-        await self.cluster.until("redundant", 90, self.cluster.redundant)
-
-
-def new_volume(name: str = "v", **options: object) -> requests.CreateVolume:
-    return requests.CreateVolume(name=name, size_bytes=GRAINS * MIB, **options)
 
 
 def run(

@@ -458,6 +458,13 @@ class Cluster:
         manager.put(SETTINGS_FILE, text.encode())
         manager.run("systemctl reload vastskyd", 60)
 
+    def cache_on_fast_disks(self) -> None:
+        """Makes write-back volumes use the caches of the lab's disks, whose flushes are fast."""
+        manager = self.lab[self.hosts.manager]
+        text = b'[placement]\nwrite_back_disks = "all"\n'
+        manager.put(SETTINGS_FILE.replace("lab.toml", "lab-cache.toml"), text)
+        manager.run("sync && systemctl reload vastskyd", 60)
+
     def use_timeouts(self, *, generous: bool) -> None:
         """Switches between the default and the generous timeouts, which takes a restart."""
         wanted = GENEROUS_TIMEOUTS if generous else b""
@@ -500,7 +507,7 @@ class Cluster:
 
 
 def unite(hosts: Hosts, disk: str, encryption: str = "none") -> None:
-    """Creates a cluster in which each host has all roles, and enrols this disk of each."""
+    """Creates a cluster in which each host has all roles, and enrols this disk where it is."""
     lab, names = hosts.lab, (*hosts.heads, *hosts.stores)
     init = f"vastskyctl cluster init --data-encryption {encryption} {hosts.addresses(MANAGER)}"
     lab[MANAGER].run(init + hosts.one_manager(), 90)
@@ -508,7 +515,7 @@ def unite(hosts: Hosts, disk: str, encryption: str = "none") -> None:
     for name in names[1:]:
         lab[name].run(f"vastskyctl join {token} {hosts.addresses(name)}", 90)
     eventually("all hosts are online", lambda: hosts.online() == len(names), 60)
-    for name in names:
+    for name in (each for each in names if disk in lab[each].disks):
         enrol(lab[name], disk)
     eventually("all disks are zeroed", lambda: all(map(is_settled, hosts.disks())), 90)
 

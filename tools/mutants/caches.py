@@ -8,6 +8,7 @@ _RULES = "vastskyd/manager/rules/attachment/caches.py"
 _STATE = "vastskyd/manager/state/caches.py"
 _BITMAPS = "vastskyd/kernel/md/lost_writes.py"
 _SHARED = "tests/sim/test_shared_write_back.py::test_"
+_DIRECT = "tests/sim/test_direct_reads.py::test_"
 _ON_FILES = "tests/kernel/test_lost_writes.py"
 
 
@@ -197,6 +198,20 @@ MUTANTS = (
         _BITMAPS,
         ("        union |= other.dirty\n", "        union |= own.dirty\n"),
         _ON_FILES,
+    ),
+    mutant(
+        "cache-replug-read-directly",
+        "a head reads from its own disk after that has lost its cache",
+        _STORAGE,
+        ("if split.extent == spec.id:", "if False:"),
+        f"{_DIRECT}lost_write_is_never_read_from_a_disk_that_was_plugged_in_again",
+    ),
+    mutant(
+        "fenced-head-reads-directly",
+        "a fenced head continues to read from its own disk",
+        _STORAGE,
+        ("spec is None or spec.head is None or spec.epoch != split.epoch:", "False:"),
+        f"{_DIRECT}fencing_ends_the_direct_reads",
     ),
     mutant(
         "write-back-on-older-standby",

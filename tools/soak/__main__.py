@@ -201,6 +201,7 @@ def main() -> int:
         try:
             encryption = options.encryption
             cluster = make_cluster(lab, options.deb, encryption=encryption, disk_mib=DISK_MIB)
+            cluster.cache_on_fast_disks()
             soak = Soak(cluster, options.seed)
             soak.run(options.seconds, rude=options.rude)
         except Exception:  # noqa: BLE001 - any failure needs the journals

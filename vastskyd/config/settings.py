@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from operator import attrgetter
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -50,6 +50,7 @@ ALLOWED_VALUES: dict[str, str] = {
     "smart.forget_d": "days from 1 to 3650",
     "placement.segment_max": 'a size from "1G" to "16T"',
     "placement.data_encryption": '"tls" or "none"',
+    "placement.write_back_disks": '"slow" or "all"',
     "serve.units": "a list of at most 256 names of systemd services, each once, as in"
     ' units = ["my-db.service"]',
     "xmlrpc.listen": "a list of this host's own IP addresses, at most 4, each once, as in"
@@ -146,11 +147,12 @@ class Smart(Record):
 
 
 class Placement(Record):
-    """How new volumes are divided into segments, and whether their data is encrypted in transit.
-    Only `cluster init` reads `data_encryption`."""
+    """How new volumes are divided into segments, whether their data is encrypted in transit, and
+    which disks cache their writes. Only `cluster init` reads `data_encryption`."""
 
     segment_max: str = "64G"
     data_encryption: Encryption = Encryption.TLS
+    write_back_disks: Literal["slow", "all"] = "slow"
 
     @property
     def segment_max_bytes(self) -> int:

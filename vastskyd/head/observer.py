@@ -37,6 +37,7 @@ from vastskyd.model.device_names import (
     PoolName,
     SnapshotDeviceName,
     SourceName,
+    SplitName,
     UseName,
     VolumeDeviceName,
     is_abandoned,
@@ -241,6 +242,12 @@ def _rounded_up(used_bytes: int, size_bytes: int) -> int:
 
 def _combine(shown: _Shown) -> ObservedDevices:
     paths = [path for path in shown.paths if UseName.of_path(path.name) is None]
+    splits = {split: each for each in shown.devices if (split := SplitName.parse(each.uuid))}
+    connections = {
+        kernel_name(splits[split].device): kernel_name(path.device)
+        for path in (paths if splits else ())
+        if (split := SplitName.of(path.name)) in splits
+    }
     legs: dict[ExtentId, ObservedLeg] = {}
     volumes: dict[VolumeId, ObservedVolume] = {}
     stale_devices: list[ObservedVolume] = []
@@ -270,7 +277,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
                 snapshots.setdefault(snapshot.volume, {})[snapshot.device] = device.name
                 snapshot_devices[device.name] = device.device
         elif (leg := LegName.parse(device.uuid)) is not None and device.uuid in shown.legs:
-            legs[leg.extent] = _leg(leg, device, shown.legs[device.uuid])
+            legs[leg.extent] = _leg(leg, device, shown.legs[device.uuid], connections)
     mirrors = {
         (name.volume, name.segment): ObservedMirror(name, status)
         for name, status in shown.mirrors.items()
@@ -294,6 +301,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
         snapshot_devices,
         uses=_uses(shown),
         ciphers=_ciphers(shown.devices),
+        splits=splits,
         scope=shown.scope,
     )
 
@@ -363,12 +371,16 @@ def _volume(name: VolumeDeviceName | CipherName, device: DmDevice) -> ObservedVo
     )
 
 
-def _leg(name: LegName, device: DmDevice, status: MultipathStatus) -> ObservedLeg:
+def _leg(
+    name: LegName, device: DmDevice, status: MultipathStatus, connections: dict[str, str]
+) -> ObservedLeg:
+    """A path that is a split device is shown as its connection."""
+    paths = {connections.get(path, path): state for path, state in status.paths}
     return ObservedLeg(
         name,
         device.device,
-        tuple(path for path, _ in status.paths),
-        frozenset(path for path, state in status.paths if state is PathCondition.FAILED),
+        tuple(paths),
+        frozenset(path for path, state in paths.items() if state is PathCondition.FAILED),
         status.queues_io,
         device.size_bytes,
         device.suspended,

@@ -248,7 +248,7 @@ class HeadRole:
         seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost, made, silent)
         self.pauses.look(desired, observed, seen.failures, self._clock.monotonic_s())
         for device in seen.cut:
-            self._cut(device)
+            self._cut(Disconnect(device))
         for leg in seen.revive:
             self._start(leg.dm_name(), partial(self._kernel.dm.retry_leg, leg))
         for leg in self._monitor.to_suspend(observed, desired, self._clock.monotonic_s()):
@@ -402,7 +402,7 @@ class HeadRole:
                 if timeout_s := self._monitor.request_timeout_s(action, self._clock.monotonic_s()):
                     self._connections.begin(action, timeout_s)
             elif isinstance(action, Disconnect):
-                self._cut(action.device)
+                self._cut(action)
             else:
                 batch.append(action)
         if batch and volume not in self._acts:
@@ -453,10 +453,10 @@ class HeadRole:
             if acted:
                 self._changed()
 
-    def _cut(self, device: str) -> None:
+    def _cut(self, action: Disconnect) -> None:
         """Disconnects in the background, since the kernel may wait for the dead connection."""
-        self._observer.changes.marked.add(device)
-        self._start(device, lambda: self._kernel.initiator.disconnect(device))
+        self._observer.changes.marked.add(action.device)
+        self._start(action.device, lambda: action.run(self._kernel))
 
     async def _suspend(self, leg: LegName) -> None:
         with suppress(NotFoundError):
@@ -499,7 +499,7 @@ class HeadRole:
         mapped = (key for key in leg_keys(desired.volumes) if key[0] in observed.legs)
         keep = frozenset((*leg_keys(specs), *mapped))
         for action in plan_orphan_paths(observed, keep):
-            self._cut(action.device)
+            self._cut(action)
         for volume, actions in plan_stale_devices(observed).items():
             self._begin(volume, actions, revision)
 

@@ -21,6 +21,7 @@ ISCSI_VENDOR = "VASTSKY"
 _CACHE_SIZE = 16_384
 _EXTENT = re.compile(r"VASTSKY-EXTENT-([0-9a-f]{16})")
 _LEG = re.compile(r"VASTSKY-LEG-([0-9a-f]{24})-(\d{1,4})-([0-9a-f]{16})-(\d{1,10})")
+_SPLIT = re.compile(r"VASTSKY-SPLIT-([0-9a-f]{16})-(\d{1,10})-(\d{1,2})-(\d{1,10})")
 _MIRROR = re.compile(r"VASTSKY-(?:MIRROR|COPIES)-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _CHANGE = re.compile(r"VASTSKY-CHANGE-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _POOL = re.compile(r"VASTSKY-(?:POOL|MAP|SPACE)-([0-9a-f]{24})-(\d{1,10})")
@@ -349,6 +350,33 @@ class PathName(msgspec.Struct, frozen=True):
     def owner(self) -> str:
         """The id of the extent, or of the volume if the connection belongs to a use."""
         return self.extent.partition(".")[0]
+
+
+class SplitName(msgspec.Struct, frozen=True):
+    """The device above a connection to the head's own export server. It reads from the extent
+    directly, and writes through the connection."""
+
+    extent: ExtentId
+    epoch: int
+    network: int
+    turn: int
+
+    def dm_name(self) -> str:
+        """Has the prefix of links, which the LVM filters of existing hosts reject."""
+        return f"vastsky-link-{self.extent}-{self.epoch}-{self.network}-{self.turn}"
+
+    def dm_uuid(self) -> str:
+        return f"VASTSKY-SPLIT-{self.extent}-{self.epoch}-{self.network}-{self.turn}"
+
+    @staticmethod
+    def of(path: PathName) -> "SplitName":
+        return SplitName(path.extent, path.epoch, path.network, path.turn)
+
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def parse(dm_uuid: str) -> "SplitName | None":
+        match = _SPLIT.fullmatch(dm_uuid)
+        return match and SplitName(ExtentId(match[1]), *map(int, match.groups()[1:]))
 
 
 def volume_dm_name(name: str) -> str:

@@ -567,6 +567,7 @@ def tuning(config: Config) -> tuple[Policy, Tuning]:
         sync_rate_min_kib_s=config.rebuild.rate_min_kib_s,
         sync_rate_max_kib_s=config.rebuild.rate_max_kib_s,
         segment_max_bytes=config.placement.segment_max_bytes,
+        write_back_on_fast_disks=config.placement.write_back_disks == "all",
         smart=SmartLimits(
             reallocated=config.smart.reallocated,
             pending=config.smart.pending,

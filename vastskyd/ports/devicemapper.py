@@ -6,7 +6,7 @@ from typing import Protocol
 
 import msgspec
 
-from vastskyd.model.device_names import ChangeName, MirrorName, MultipathName
+from vastskyd.model.device_names import ChangeName, MirrorName, MultipathName, SplitName
 
 
 class LinearTarget(msgspec.Struct, frozen=True):
@@ -111,6 +111,14 @@ class DeviceMapper(Protocol):
         """Creates the leg's multipath device over one or more `paths`, and returns its path
         /dev/dm-N. It queues I/O when all paths fail. If the paths have changed, its table is
         replaced and queued I/O resumes on the new paths."""
+
+    async def ensure_split(self, name: SplitName, reads: str, writes: str, size_bytes: int) -> str:
+        """Creates a device that sends reads to one device, and all other requests to another.
+        Returns its path /dev/dm-N."""
+
+    async def end_split(self, name: SplitName) -> None:
+        """Sends the reads where the writes go, after those in flight have completed. Does nothing
+        if there is no such device."""
 
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
         """Returns the state of the leg's paths, without waiting for queued I/O. Raises

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import (
     LegName,
+    SplitName,
     clone_extent_dm_name,
     export_name,
     extent_dm_name,
@@ -64,6 +65,12 @@ def local_legs(devices: tuple[DmDevice, ...]) -> dict[ExtentId, int]:
         if (leg := LegName.parse(device.uuid)) is not None
         and extents.get(leg.extent) in device.slaves
     }
+
+
+def direct_reads(devices: tuple[DmDevice, ...]) -> list[SplitName]:
+    """Returns the connections of this host's own head whose reads bypass the export server."""
+    stacked = (SplitName.parse(each.uuid) for each in devices if len(each.slaves) > 1)
+    return [split for split in stacked if split is not None]
 
 
 def swap_problem(extents: Iterable[ExtentSpec], disks: Iterable[EnrolledDisk]) -> str:

@@ -42,6 +42,7 @@ from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.extent_metadata import with_specs
 from vastskyd.storage.extents import (
+    direct_reads,
     dm_name,
     extent_status,
     is_wanted,
@@ -402,6 +403,11 @@ class StorageRole:
         ]
         for export in stale:
             await self._exports.remove(export.head, export.extent)
+        for split in direct_reads(observed.devices):
+            spec = self._specs.get(split.extent)
+            if spec is None or spec.head is None or spec.epoch != split.epoch:
+                with self._retried(f"direct reads of extent {split.extent}"):
+                    await self._kernel.dm.end_split(split)
         heads = {server.head for server in desired.servers}
         unneeded = [head for head in observed.servers if head not in heads]
         for head in unneeded:
@@ -513,11 +519,14 @@ class StorageRole:
                 await self._kernel.dm.remove(name)
 
     async def _cut_cached_paths(self, spec: ExtentSpec) -> None:
-        """Makes the head reconnect. An idle write-back connection would otherwise continue on a
-        disk that has lost its cache."""
+        """Makes the head reconnect. An idle write-back connection, and the direct reads beside it,
+        would otherwise continue on a disk that has lost its cache."""
         if spec.head is not None and spec.transport is Transport.NBD:
             with suppress(NotFoundError):
                 await self._exports.end_paths(spec.head, spec.id, spec.epoch)
+        for split in direct_reads(await self._mapped()):
+            if split.extent == spec.id:
+                await self._kernel.dm.end_split(split)
 
     async def _unmap_unknown(self, devices: tuple[DmDevice, ...]) -> None:
         """Removes the devices of extents that are not wanted here. Their data stays."""

@@ -112,6 +112,7 @@ def full(lab, debs):
         lab, debs, heads=(HEAD,), encryption="tls", disk_mib=2048, rebuild_delay_s=3600
     )
     cluster = FullHead(lab, made.hosts)
+    cluster.cache_on_fast_disks()
     cluster.create_volumes()
     cluster.wait_until_recovered()
     cluster.put_writers()

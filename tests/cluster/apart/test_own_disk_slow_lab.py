@@ -12,6 +12,11 @@ pytestmark = pytest.mark.lab
 HEAD, DISK, DEVICE = "head2", "nvme0", "/dev/vastsky/own"
 SERVER = f"/proc/$(systemctl show -P MainPID vastsky-export@{HEAD})"
 CACHE_TYPE = f"/sys/block/$(lsblk -dno KNAME /dev/disk/by-id/virtio-{HEAD}-{DISK})/cache_type"
+# Of the connections to its own export server.
+NBD_READS = (
+    "set -e; for d in $(grep -l SPLIT /sys/block/dm-*/dm/uuid); do"
+    " awk '{print $1}' ${d%dm/uuid}slaves/nbd*/stat; done | grep ."
+)
 PF_MEMALLOC_NOIO = 0x80000  # include/linux/sched.h
 # Takes all available memory but for argv[1] MiB, and then dirties more in a file.
 PRESSURE = """
@@ -29,13 +34,17 @@ def test_memory_pressure_reboot_and_power_cut(lab_template, debs):
         hosts = Hosts(lab, heads=(MANAGER,), stores=(HEAD,))
         slow = Disk(DISK, 320 * MIB, flush_ms=20, volatile=True)
         lab.up({MANAGER: [Disk(DISK, 320 * MIB)], HEAD: [slow]}, debs, hosts.prepare)
-        unite(hosts, DISK)
+        unite(hosts, DISK, "tls")
         cluster, head = Cluster(lab, hosts), lab[HEAD]
         assert [disk.node for disk in hosts.disks() if disk.slow_flush] == [HEAD]
         for name, size in (("own", "64M"), ("swap", "160M")):
             cluster.ctl(f"volume create {name} {size}", 90)
             cluster.ctl(f"volume attach {name} {HEAD}", 90)
         assert int(head.run(f"cut -d' ' -f9 {SERVER}/stat").stdout) & PF_MEMALLOC_NOIO
+        sockets = head.run("ss -Hapxt | grep qemu-storage").stdout
+        assert "tcp" not in sockets.split()
+        assert sockets.count(f"/run/vastsky/export/{HEAD}/nbd") == 3
+        assert head.run(f"runuser -u nobody ls /run/vastsky/export/{HEAD}", check=False).exit
         head.run(f"grep -E '^CapPrm:\\s+0+$' {SERVER}/status")
 
         head.run(f"mkfs.ext4 -q {DEVICE} && mount {DEVICE} /mnt", 90)
@@ -43,6 +52,9 @@ def test_memory_pressure_reboot_and_power_cut(lab_template, debs):
         writer.goes_on()
         head.run(["python3", "-c", PRESSURE, "24"], 120)
         writer.end()
+        before = head.run(NBD_READS).stdout
+        head.run(f"dd if={DEVICE} of=/dev/null bs=4k count=64 iflag=direct")
+        assert head.run(NBD_READS).stdout == before
         assert not head.disk_cache(DISK).counts().forced_writes
 
         head.run("echo unflushed >/mnt/last")

@@ -100,6 +100,7 @@ def _make_cluster(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
     cluster.ctl(f"cluster init --one-manager --data-encryption none {hosts.addresses(MANAGER)}", 90)
     hosts.join_all()
     cluster.online()
+    cluster.cache_on_fast_disks()
     hosts.each(lambda guest: enrol(guest, DISK), (MANAGER, *STORES))
     eventually("all disks are zeroed", lambda: sum(map(is_settled, hosts.disks())) == 3, 120)
     return cluster

@@ -27,7 +27,9 @@ pytestmark = pytest.mark.lab
 @pytest.fixture(scope="module")
 def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
     with Lab() as lab:
-        yield make_cluster(lab, debs, stores=STORES, rebuild_delay_s=1800, volatile=True)
+        yield make_cluster(
+            lab, debs, stores=STORES, rebuild_delay_s=1800, flush_ms=20, volatile=True
+        )
 
 
 @pytest.fixture

@@ -32,6 +32,7 @@ def test_own_disk_caches_writes_and_may_lose_them(
         lab.up(plan, debs=debs, prepare=hosts.prepare)
         unite(hosts, DISK)
         cluster, head = Cluster(lab, hosts), lab[HEAD]
+        cluster.cache_on_fast_disks()
         writer = start_writer(cluster)
 
         cache = head.disk_cache(DISK)

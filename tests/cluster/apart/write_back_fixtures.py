@@ -34,11 +34,12 @@ for number in range(int(sys.argv[1])):
 """
 
 
-def start_writer(cluster: Cluster, options: str = "") -> Future[Result]:
-    """Runs WRITER on a new volume, until the disks hold unflushed writes."""
+def start_writer(cluster: Cluster, options: str = "", fast: str = "") -> Future[Result]:
+    """Runs WRITER on a new volume, until the disks hold unflushed writes. The host `fast` has a
+    disk with fast flushes."""
     cluster.ctl(f"volume create cached 64M --cache write-back {options}", 90)
     cluster.ctl(f"volume attach cached {HEAD}", 90)
-    until_write_back(cluster)
+    until_write_back(cluster, fast)
     cluster[HEAD].run("rm -f /run/stop; : > /run/written")
     cluster[HEAD].put("/run/writer.py", WRITER.encode())
     running = cluster[HEAD].begin("exec python3 /run/writer.py", timeout_s=1800)
@@ -46,11 +47,12 @@ def start_writer(cluster: Cluster, options: str = "") -> Future[Result]:
     return running
 
 
-def until_write_back(cluster: Cluster) -> None:
+def until_write_back(cluster: Cluster, fast: str = "") -> None:
     def is_reached() -> bool:
-        return all(leg.write_back for leg in cluster.volume("cached").segments[0].legs)
+        legs = cluster.volume("cached").segments[0].legs
+        return all(leg.write_back is (leg.node != fast) for leg in legs)
 
-    eventually("all legs are write-back", is_reached, 90)
+    eventually("the legs on slow disks are write-back", is_reached, 90)
 
 
 def until_written(cluster: Cluster, more: int) -> None:

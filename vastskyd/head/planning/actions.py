@@ -12,6 +12,7 @@ from vastskyd.model.device_names import (
     MirrorName,
     PathName,
     PoolName,
+    SplitName,
     VolumeDeviceName,
     array_uuid,
 )
@@ -58,21 +59,34 @@ Action = Connect | DeviceAction
 
 class Disconnect(DeviceAction, frozen=True):
     device: str
+    split: SplitName | None = None
 
     async def run(self, kernel: Kernel) -> None:
         await kernel.initiator.disconnect(self.device)
+        if self.split is not None:
+            await kernel.dm.remove(self.split.dm_name())
 
 
 # --- legs ---------------------------------------------------------------------------------
 
 
 class SetUpMultipath(DeviceAction, frozen=True):
+    """With `split`, the leg reads from the device `extent`, if the kernel has dm-delay."""
+
     name: LegName
     paths: tuple[str, ...]
     size_bytes: int
+    split: SplitName | None = None
+    extent: str = ""
 
     async def run(self, kernel: Kernel) -> None:
-        await kernel.dm.ensure_leg(self.name, self.paths, self.size_bytes)
+        dm, paths, size_bytes = kernel.dm, self.paths, self.size_bytes
+        if self.split is not None:
+            try:
+                paths = (await dm.ensure_split(self.split, self.extent, paths[0], size_bytes),)
+            except DeviceError as error:
+                log.warning("leg %s is read through its export server: %s", self.name.extent, error)
+        await dm.ensure_leg(self.name, paths, size_bytes)
 
 
 class StopQueueing(DeviceAction, frozen=True):

@@ -13,13 +13,11 @@ import msgspec
 from vastskyd.head.planning.actions import (
     Action,
     Connect,
-    Disconnect,
     MakeWritable,
     MapThinVolume,
     MapVolume,
     MoveVolume,
     RenameVolume,
-    SetUpMultipath,
     StopQueueing,
     UnmapLeg,
 )
@@ -38,9 +36,11 @@ from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.leg_paths import (
     choose_path,
     connect,
+    disconnect,
     has_other_mode,
     is_spare,
     new_paths,
+    use_path,
 )
 from vastskyd.head.planning.observed import (
     LegFailure,
@@ -328,7 +328,7 @@ def _reach_legs(draft: Draft, segment: ObservedSegment, *, only_queueing: bool =
             seen is None or not seen.queues_io or seen.paths != (kernel_name(path.device),)
         ):
             name = LegName(spec.id, segment.spec.index, leg.extent, spec.epoch)
-            draft.actions.append(SetUpMultipath(name, (path.device,), leg.length_bytes))
+            draft.actions.append(use_path(name, leg, path, observed))
 
 
 def _switches_mode(leg: LegSpec, path: LegPath, seen: ObservedLeg | None) -> bool:
@@ -370,7 +370,7 @@ def _drop_dead_paths(draft: Draft) -> None:
         if path.name.extent in extents and (
             not path.alive or path.name.epoch not in (spec.epoch, -1) or is_spare(path, observed)
         ):
-            draft.actions.append(Disconnect(path.device))
+            draft.actions.append(disconnect(path, observed))
 
 
 # --- the volume's device ------------------------------------------------------------------

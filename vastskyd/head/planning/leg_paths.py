@@ -13,13 +13,14 @@ from vastskyd.head.planning.actions import (
     Action,
     Connect,
     DeviceAction,
+    Disconnect,
     FailLegIo,
     SetUpMultipath,
     StopQueueing,
     UnmapLeg,
 )
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name
-from vastskyd.model.device_names import LegName
+from vastskyd.model.device_names import LegName, SplitName
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
 from vastskyd.ports.transport import LegPath
@@ -70,6 +71,27 @@ def connect(
         write_back=leg.wants_write_back,
         cached=tuple(path.name for path in ours if path.name.is_cached),
     )
+
+
+def use_path(
+    name: LegName, leg: LegSpec, path: LegPath, observed: ObservedDevices
+) -> SetUpMultipath:
+    """Returns the action that makes the leg use the path. Only a new connection is split: the
+    storage role may have ended the direct reads of an older one."""
+    split = SplitName.of(path.name)
+    if split in observed.splits and observed.splits[split].slaves:
+        return SetUpMultipath(name, (observed.splits[split].device,), leg.length_bytes)
+    extents = [each.device for each in observed.paths_to(leg.extent) if each.name.network < 0]
+    is_new = path.name.network >= 0 and path in observed.unused_paths
+    if leg.reads_directly and is_new and extents:
+        return SetUpMultipath(name, (path.device,), leg.length_bytes, split, extents[0])
+    return SetUpMultipath(name, (path.device,), leg.length_bytes)
+
+
+def disconnect(path: LegPath, observed: ObservedDevices) -> Disconnect:
+    """Returns the action that removes an unused connection."""
+    split = SplitName.of(path.name)
+    return Disconnect(path.device, split if split in observed.splits else None)
 
 
 def has_other_mode(leg: LegSpec, path: LegPath) -> bool:

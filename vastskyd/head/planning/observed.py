@@ -8,11 +8,19 @@ import msgspec
 
 from vastskyd.model.cluster.parity import array_number, split_array_number
 from vastskyd.model.cluster.records import LegState, Transport
-from vastskyd.model.device_names import ChangeName, LegName, MirrorName, PoolName, UseName, is_base
+from vastskyd.model.device_names import (
+    ChangeName,
+    LegName,
+    MirrorName,
+    PoolName,
+    SplitName,
+    UseName,
+    is_base,
+)
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import SegmentSpec
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, SegmentStatus
-from vastskyd.ports.devicemapper import CopyStatus, MirrorStatus
+from vastskyd.ports.devicemapper import CopyStatus, DmDevice, MirrorStatus
 from vastskyd.ports.md import MdArray, MemberState
 from vastskyd.ports.thin_pools import PoolStatus
 from vastskyd.ports.transport import LegPath
@@ -155,6 +163,7 @@ class ObservedDevices:
     uses: Mapping[UseName, ObservedUse] = field(default_factory=dict)
     ciphers: Mapping[VolumeId, Mapping[int | None, ObservedVolume]] = field(default_factory=dict)
     """The devices below dm-crypt: a volume's by None, and its snapshots' by thin device id."""
+    splits: Mapping[SplitName, DmDevice] = field(default_factory=dict)
     scope: Collection[str] | None = None
 
     def covers(self, key: str) -> bool:

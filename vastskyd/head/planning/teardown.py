@@ -21,6 +21,7 @@ from vastskyd.head.planning.actions import (
 )
 from vastskyd.head.planning.encryption import UnmapCipher
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
+from vastskyd.head.planning.leg_paths import disconnect
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
@@ -207,7 +208,7 @@ def plan_orphan_paths(
     """
     in_use = {name for leg in observed.legs.values() for name in leg.paths}
     return tuple(
-        Disconnect(path.device)
+        disconnect(path, observed)
         for path in observed.paths
         if path.name.network >= 0
         and (path.name.extent, path.name.epoch) not in wanted

@@ -9,6 +9,7 @@ import errno
 import mmap
 import os
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
@@ -24,6 +25,7 @@ from vastskyd.model.device_names import (
     LinkName,
     MirrorName,
     MultipathName,
+    SplitName,
     UseName,
     name_when_abandoned,
 )
@@ -71,6 +73,14 @@ class LinuxDeviceMapper:
     async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
         act = partial(legs.ensure, name, paths, size_bytes)
         return await self.change(name.dm_name(), "set up", act)
+
+    async def ensure_split(self, name: SplitName, reads: str, writes: str, size_bytes: int) -> str:
+        act = partial(legs.ensure_split, name, reads, writes, size_bytes)
+        return await self.change(name.dm_name(), "set up", act)
+
+    async def end_split(self, name: SplitName) -> None:
+        with suppress(NotFoundError):
+            await self.change(name.dm_name(), "end", partial(legs.end_split, name))
 
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
         return await self.ask(f"status of {name.dm_name()}", partial(legs.status, name))

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import active_table, ioctl, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
-from vastskyd.model.device_names import LegName, MultipathName
+from vastskyd.model.device_names import LegName, MultipathName, SplitName
 from vastskyd.ports.devicemapper import MultipathStatus, PathCondition
 
 # A sequence lock for each device: its number is odd while it is being suspended or resumed.
@@ -34,6 +34,18 @@ def _changing(dm_name: str) -> Iterator[None]:
 def forget(dm_name: str) -> None:
     """Drops what is remembered about a removed device."""
     _set_ups.pop(dm_name, None)
+
+
+def ensure_split(name: SplitName, reads: str, writes: str, size_bytes: int) -> str:
+    table = tables.split(sysfs.device_number(reads), sysfs.device_number(writes), size_bytes)
+    return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL)
+
+
+def end_split(name: SplitName) -> None:
+    table = active_table.read_own(name.dm_name(), name.dm_uuid())
+    writes = table[0].parameters.split()[3]
+    ended = tables.split(writes, writes, tables.size_bytes(table))
+    active_table.swap(name.dm_name(), ended, ioctl.INTERNAL)
 
 
 def status(name: MultipathName) -> MultipathStatus:

@@ -53,6 +53,12 @@ def leg(numbers: tuple[str, ...], size_bytes: int) -> tuple[Target, ...]:
     return (Target(0, sectors(size_bytes), _MULTIPATH, parameters),)
 
 
+def split(reads: str, writes: str, size_bytes: int) -> tuple[Target, ...]:
+    """Returns a table for dm-delay without delays. Flushes follow the writes (delay_ctr in
+    drivers/md/dm-delay.c)."""
+    return (Target(0, sectors(size_bytes), "delay", f"{reads} 0 0 {writes} 0 0"),)
+
+
 def error(size_bytes: int) -> tuple[Target, ...]:
     return (Target(0, sectors(size_bytes), "error", ""),)
 

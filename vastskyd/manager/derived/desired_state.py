@@ -27,6 +27,7 @@ from vastskyd.model.cluster.pools import CloneSource, Snapshot
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
+    Layout,
     LayoutChange,
     Leg,
     LegState,
@@ -453,7 +454,8 @@ def _leg_spec(
     has_started = ready and segment.initialised and node_status.fresh
     is_starting = leg.state is _IN_SYNC and not has_started
     omitted = is_starting and segment.initialised and is_omitted(context, volume, leg.extent)
-    write_back = volume.cached and is_write_back(volume, segment, leg)
+    write_back = volume.cached and is_write_back(context, volume, segment, leg)
+    reads_directly = own and not local and _is_readable_directly(volume, segment, leg, disk)
     return LegSpec(
         extent=leg.extent,
         node=node.id,
@@ -469,7 +471,7 @@ def _leg_spec(
         in_maintenance=node.maintenance is not None,
         # Direct writes could overtake those in an export that is being removed.
         looped_back=own and (not local or (status is not None and status.exported_to == head.id)),
-        preferred=own and disk.flush.keeps_cache and disk.disk_class == "ssd",
+        preferred=(reads_directly or (own and disk.flush.keeps_cache)) and disk.disk_class == "ssd",
         # After its restart, the manager may not have heard of the head's own disks yet.
         expected=is_starting and not omitted and (own or (node_status.online and node_status.seen)),
         omitted=omitted,
@@ -477,7 +479,14 @@ def _leg_spec(
         suspect=_is_suspect(on, segment, node.id),
         write_back=write_back and not volume.shared,
         shared_write_back=write_back and volume.shared,
+        reads_directly=reads_directly,
     )
+
+
+def _is_readable_directly(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> bool:
+    """Returns whether md could use the disk itself, but for its cache (see _is_looped_back)."""
+    fits = not disk.integrity and disk.sector_bytes <= (volume.sector_bytes or SECTOR_BYTES)
+    return fits and volume.layout_of(segment) is Layout.RAID1 and leg in segment.legs
 
 
 def _is_ready(

@@ -355,7 +355,8 @@ def cache_note(
     if volume.shared and head.report and not head.has(Capability.SHARED_WRITE_BACK):
         return f"not used, because it is shared, and {on.head} runs an older vastskyd"
     kinds = (
-        leg_obstacle(segment, leg) or _connection_obstacle(context.node_of(leg.extent), on.head)
+        leg_obstacle(context, segment, leg)
+        or _connection_obstacle(context.node_of(leg.extent), on.head)
         for segment in volume.segments
         for leg in segment.legs
         if (status := statuses.get(leg.extent)) is not None

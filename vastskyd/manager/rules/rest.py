@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from vastskyd.manager.rules.legs.scrub import is_scrub_due
 from vastskyd.manager.rules.pools.snapshot_schedule import is_snapshot_due
-from vastskyd.manager.state.caches import may_cache
+from vastskyd.manager.state.caches import wants_cache
 from vastskyd.manager.state.clones import has_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import first_report_left_s
@@ -38,10 +38,10 @@ _READY = ExtentState.READY
 _REPORTED_READY = ExtentCondition.READY
 
 
-def _changes_cache(volume: Volume) -> bool:
+def _changes_cache(context: PlanningContext, volume: Volume) -> bool:
     if not volume.cached:
-        return may_cache(volume)
-    return volume.attachment is not None and not may_cache(volume)
+        return wants_cache(context, volume)
+    return volume.attachment is not None and not wants_cache(context, volume)
 
 
 class RestJudge:
@@ -72,7 +72,7 @@ class RestJudge:
             or (volume.pool is not None and volume.pool.group)
             or (volume.shared and not self._has_settled_uses(volume))
             or (volume.unformatted and volume.attachment is not None)
-            or _changes_cache(volume)
+            or _changes_cache(self._context, volume)
             or has_unsafe_transport(volume)
             or volume.outside_class != is_outside_class(self._context, volume)
             or volume.crowded_racks != (self._has_racks and crowded_racks(self._context, volume))

@@ -1,8 +1,10 @@
 """Decides which legs may use write-back caching."""
 
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     CacheMode,
+    FailureDomain,
     Layout,
     Leg,
     LegState,
@@ -43,14 +45,32 @@ def may_cache(volume: Volume) -> bool:
     return volume.cache is _WRITE_BACK and not volume_obstacle(volume)
 
 
+def wants_cache(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume may use write-back, and one of its legs would gain from that."""
+    legs = (leg for segment in volume.segments for leg in segment.legs)
+    return may_cache(volume) and not all(has_fast_disk(context, leg) for leg in legs)
+
+
+def has_fast_disk(context: PlanningContext, leg: Leg) -> bool:
+    """Returns whether write-back would gain nothing on the leg's disk. A single host maps its disks
+    directly otherwise, and then does not notice failed flushes."""
+    is_single = context.records.the_cluster().copies_apart is FailureDomain.DISK
+    if is_single or context.policy.write_back_on_fast_disks:
+        return False
+    disk = context.records.disk_of(leg.extent)
+    return disk is None or disk.flush.is_fast
+
+
 def is_cached(volume: Volume, segment: Segment) -> bool:
     """Returns whether the segment's legs may hold unflushed writes, or may have lost some."""
     is_data = volume.cached and not is_journal(segment.index)
     return is_data and volume.layout_of(segment) is Layout.RAID1
 
 
-def leg_obstacle(segment: Segment, leg: Leg) -> str:
+def leg_obstacle(context: PlanningContext, segment: Segment, leg: Leg) -> str:
     """Returns why the leg cannot use write-back, as a kind of legs; empty if it can."""
+    if has_fast_disk(context, leg):
+        return "legs on disks with fast flushes"
     layout = segment.layout or (segment.change and segment.change.layout) or Layout.RAID1
     if layout is not Layout.RAID1 or leg.transport is not Transport.NBD:
         return "legs that are being converted"
@@ -59,9 +79,9 @@ def leg_obstacle(segment: Segment, leg: Leg) -> str:
     return "the last in-sync leg" if len(segment.in_sync()) < 2 else ""
 
 
-def is_write_back(volume: Volume, segment: Segment, leg: Leg) -> bool:
+def is_write_back(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
     """Returns whether the volume's head should connect the leg in write-back mode."""
     on = volume.attachment
     if not (is_cached(volume, segment) and may_cache(volume)) or on is None or on.mending:
         return False
-    return not (leg_obstacle(segment, leg) or use_obstacle(volume))
+    return not (leg_obstacle(context, segment, leg) or use_obstacle(volume))

@@ -62,12 +62,14 @@ class Policy(msgspec.Struct, frozen=True):
     attach_timeout_s: float = 120.0
     scrub_interval_s: float = 672 * 3600.0
     local_copy_delay_s: float = 600.0
+    write_back_on_fast_disks: bool = False
     smart: SmartLimits = msgspec.field(default_factory=SmartLimits)
 
     @property
     def sent_to_nodes(self) -> tuple[object, ...]:
-        """The settings that appear in every node's desired state."""
-        return self.sync_rate_min_kib_s, self.sync_rate_max_kib_s, self.smart
+        """The settings that every node's desired state depends on."""
+        rates = self.sync_rate_min_kib_s, self.sync_rate_max_kib_s
+        return *rates, self.smart, self.write_back_on_fast_disks
 
 
 # A node that answered at most this long ago counts as alive without another ping.

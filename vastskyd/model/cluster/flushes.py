@@ -15,6 +15,10 @@ class FlushProfile(SparseRecord):
     """Even its own head uses the export server: it is a partition, or concurrent writes share its
     slow flushes."""
 
+    @property
+    def is_fast(self) -> bool:
+        return self.latency_us > 0 and not self.slow
+
 
 def classify(durable_write_s: float, cached_read_s: float) -> FlushProfile:
     return FlushProfile(

@@ -228,6 +228,7 @@ class LegSpec(SparseRecord):
         "shared_write_back": 3,
         "omitted": 4,
         "departing": 4,
+        "reads_directly": 4,
     }
 
     extent: ExtentId
@@ -268,6 +269,8 @@ class LegSpec(SparseRecord):
     """The leg is not fenced, and is not about to be: start the segment without waiting for it."""
     departing: bool = False
     """Its host is shutting down: drop the leg while it still works, if the others suffice."""
+    reads_directly: bool = False
+    """Only writes need the head's export server."""
 
     @property
     def wants_write_back(self) -> bool:

@@ -4,7 +4,7 @@ import msgspec
 
 from vastskyd.manager.rules.attachment.attach import attach_on
 from vastskyd.manager.rules.legs.redundancy import is_gone
-from vastskyd.manager.state.caches import may_cache
+from vastskyd.manager.state.caches import wants_cache
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.manager.state.node_status import is_in_full_use
@@ -21,7 +21,7 @@ def follow_caches(context: PlanningContext) -> None:
     """Sets `Volume.cached` before any leg uses write-back, and clears it when none does any more,
     and all have been resynced."""
     for volume in context.volumes():
-        wanted = may_cache(volume)
+        wanted = wants_cache(context, volume)
         if wanted is not volume.cached and (wanted or _is_flushed(context, volume)):
             context.records.update(volume, cached=wanted)
 

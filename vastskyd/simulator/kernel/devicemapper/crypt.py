@@ -10,7 +10,8 @@ from vastskyd.ports.crypt import CryptTable
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import CALL_TIMEOUT_S, Bio, Block, KernelState, Op, grains
 from vastskyd.simulator.kernel.devicemapper.cipher import KEY_BITS, encrypted
-from vastskyd.simulator.kernel.devicemapper.dm import CipherTable, FakeDm
+from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
+from vastskyd.simulator.kernel.devicemapper.tables import CipherTable
 
 _SIGNATURE = 1 << 22
 _DATA = grains(HEADER_BYTES)

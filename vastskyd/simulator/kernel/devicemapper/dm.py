@@ -6,18 +6,18 @@ in the device until its table or its queueing changes.
 
 import asyncio
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, field
 
 from vastskyd.model.device_names import (
     UUID_PREFIX,
     BaseName,
     LegName,
     MultipathName,
+    SplitName,
     name_when_abandoned,
 )
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
 from vastskyd.model.units import GRAIN_BYTES, align_up
-from vastskyd.ports.devicemapper import DmDevice, LinearTarget, MultipathStatus, PathCondition
+from vastskyd.ports.devicemapper import DmDevice, LinearTarget, MultipathStatus
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
@@ -33,55 +33,19 @@ from vastskyd.simulator.kernel.blocks import (
 from vastskyd.simulator.kernel.devicemapper.cipher import decrypted, encrypted
 from vastskyd.simulator.kernel.devicemapper.mirror import FakeMirror, HeldError
 from vastskyd.simulator.kernel.devicemapper.pool import FakePool, ThinTable
+from vastskyd.simulator.kernel.devicemapper.tables import (
+    CipherTable,
+    LinearTable,
+    MultipathTable,
+    SplitTable,
+)
 from vastskyd.simulator.kernel.nbd import NbdBlock
 from vastskyd.simulator.loop import Signal
 
 REMOVE_TIMEOUT_S = 2.0
 _REMOVE_RETRY_S = 0.25
+_READS = (Op.READ, Op.READ_META, Op.HOLE)
 _WHOLE_VOLUMES = ("VASTSKY-VOLUME-", "VASTSKY-BASE-", "VASTSKY-CIPHER-")
-
-
-@dataclass(frozen=True)
-class LinearTable:
-    """A concatenation of devices, each with its first grain and its number of grains."""
-
-    ranges: tuple[tuple[Block, int, int], ...]
-
-
-@dataclass(frozen=True)
-class CipherTable(LinearTable):
-    """The table of dm-crypt, which encrypts with the volume `key`."""
-
-    key: int
-    discards: bool
-
-
-@dataclass
-class MultipathTable:
-    paths: tuple[Block, ...]
-    queues_io: bool = True
-    failed: dict[str, None] = field(default_factory=dict)
-    turn: int = 0
-    _shown: tuple[object, MultipathStatus] | None = field(default=None, compare=False)
-
-    def status(self) -> MultipathStatus:
-        """Returns the status, which is cached until it changes."""
-        now = (self.queues_io, tuple(self.failed))
-        if self._shown is None or self._shown[0] != now:
-            paths = tuple(
-                (p.name, PathCondition.FAILED if p.name in self.failed else PathCondition.ACTIVE)
-                for p in self.paths
-            )
-            self._shown = (now, MultipathStatus(paths, self.queues_io))
-        return self._shown[1]
-
-    def next_path(self) -> Block | None:
-        """Returns the good paths round-robin, like the kernel's selectors, so a dead one is hit
-        soon.
-        """
-        good = [path for path in self.paths if path.name not in self.failed]
-        self.turn += 1
-        return good[self.turn % len(good)] if good else None
 
 
 _NO_LEG = MultipathStatus((), queues_io=False)
@@ -242,11 +206,10 @@ class DmBlock(Block):
             try:
                 if not isinstance(path, NbdBlock):
                     await self.kernel.latency()
-                return await path.submit(bio)
-            except IoError as error:
-                hides = isinstance(path, NbdBlock) and not path.tells_of_media
-                if isinstance(error, MediumError) and not hides:
-                    raise
+                return await _through_path(path, bio)
+            except MediumError:
+                raise
+            except IoError:
                 if path.name not in table.failed:
                     table.failed[path.name] = None
                     self.kernel.notify()
@@ -276,6 +239,8 @@ class DmBlock(Block):
             if isinstance(table, CipherTable):
                 stored = await self._linear(table, encrypted(table.key, bio))
                 return decrypted(table.key, stored) if bio.op is Op.READ else stored
+            if isinstance(table, SplitTable):
+                return await _through_path(table.ranges[0 if bio.op in _READS else -1][0], bio)
             if isinstance(table, LinearTable):
                 return await self._linear(table, bio)
             if isinstance(table, FakePool):
@@ -296,6 +261,15 @@ class DmBlock(Block):
                 return await block.submit(part.at(first + bio.grain - start))
             start += count
         raise IoError(f"{self.dm_name}: no target for grain {bio.grain}")
+
+
+async def _through_path(path: Block, bio: Bio) -> object:
+    try:
+        return await path.submit(bio)
+    except MediumError as error:
+        if isinstance(path, NbdBlock) and not path.tells_of_media:
+            raise IoError(str(error)) from error
+        raise
 
 
 LINK_TIMEOUT_S = 10.0
@@ -378,6 +352,19 @@ class FakeDm:
             if not made.named:
                 raise DeviceError(f"udev has not made the link of {name}")
         return made.path
+
+    async def ensure_split(self, name: SplitName, reads: str, writes: str, size_bytes: int) -> str:
+        async with self._door.step("dm.ensure_split"):
+            ranges = [(self._kernel.find(each), 0, grains(size_bytes)) for each in (reads, writes)]
+            table = SplitTable(tuple(ranges))
+            return self._ensure(name.dm_name(), name.dm_uuid(), table, size_bytes)
+
+    async def end_split(self, name: SplitName) -> None:
+        async with self._door.step("dm.end_split"):
+            block, key = self._named(name.dm_name()), f"dm:{name.dm_name()}"
+            if block is not None and isinstance(block.table, SplitTable):
+                swap = self._swap(block, SplitTable(block.table.ranges[-1:]), block.size_bytes)
+                await self._kernel.call(f"end {key}", swap, CALL_TIMEOUT_S, exclusive_key=key)
 
     async def ensure_leg(self, name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
         async with self._door.step("dm.ensure_leg"):

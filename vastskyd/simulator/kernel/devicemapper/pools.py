@@ -38,19 +38,14 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
 )
 from vastskyd.simulator.kernel.devicemapper import pool_metadata
-from vastskyd.simulator.kernel.devicemapper.dm import (
-    DmBlock,
-    ErrorTable,
-    FakeDm,
-    LinearTable,
-    Table,
-)
+from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, ErrorTable, FakeDm, Table
 from vastskyd.simulator.kernel.devicemapper.pool import FakePool, Mode, ThinTable
 from vastskyd.simulator.kernel.devicemapper.pool_metadata import (
     METADATA_GRAIN,
     PoolMetadata,
     ThinDevice,
 )
+from vastskyd.simulator.kernel.devicemapper.tables import LinearTable
 from vastskyd.simulator.loop import EPOCH_S
 
 SUSPEND_TIMEOUT_S = 5.0

@@ -1,0 +1,53 @@
+"""Defines the simulated tables that consist only of other devices."""
+
+from dataclasses import dataclass, field
+
+from vastskyd.ports.devicemapper import MultipathStatus, PathCondition
+from vastskyd.simulator.kernel.blocks import Block
+
+
+@dataclass(frozen=True)
+class LinearTable:
+    """A concatenation of devices, each with its first grain and its number of grains."""
+
+    ranges: tuple[tuple[Block, int, int], ...]
+
+
+@dataclass(frozen=True)
+class CipherTable(LinearTable):
+    """The table of dm-crypt, which encrypts with the volume `key`."""
+
+    key: int
+    discards: bool
+
+
+class SplitTable(LinearTable):
+    """The table of dm-delay. Its first range gets the reads, and its last all other requests."""
+
+
+@dataclass
+class MultipathTable:
+    paths: tuple[Block, ...]
+    queues_io: bool = True
+    failed: dict[str, None] = field(default_factory=dict)
+    turn: int = 0
+    _shown: tuple[object, MultipathStatus] | None = field(default=None, compare=False)
+
+    def status(self) -> MultipathStatus:
+        """Returns the status, which is cached until it changes."""
+        now = (self.queues_io, tuple(self.failed))
+        if self._shown is None or self._shown[0] != now:
+            paths = tuple(
+                (p.name, PathCondition.FAILED if p.name in self.failed else PathCondition.ACTIVE)
+                for p in self.paths
+            )
+            self._shown = (now, MultipathStatus(paths, self.queues_io))
+        return self._shown[1]
+
+    def next_path(self) -> Block | None:
+        """Returns the good paths round-robin, like the kernel's selectors, so a dead one is hit
+        soon.
+        """
+        good = [path for path in self.paths if path.name not in self.failed]
+        self.turn += 1
+        return good[self.turn % len(good)] if good else None
