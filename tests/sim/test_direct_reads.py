@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from tests.sim.fixtures.caches import lose_all_cached_writes
 from tests.sim.fixtures.slow_flushes import HEAD, PEER, attached, run
@@ -13,6 +14,7 @@ from vastskyd.model.cluster.records import Layout
 from vastskyd.model.device_names import parse_extent_uuid
 from vastskyd.model.errors import DeviceError
 from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
+from vastskyd.simulator.kernel.md import FakeMd
 from vastskyd.simulator.kernel.nbd import NbdBlock
 
 
@@ -67,6 +69,19 @@ def test_legs_that_md_cannot_use_directly_are_not_split(options, traits):
         assert not await splits(cluster)
 
     run(body, **traits)
+
+
+def test_disk_of_the_class_ssd_serves_all_reads_even_if_it_claims_to_rotate(monkeypatch):
+    async def rotating(self, *args, arrays=FakeMd.arrays):
+        return tuple(replace(each, quick=frozenset()) for each in await arrays(self, *args))
+
+    async def body(cluster):
+        await attached(cluster)
+        (array,) = (await observe(cluster.world.ports(HEAD).kernel)).arrays.values()
+        assert len(array.write_mostly) == 1
+
+    monkeypatch.setattr(FakeMd, "arrays", rotating)
+    run(body)
 
 
 def test_kernel_without_dm_delay_reads_through_the_export_server(monkeypatch, sent):

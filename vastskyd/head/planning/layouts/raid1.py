@@ -112,12 +112,10 @@ def _prefer_own_disk(
     With rotating disks, two together are faster than one.
     """
     preferred = {leg.extent for leg in segment.spec.legs if leg.preferred}
-    own = {
-        kernel_name(seen.device)
-        for seen in observed.members(array)
-        if observed.is_local(seen) or seen.name.extent in preferred
-    }
-    others = frozenset(array.members) - own if own & array.quick else frozenset()
+    legs = {kernel_name(seen.device): seen for seen in observed.members(array)}
+    ssds = {name for name, seen in legs.items() if seen.name.extent in preferred}
+    own = ssds | {name for name, seen in legs.items() if observed.is_local(seen)}
+    others = frozenset(array.members) - own if ssds or own & array.quick else frozenset()
     return [
         SetWriteMostly(array.device, f"/dev/{name}", on=name in others)
         for name in sorted(others ^ array.write_mostly)
