@@ -45,6 +45,8 @@ TWICE = {
 }
 """The options of the volumes with two copies, by name."""
 
+# udev loads the AES driver on real hosts. virtio disks claim to rotate, but stand for SSDs here.
+_PREPARE = "modprobe aesni-intel && echo 0 | tee /sys/block/vd*/queue/rotational"
 _RESOURCE_FILE = "/run/bench.res"
 _DRBDADM = f"drbdadm -c {_RESOURCE_FILE}"
 DRBD_RESOURCE = """\
@@ -200,8 +202,7 @@ def start(
 ) -> None:
     """Starts a cluster in which the first disk of each host is enrolled."""
     hosts = Hosts(lab, heads=(HEAD,), stores=(STORE,))
-    lab.up(disks, debs=debs, prepare=hosts.put_programs)
-    lab.run("modprobe aesni-intel", 60)  # udev loads it on real hosts
+    lab.up(disks, debs=debs, prepare=lambda guest: guest.run(_PREPARE, 60))
     unite(hosts, disks[HEAD][0].name, encryption)
     if {disk.slow_flush for disk in hosts.disks()} != {disks[HEAD][0].has_cache}:
         raise SystemExit("the flush latencies were measured wrongly; use an idle machine")
