@@ -306,6 +306,7 @@ done
 - Give new clusters three managers; add node replace and cluster stop
 - Import and export disk images; show the load of volumes, hosts and disks
 - Add policies, deletion protection and atomic snapshots of several volumes
+- Use write-back only on disks with slow flushes; speed up a head's own legs
 - Include the manual as searchable HTML
 - Raise the peer protocol to level 4
 
