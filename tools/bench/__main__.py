@@ -72,7 +72,8 @@ def partners_plan(options: argparse.Namespace) -> partners.Plan:
     jobs = all_jobs(options.seconds) | batched_writes(options.seconds)
     return partners.Plan(
         twice=partners.TWICE | extra,
-        jobs=writing(jobs) if options.writes else jobs,
+        # Reads come last, or md would clean its bitmap between the short runs that write.
+        jobs=writing(jobs) | ({} if options.writes else jobs),
         rounds=options.rounds,
         disks=options.disks,
         warm=options.warm,
