@@ -69,7 +69,7 @@ def one_round(cluster: Cluster, writer: Writer, rate_kib_s: int) -> float:
 
 def partners_plan(options: argparse.Namespace) -> partners.Plan:
     extra = {f"extra{number}": how for number, how in enumerate(options.extra, 1)}
-    jobs = all_jobs(options.seconds) | batched_writes(options.seconds)
+    jobs = batched_writes(options.seconds) | all_jobs(options.seconds)
     return partners.Plan(
         twice=partners.TWICE | extra,
         # Reads come last, or md would clean its bitmap between the short runs that write.
