@@ -6,9 +6,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from tests.manager.desired_states import desired_states
 from tests.manager.reconcile_fixtures import (
     ACTIVE,
     BEHIND,
+    HEAD,
     HELD,
     IN,
     OUT,
@@ -20,7 +22,7 @@ from tests.manager.reconcile_fixtures import (
 from vastskyd.manager.rules.legs.redundancy import follow_head, is_lost
 from vastskyd.manager.rules.reconcile import next_timeout_s, reconcile
 from vastskyd.manager.state.context import SILENT_S, PlanningContext
-from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity
 from vastskyd.model.cluster.records import Layout, LegState
@@ -132,3 +134,15 @@ def test_leg_with_parity_is_replaced_only_after_md_has_dropped_it(condition: Leg
 def test_leg_without_a_path_cannot_be_the_last_copy() -> None:
     node_status = without_path(head_statuses((ACTIVE, HELD)), (True, False))
     assert after(new_context(cluster((IN, IN)), node_status)) == (IN, IN)
+
+
+def test_head_is_told_the_same_until_a_connecting_host_has_reported() -> None:
+    """The manager does not send desired states again for a connection alone."""
+
+    def told(*, online: bool) -> object:
+        context = with_parity((IN, IN, IN, BEHIND, BEHIND), (ACTIVE, ACTIVE, ACTIVE, OUT, OUT))
+        context = replace(context, policy=replace(context.policy, rebuilds_per_disk=1))
+        context.node_status[NodeId("s0")] = NodeStatus(online=online)
+        return desired_states(context)[HEAD].head
+
+    assert told(online=True) == told(online=False)

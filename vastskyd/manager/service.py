@@ -246,7 +246,7 @@ class Manager:
         self._recheck()
         self._begin_pass()
         context = self._apply_rules()
-        self._probes.ping(context.to_ping)
+        self._probes.ping(sorted(context.to_ping))
         self._reported = report_absences(context, self._reported)
         await self._commit(context)
         self._pending.settle(context.records, RestJudge(context).rest_of)

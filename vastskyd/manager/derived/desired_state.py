@@ -13,7 +13,12 @@ from vastskyd.manager.state.caches import is_cached, is_write_back
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
-from vastskyd.manager.state.leg_status import has_rebooted, is_readable, may_have_suspects
+from vastskyd.manager.state.leg_status import (
+    extent_status,
+    has_rebooted,
+    may_have_suspects,
+    reachable,
+)
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, pool_segments, previous_versions
 from vastskyd.model.clone_sources import source_disk, source_volume
@@ -61,6 +66,7 @@ from vastskyd.model.state.desired_state import (
     SnapshotSpec,
     VolumeSpec,
 )
+from vastskyd.model.state.quorum import spare_legs
 from vastskyd.model.state.reported_state import CandidateStatus, ExtentCondition, ExtentStatus
 from vastskyd.model.units import SECTOR_BYTES, align_up
 
@@ -503,8 +509,11 @@ def _is_ready(
 
 def _is_needed(context: PlanningContext, segment: Segment, leg: Leg) -> bool:
     """Returns whether the leg is complete, or a parity array can start only with further legs."""
-    is_complete = leg.state in (_IN_SYNC, _JOINING)
-    return is_complete or (segment.parity is not None and not is_readable(context, segment))
+    if (is_complete := leg.state in (_IN_SYNC, _JOINING)) or segment.parity is None:
+        return is_complete
+    # Heads get new states at a host's first report, not when it connects.
+    reported = (each for each in segment.in_sync() if extent_status(context, each))
+    return spare_legs(segment, sum(reachable(context, each) for each in reported)) < 0
 
 
 def _endpoints(
