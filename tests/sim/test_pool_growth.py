@@ -21,6 +21,7 @@ from tests.sim.fixtures.snapshots import GRAINS, HEAD, busy, make, take
 from tests.sim.fixtures.volumes import at_the_end
 from tests.sim.shapes import converged, simulate, simulated
 from tests.tiers import long_except
+from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout
@@ -201,6 +202,18 @@ async def test_restart_of_a_full_host_does_not_degrade_a_full_pool(cluster: SimC
     cluster.world.kill_daemon("s1")
     await asyncio.sleep(20)
     assert {len(each.legs) for each in cluster.state_of("v").segments} == {2}
+
+
+@simulated(spacious)
+async def test_full_pool_does_not_await_a_dead_host_after_a_managers_start(
+    cluster: SimCluster,
+) -> None:
+    await attach_thin(cluster, 3)
+    cluster.world.power_cut("s1")
+    cluster.world.kill_daemon("h1", down_s=1)
+    async with asyncio.timeout(FIRST_CONTACT_S - 5):
+        assert all(await asyncio.gather(*(cluster.checker.write(HEAD, "v", n) for n in range(60))))
+    assert len(cluster.state_of("v").segments[-1].legs) == 2
 
 
 @simulated(spacious)

@@ -29,7 +29,14 @@ from vastskyd.manager.state.space.pool_growth import (
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.pools import GroupMember, Pool, PoolStep, Snapshot, StepKind
+from vastskyd.model.cluster.pools import (
+    GroupMember,
+    Pool,
+    PoolCondition,
+    PoolStep,
+    Snapshot,
+    StepKind,
+)
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
@@ -169,7 +176,7 @@ def _extend(context: PlanningContext, volume: Volume, report: PoolReport) -> Non
         f" and {format_size(space.metadata_bytes)} of metadata space"
     )
     if not extension.is_complete(volume):
-        if restarting_hosts(context, volume):
+        if any(_is_awaited(context, node, report) for node in restarting_hosts(context, volume)):
             return
         absent = absent_nodes(context)
         legs = f"{extension.copies} of {volume.copies} copies"
@@ -179,6 +186,12 @@ def _extend(context: PlanningContext, volume: Volume, report: PoolReport) -> Non
         message += f" while {describe_absences(context, absent)}" if absent else ""
     context.records.put(with_extension(context, volume, extension))
     context.event(Severity.INFO, "pool-grown", volume.id, message)
+
+
+def _is_awaited(context: PlanningContext, node: NodeId, report: PoolReport) -> bool:
+    """Writes to a full pool cannot wait as long as a host may take to find a new manager."""
+    away_s = context.monotonic_s - context.node_status[node].since_s
+    return report.condition is not PoolCondition.FULL or away_s < context.policy.failover_delay_s
 
 
 def with_extension(context: PlanningContext, volume: Volume, extension: Extension) -> Volume:
