@@ -209,11 +209,14 @@ class Compact(Operation):
 
 class Clone(Operation):
     needs_hosts = needs_space = is_exclusive = True
+    labels: tuple[str, ...] = ()
 
     async def start(self) -> Job:
         self._name = f"c{self.scenario.rng.randrange(10**6)}"
         self._size_bytes = self.cluster.state_of(self.scenario.name).usable_bytes
-        request = requests.CloneVolume(volume=self.scenario.name, name=self._name)
+        request = requests.CloneVolume(
+            volume=self.scenario.name, name=self._name, labels=self.labels
+        )
         return await self.cluster.start_job(request)
 
     async def completed(self, job: Job | None) -> None:
@@ -298,8 +301,10 @@ class Protect(Operation):
 
 
 class CloneWithPolicy(Clone):
+    labels = ("tier=gold",)  # the states delete their own volumes
+
     async def prepare(self) -> None:
-        policy = VolumePolicy(name="all", standby=(ANY_HEAD,), protected=True)
+        policy = VolumePolicy(name="all", standby=(ANY_HEAD,), protected=True, labels=self.labels)
         await self.cluster.ask(requests.CreatePolicy(policy=policy))
 
     async def completed(self, job: Job | None) -> None:

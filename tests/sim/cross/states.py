@@ -365,6 +365,7 @@ class ChangingTransport(_Running):
 
 class ChangingManagers(_Running):
     operation = operations.ChangeManagers
+    failures = "a later request replaced this one"  # replacing a host moves its manager role
 
     def reason(self, operation: Operation) -> str:
         return "unreachable|not online"  # hosts and the manager restart
