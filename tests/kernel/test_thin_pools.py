@@ -147,7 +147,9 @@ async def test_late_status_is_kept_for_the_next_caller() -> None:
     with pytest.raises(LateError):
         await pools.pool_status(NAME, 0.01)
     answers.put_nowait(status)
-    assert [await pools.pool_status(NAME, 0.01) for _ in range(3)] == [status] * 3
+    assert await pools.pool_status(NAME, 0.01) == status
+    outdated = PoolStatus("", frozenset(), PoolCondition.WRITABLE, 2, outdated=True)
+    assert [await pools.pool_status(NAME, 0.01) for _ in range(2)] == [outdated] * 2
     answers.put_nowait(status)
     await pools.pool_status(NAME)
 

@@ -116,6 +116,10 @@ def test_cell(cell: Cell) -> None:
     run(cell)
 
 
+def test_head_repeats_a_late_query_of_a_pool_that_has_filled_up() -> None:
+    run(Cell("two-hosts-mirror", "cloning", "snapshot"), seed=61)
+
+
 def test_the_sample_has_every_setup_state_and_operation() -> None:
     assert set(SAMPLE) <= set(map(str, cells()))
     found = [set(names) for names in zip(*(name.split("/") for name in SAMPLE), strict=True)]

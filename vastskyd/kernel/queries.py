@@ -14,9 +14,9 @@ class Queries:
 
     async def run(
         self, key: Hashable, query: Callable[[], Coroutine[Any, Any, None]], wait_s: float
-    ) -> None:
+    ) -> bool:
         """Starts the query, unless one with this key is running. Waits for it until `wait_s` after
-        its start, and raises its error if it has failed by then."""
+        its start, and raises its error if it has failed by then. Returns whether it has ended."""
         loop = asyncio.get_running_loop()
         if key not in self._running:
             self._running[key] = loop.create_task(query()), loop.time() + wait_s
@@ -25,6 +25,7 @@ class Queries:
         await asyncio.wait((task,), timeout=max(0.0, deadline_s - loop.time()))
         if task.done():
             task.result()
+        return task.done()
 
     def _end(self, key: Hashable, task: asyncio.Task[None]) -> None:
         del self._running[key]

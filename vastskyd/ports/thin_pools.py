@@ -35,7 +35,7 @@ class PoolStatus(msgspec.Struct, frozen=True):
     hold its metadata and data. `step` is the number of the last completed step. `snapshot_times`
     has the wall clock times of the latest snapshots of the volume that this daemon has created.
     `recent_bytes` is as in PoolReport, and is added by the head. `unknown`: the kernel has not
-    answered yet, so only `device` and `below` are valid."""
+    answered yet, so only `device` and `below` are valid. `outdated`: it is the previous answer."""
 
     device: str
     below: frozenset[str]
@@ -49,6 +49,7 @@ class PoolStatus(msgspec.Struct, frozen=True):
     recent_bytes: int = 0
     block_bytes: int = POOL_BLOCK_BYTES
     unknown: bool = False
+    outdated: bool = False
 
 
 class PoolUsage(msgspec.Struct, frozen=True):

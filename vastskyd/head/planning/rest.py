@@ -34,7 +34,8 @@ def not_at_rest(
             yield volume
     for volume, pool in observed.pools.items():
         is_writable = pool.status.condition is PoolCondition.WRITABLE
-        if pool.status.recent_bytes or pool.status.unknown or not is_writable:
+        is_late = pool.status.unknown or pool.status.outdated
+        if pool.status.recent_bytes or is_late or not is_writable:
             yield volume
     # Only the NBD driver reports a dead connection.
     yield from (path.name.extent for path in observed.paths if path.transport is not Transport.NBD)

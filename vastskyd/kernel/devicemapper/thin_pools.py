@@ -112,11 +112,12 @@ class LinuxThinPools:
         self._last.pop(name, None)
 
     async def pool_status(self, name: PoolName, wait_s: float = STATUS_WAIT_S) -> PoolStatus:
+        is_current = False
         with contextlib.suppress(LateError):
-            await self._queries.run(name, partial(self._read_status, name), wait_s)
+            is_current = await self._queries.run(name, partial(self._read_status, name), wait_s)
         if name not in self._last:
             raise LateError(f"the thin metadata of {name.dm_name()} is locked")
-        return self._last[name]
+        return msgspec.structs.replace(self._last[name], outdated=not is_current)
 
     async def _read_status(self, name: PoolName) -> None:
         try:

@@ -9,6 +9,8 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
 from vastskyd.kernel.devicemapper.pool_tables import low_water_bytes
 from vastskyd.kernel.queries import Queries
 from vastskyd.model.api.changed_ranges import RangeCollector
@@ -146,10 +148,10 @@ class FakeThinPools(FakeDm):
 
     async def pool_status(self, name: PoolName, wait_s: float = STATUS_WAIT_S) -> PoolStatus:
         async with self._door.step("pools.pool_status"):
-            await self._queries.run(name, partial(self._read_status, name), wait_s)
+            is_current = await self._queries.run(name, partial(self._read_status, name), wait_s)
             if name not in self._last:
                 raise LateError(f"the thin metadata of {name.dm_name()} is locked")
-            return self._last[name]
+            return replace(self._last[name], outdated=not is_current)
 
     async def _read_status(self, name: PoolName) -> None:
         await self._pool(name).unlocked()
