@@ -760,6 +760,9 @@ class ReplaceHead(Operation):
         scenario.world.power_cut(old)
         cluster.heads = tuple("new" if each == old else each for each in cluster.heads)
         self.expected.managers = tuple("new" if m == old else m for m in self.expected.managers)
+        if scenario.setup.shared:  # the new head gets no device while another host uses the volume
+            head = NodeId(cluster.attached_on(scenario.name))
+            await cluster.do(requests.AttachVolume(volume=scenario.name, head=head, also=True))
         scenario.resume_writing()
 
 

@@ -72,7 +72,7 @@ class WithStore(State):
     def reason(self, operation: Operation) -> str:
         if isinstance(operation, operations.CreateStore):
             return "not enough space"
-        is_emptying = isinstance(operation, operations.EmptyHead)
+        is_emptying = isinstance(operation, operations.EmptyHead | operations.ReplaceHead)
         return "no other host" if is_emptying else ""  # the index has a copy on each of three hosts
 
     async def begin(self) -> None:
@@ -357,6 +357,10 @@ class Widening(_Running):
 
 class Moving(_Running):
     operation = operations.Move
+
+    def reason(self, operation: Operation) -> str:
+        is_group = isinstance(operation, operations.SnapshotGroup)
+        return "being attached or detached" if is_group else super().reason(operation)
 
 
 class ChangingTransport(_Running):
