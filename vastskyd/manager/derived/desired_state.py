@@ -14,10 +14,9 @@ from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.leg_status import (
-    extent_status,
     has_rebooted,
     may_have_suspects,
-    reachable,
+    reachable_spare_legs,
 )
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, pool_segments, previous_versions
@@ -66,7 +65,6 @@ from vastskyd.model.state.desired_state import (
     SnapshotSpec,
     VolumeSpec,
 )
-from vastskyd.model.state.quorum import spare_legs
 from vastskyd.model.state.reported_state import CandidateStatus, ExtentCondition, ExtentStatus
 from vastskyd.model.units import SECTOR_BYTES, align_up
 
@@ -512,8 +510,7 @@ def _is_needed(context: PlanningContext, segment: Segment, leg: Leg) -> bool:
     if (is_complete := leg.state in (_IN_SYNC, _JOINING)) or segment.parity is None:
         return is_complete
     # Heads get new states at a host's first report, not when it connects.
-    reported = (each for each in segment.in_sync() if extent_status(context, each))
-    return spare_legs(segment, sum(reachable(context, each) for each in reported)) < 0
+    return reachable_spare_legs(context, segment, reported_only=True) < 0
 
 
 def _endpoints(

@@ -85,9 +85,12 @@ def needs_migration(context: PlanningContext, extent: ExtentId) -> bool:
     return disk is not None and context.is_evacuating(disk)
 
 
-def reachable_spare_legs(context: PlanningContext, segment: Segment) -> int:
+def reachable_spare_legs(
+    context: PlanningContext, segment: Segment, *, reported_only: bool = False
+) -> int:
     """Returns how many more reachable in-sync legs the segment has than its data needs."""
-    return spare_legs(segment, sum(reachable(context, extent) for extent in segment.in_sync()))
+    legs = (leg for leg in segment.in_sync() if not reported_only or extent_status(context, leg))
+    return spare_legs(segment, sum(reachable(context, leg) for leg in legs))
 
 
 def is_readable(context: PlanningContext, segment: Segment) -> bool:
