@@ -9,7 +9,9 @@ time without a head, a quorum or a needed manager.
 
 import argparse
 import contextlib
+import itertools
 import random
+import shutil
 import signal
 import sys
 import threading
@@ -33,7 +35,9 @@ from vastskyd.model.api import views
 LOGS = Path("build/chaos")
 DISK_MIB = 384
 COMMAND_LIMIT_S = 120
-WATCH_PAUSE_S = 10.0
+# Each command takes 3 s of the emulated CPU that the manager and three volumes depend on.
+WATCH_PAUSE_S = 20.0
+WATCHED = ("status", "volume list --json", "disk list")
 VIEW_PAUSE_S = 3.0
 DIAGNOSTICS = (
     "systemctl status --no-pager vastskyd dbus; journalctl -q --no-pager -u vastskyd -n 60;"
@@ -41,6 +45,7 @@ DIAGNOSTICS = (
     " ps -eLo lwp=,stat= | awk '$2 ~ /^D/ { print $1 }' | while read t;"
     ' do echo "== $t"; cat /proc/$t/comm /proc/$t/stack; done'
 )
+JOURNAL = "journalctl -q --no-pager -o short-monotonic -u vastskyd; cat /proc/uptime"
 FAULT_S = (2.0, 20.0)
 CALM_S = (0.5, 8.0)
 OVERLAP_MAX = 3
@@ -80,6 +85,8 @@ class Soak:
         self._stop_watching.set()
         for watcher in watchers:
             watcher.join(COMMAND_LIMIT_S)
+        for host in self._cluster.all:
+            self._save_journal(host)
         self._finish(free)
         require(not self._unanswered, f"commands timed out: {self._unanswered}")
         self._check_long_writes()
@@ -103,16 +110,14 @@ class Soak:
     def _watch(self) -> None:
         """Checks that commands end within a limit, whatever has failed."""
         guest = self._cluster[MANAGER]
+        commands = itertools.cycle(WATCHED)
         while not self._stop_watching.wait(WATCH_PAUSE_S):
-            for words in ("status", "volume list --json", "disk list"):
-                try:
-                    if guest.run(f"vastskyctl {words}", COMMAND_LIMIT_S, check=False).timed_out:
-                        self._unanswered.append(words)
-                        # At once, because a power cut would lose the journal.
-                        state = guest.run(DIAGNOSTICS, 60, check=False).stdout
-                        self._log(f"'vastskyctl {words}' timed out:\n{state}")
-                except LabError:
-                    continue  # the host has no power
+            words = next(commands)
+            with contextlib.suppress(LabError):  # the host has no power
+                if guest.run(f"vastskyctl {words}", COMMAND_LIMIT_S, check=False).timed_out:
+                    self._unanswered.append(words)
+                    state = guest.run(DIAGNOSTICS, 60, check=False).stdout
+                    self._log(f"'vastskyctl {words}' timed out:\n{state}")
 
     def _round(self) -> None:
         """Injects and heals one or two faults, of which at most one takes legs away."""
@@ -147,7 +152,15 @@ class Soak:
         for _, fault in active.values():
             self._heal(fault)
 
+    def _save_journal(self, host: str) -> None:
+        """Appends to the host's file, because its journal does not survive a boot."""
+        text = self._cluster[host].run(JOURNAL, 60).stdout
+        with (LOGS / f"{host}.log").open("a") as file:
+            file.write(f"{text}== saved at {time.monotonic() - self._started_s:.1f} s\n")
+
     def _begin(self, fault: Fault) -> None:
+        if fault.reboots:
+            self._save_journal(fault.host)
         self._log(str(fault))
         self.counts[fault.kind] += 1
         self._periods[fault.host] = Period(fault.host, fault.is_one_network, time.monotonic())
@@ -196,7 +209,8 @@ def main() -> int:
     options = parser.parse_args()
     print(f"seed {options.seed}", flush=True)
     signal.signal(signal.SIGTERM, terminate)
-    LOGS.mkdir(parents=True, exist_ok=True)
+    shutil.rmtree(LOGS, ignore_errors=True)
+    LOGS.mkdir(parents=True)
     with Lab(f"chaos-{options.seed}") as lab:
         try:
             encryption = options.encryption

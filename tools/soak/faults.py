@@ -20,6 +20,7 @@ class Fault:
     heal: Callable[[], object] = lambda: None
     detail: str = ""
     is_one_network: bool = False
+    reboots: bool = False
 
     def __str__(self) -> str:
         return f"{self.host}: {self.kind} {self.detail}".rstrip()
@@ -52,13 +53,13 @@ class Faults:
 
     def _power_cut(self, host: str) -> Fault:
         power_on = partial(self.cluster.power_on, host)
-        return Fault(host, "power cut", partial(self.cut_power, host), power_on)
+        return Fault(host, "power cut", partial(self.cut_power, host), power_on, reboots=True)
 
     def _hang(self, host: str) -> Fault:
         return Fault(host, "hang", self.cluster[host].pause, self.cluster[host].resume)
 
     def _reboot(self, host: str) -> Fault:
-        return Fault(host, "reboot", partial(self.cluster.reboot, host))
+        return Fault(host, "reboot", partial(self.cluster.reboot, host), reboots=True)
 
     def _kill_daemon(self, host: str) -> Fault:
         return Fault(host, "vastskyd killed", partial(self.cluster.kill_daemon, host))

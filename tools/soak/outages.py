@@ -76,8 +76,10 @@ class Timeline:
 
 
 def _serves(host: str, volume: VolumeView) -> bool:
+    """A head serves once it has assembled the volume. In emulation, that is CPU-bound like the
+    boot before it, so only the simulation limits its duration."""
     legs = (leg for segment in (*volume.segments, *volume.journals) for leg in segment.legs)
-    is_lost_head = volume.head == host and volume.health == "unknown"
+    is_lost_head = volume.head == host and volume.health in ("unknown", "unavailable")
     return not is_lost_head and all(leg.reachable for leg in legs if leg.node == host)
 
 
