@@ -4,6 +4,7 @@ import asyncio
 import doctest
 from collections.abc import Sequence
 
+import msgspec
 import pytest
 
 from tests.sim.cluster import SimCluster
@@ -84,3 +85,11 @@ def test_fault_lasts_until_its_host_serves_again(views: dict[str, VolumeView]) -
     for asked_s, view in ((9, "whole"), (20, "degraded"), (30, "whole"), (40, "whole")):
         timeline.add_views(asked_s, asked_s + 2, [views[view]])
     assert period.ended_s == 32
+
+
+def test_rebooted_head_is_missing_until_it_has_the_volume(views: dict[str, VolumeView]) -> None:
+    period = Period(HEAD, False, began_s=0, healed_s=10)
+    timeline = Timeline([period])
+    for at_s, health in ((20, "unknown"), (30, "unavailable"), (40, "stalled"), (50, "redundant")):
+        timeline.add_views(at_s, at_s, [msgspec.structs.replace(views["whole"], health=health)])
+    assert period.ended_s == 40

@@ -88,7 +88,8 @@ def needs_migration(context: PlanningContext, extent: ExtentId) -> bool:
 def reachable_spare_legs(
     context: PlanningContext, segment: Segment, *, reported_only: bool = False
 ) -> int:
-    """Returns how many more reachable in-sync legs the segment has than its data needs."""
+    """Returns how many more reachable in-sync legs the segment has than its data needs.
+    `reported_only` leaves out the legs that their hosts have not reported."""
     legs = (leg for leg in segment.in_sync() if not reported_only or extent_status(context, leg))
     return spare_legs(segment, sum(reachable(context, leg) for leg in legs))
 
