@@ -13,7 +13,7 @@ from vastskyd.model.units import MIB
 
 @pytest.mark.parametrize("shared", [False, True])
 @simulated(lambda: SimCluster(1, APART))
-async def test_a_leg_without_a_path_is_suspended_unless_its_volume_is_shared(cluster, shared):
+async def test_a_leg_without_a_path_is_suspended(cluster, shared):
     await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=shared))
     await cluster.attach("v", "h2")
     stores = hosts_of(cluster, cluster.state_of("v").segments[0])
@@ -23,7 +23,7 @@ async def test_a_leg_without_a_path_is_suspended_unless_its_volume_is_shared(clu
     await asyncio.sleep(20)
     blocks = cluster.world.hosts["h2"].kernel.blocks.values()
     assert not write.done()
-    assert any(getattr(block, "suspended", False) for block in blocks) != shared
+    assert any(getattr(block, "suspended", False) for block in blocks)
     for store in stores:
         cluster.power_on(store)
     assert await asyncio.wait_for(write, 120)

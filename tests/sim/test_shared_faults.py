@@ -28,7 +28,7 @@ from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout, Role
-from vastskyd.model.device_names import is_abandoned
+from vastskyd.model.device_names import LegName, is_abandoned
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind
@@ -464,6 +464,35 @@ async def test_errors_of_the_volume_reach_its_programs(rig: Rig, host: str) -> N
     write = asyncio.ensure_future(rig.world.hosts[host].write("v", 0, 1))
     await cluster.until("the write ends", 120, write.done)
     assert isinstance(write.exception(), IoError)
+
+
+@pytest.mark.parametrize("kind", ["linear", "raid1"])
+@simulated()
+async def test_read_ahead_that_a_suspended_leg_fails_is_not_an_error(rig: Rig, kind: str) -> None:
+    """The fake has no read-ahead, so the test fails the link's path as the kernel would."""
+    await rig.start("h1", "h2", **KINDS[kind])
+    kernel = rig.world.hosts["h1"].kernel
+    (link,) = device_of(rig.cluster, "h1").below()
+    legs = [each for each in kernel.blocks.values() if LegName.parse(getattr(each, "uuid", ""))]
+    failures = []
+
+    async def read_ahead() -> None:
+        while True:
+            if any(leg.suspended for leg in legs) and not link.table.failed:
+                link.table.failed[link.table.paths[0].name] = None
+                failures.append(rig.world.now_s())
+                kernel.notify()
+            await asyncio.sleep(0.01)
+
+    reading = asyncio.create_task(read_ahead())
+    for _ in range(2):
+        rig.world.partition("s1", "s2", "s3")
+        await asyncio.sleep(10)
+        rig.world.heal()
+        await rig.all_proceed()
+    reading.cancel()
+    assert len(failures) >= 2
+    await rig.finish()
 
 
 # --- the database is lost ----------------------------------------------------------------------

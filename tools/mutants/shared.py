@@ -99,6 +99,13 @@ MUTANTS = (
         f"{_FAULTS}errors_of_the_volume_reach_its_programs",
     ),
     _shared(
+        "read-ahead-is-an-error",
+        "programs on the head get I/O errors while a leg is suspended",
+        "vastskyd/head/uses.py",
+        ("is_paused=observed.may_fail_read_ahead(spec.volume)", "is_paused=False"),
+        f"{_FAULTS}read_ahead_that_a_suspended_leg_fails_is_not_an_error",
+    ),
+    _shared(
         "old-server-survives",
         "a write that is sent again can be overtaken by its first attempt",
         "vastskyd/transports/nbd/use_servers.py",

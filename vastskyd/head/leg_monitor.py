@@ -280,12 +280,14 @@ class LegMonitor:
         self, observed: ObservedDevices, desired: HeadDesiredState, now_s: float
     ) -> Iterator[LegName]:
         """Returns the legs whose queued I/O dm-multipath resubmits in a busy loop. Call it after
-        `look`. Shared volumes are left out: a link takes failed read-ahead for a failed path."""
+        `look`. A shared volume's leg must also be disconnected, so that its link can tell the
+        disk's errors from failed read-ahead."""
         unshared = {spec.id for spec in desired.volumes if not spec.shared}
         for extent, leg in observed.legs.items():
             watched = self._watched[extent, leg.name.epoch]
             spins = leg.queues_io and not leg.suspended and leg.failed.issuperset(leg.paths)
-            if spins and leg.name.volume in unshared and now_s >= watched.suspend_at_s:
+            is_safe = leg.name.volume in unshared or observed.is_disconnected(leg)
+            if spins and is_safe and now_s >= watched.suspend_at_s:
                 watched.suspend_at_s = now_s + _SUSPEND_AGAIN_S
                 yield leg.name
 

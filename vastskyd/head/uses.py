@@ -11,7 +11,12 @@ import msgspec
 from vastskyd.head.connections import retry_pause_s
 from vastskyd.head.planning.actions import DeviceAction, Disconnect, UnmapVolume
 from vastskyd.head.planning.encryption import MapCrypt
-from vastskyd.head.planning.observed import ObservedDevices, ObservedUse, ObservedVolume
+from vastskyd.head.planning.observed import (
+    ObservedDevices,
+    ObservedLink,
+    ObservedUse,
+    ObservedVolume,
+)
 from vastskyd.head.planning.use_actions import CreateUse, PassErrors, RetryLink, SetUpLink
 from vastskyd.head.planning.uses import (
     Connection,
@@ -45,7 +50,11 @@ _NO_TIMEOUT = 0
 
 @dataclass
 class _Work:
-    """A use's running tasks and recent history. `epoch` is the one that `connecting` is for."""
+    """A use's running tasks and recent history. `epoch` is the one that `connecting` is for.
+
+    `is_paused`: a leg below the link may be suspended. That fails read-ahead, and with it the
+    link's path. Such a failure `is_excused`: it is no error of the volume.
+    """
 
     acting: asyncio.Task[None] | None = None
     actions: tuple[DeviceAction, ...] = ()
@@ -53,12 +62,20 @@ class _Work:
     epoch: int = 0
     failures: int = 0
     retried_s: float = -math.inf
+    is_paused: bool = False
+    is_excused: bool = False
     cut: set[Connection] = field(default_factory=set)
     users: tuple[str, ...] = ()
     problem: VastskyError | None = None
 
     def tasks(self) -> list[asyncio.Task[None]]:
         return [task for task in (self.acting, self.connecting) if task is not None]
+
+    def note_pause(self, link: ObservedLink | None, *, is_paused: bool) -> None:
+        """The path may also have failed between the last observation and the end of the pause."""
+        if link is not None and link.failed and (is_paused or self.is_paused):
+            self.is_excused, self.retried_s = True, -math.inf
+        self.is_paused = is_paused
 
 
 class Uses:
@@ -125,9 +142,11 @@ class Uses:
         for name, spec in wanted.items():
             if spec.volume not in waiting:  # else an earlier use still has the device's name
                 seen = observed.uses.get(name) or ObservedUse(name)
+                work = self._work.setdefault(name, _Work())
+                work.note_pause(seen.link, is_paused=observed.may_fail_read_ahead(spec.volume))
                 status = self._follow(spec, seen, bases.get(spec.volume))
                 self.statuses[spec.volume] = status
-                if status.condition is not UseCondition.ACTIVE or self._work[name].tasks():
+                if status.condition is not UseCondition.ACTIVE or work.tasks():
                     waiting.add(spec.volume)
         return waiting
 
@@ -143,7 +162,7 @@ class Uses:
             del self._work[seen.name]
 
     def _follow(self, spec: UseSpec, seen: ObservedUse, base: ObservedVolume | None) -> UseStatus:
-        work, now_s = self._work.setdefault(seen.name, _Work()), self._clock.monotonic_s()
+        work, now_s = self._work[seen.name], self._clock.monotonic_s()
         if spec.head == self._node:
             spec = msgspec.structs.replace(spec, addresses=())
         if spec.attached:
@@ -152,7 +171,10 @@ class Uses:
             work.retried_s = -math.inf
         work.cut &= {(path.device, path.name) for path in seen.paths}
         has_retried = now_s - work.retried_s < _RETRY_MEMORY_S
-        plan = plan_use(spec, seen, base, work.cut, has_retried=has_retried, users=work.users)
+        plan = plan_use(
+            spec, seen, base, work.cut,
+            has_retried=has_retried, is_paused=base is not None and work.is_paused, users=work.users,
+        )  # fmt: skip
         status = _explained(plan, work)
         self._begin(work, seen, plan.actions)
         self._connect(work, spec, plan.reconnect)
@@ -184,10 +206,10 @@ class Uses:
         await action.run(self._kernel)
         if isinstance(action, Disconnect):
             work.cut |= {(p.device, p.name) for p in seen.paths if p.device == action.device}
-        elif isinstance(action, RetryLink):
+        elif isinstance(action, RetryLink) and not work.is_excused:
             work.retried_s = self._clock.monotonic_s()
-        elif isinstance(action, SetUpLink | PassErrors):
-            work.retried_s = -math.inf
+        elif isinstance(action, RetryLink | SetUpLink | PassErrors):
+            work.is_excused, work.retried_s = False, -math.inf
         return True
 
     async def _unmap(self, work: _Work, action: UnmapVolume) -> bool:

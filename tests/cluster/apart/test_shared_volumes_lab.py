@@ -1,6 +1,7 @@
 """Two hosts write to one shared volume, over TLS, while its head changes."""
 
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
@@ -79,6 +80,32 @@ def test_remote_write_survives_the_head_without_a_flush(cluster: Cluster) -> Non
     cluster[OTHER].run(f"dd if=/run/both of={DEVICE} bs=1M oflag=direct", 120)
     cluster[HEAD].kill()
     cluster[OTHER].run(f"dd if={DEVICE} bs=1M count=4 iflag=direct | cmp - /run/both", 360)
+
+
+def test_read_ahead_on_the_head_waits_for_a_suspended_leg(cluster: Cluster) -> None:
+    """A suspended leg fails read-ahead, which fails the path of the head's own link."""
+    head = cluster[HEAD]
+
+    def succeeds(command: str) -> bool:
+        return head.run(command, check=False).exit == 0
+
+    cluster.ctl("volume create both 32M --shared --copies 1", 90)
+    cluster.ctl(f"volume attach both {HEAD}", 120)
+    (store,) = cluster.stores_of("both")
+    (writer,) = start_writers(cluster, HEAD)
+    for offset_mib in (8, 16):
+        proceed(writer)
+        cluster[store].pause()
+        is_suspended = partial(succeeds, "dmsetup info -c | grep 'leg.* L-s'")
+        eventually("the leg is suspended", is_suspended, 90)
+        reader = head.begin(f"dd if={DEVICE} of=/dev/null bs=1M skip={offset_mib} count=4", 600)
+        has_failed = partial(succeeds, "dmsetup status --target multipath | grep 'link.* F '")
+        eventually("the link's path has failed", has_failed, 60)
+        cluster[store].resume()
+        reader.result(300)
+    proceed(writer)
+    writer.end()
+    writer.verify()
 
 
 def test_mounted_volume_is_grown_snapshotted_and_maintained(cluster: Cluster) -> None:

@@ -255,6 +255,15 @@ class ObservedDevices:
         """Returns whether the leg has a live path that device-mapper uses."""
         return not self._alive.isdisjoint(set(leg.paths) - leg.failed)
 
+    def is_disconnected(self, leg: ObservedLeg) -> bool:
+        return self._alive.isdisjoint(leg.paths)
+
+    def may_fail_read_ahead(self, volume: VolumeId) -> bool:
+        """Returns whether a leg in use is suspended, or may be so before the next observation."""
+        legs = (leg for leg in self._legs_by_volume.get(volume, ()) if leg.queues_io)
+        idle = {kernel_name(x.device) for x in legs if x.suspended or self.is_disconnected(x)}
+        return bool(idle and idle & self.stands_on(volume))
+
     def is_local(self, leg: ObservedLeg) -> bool:
         return any(path.name.network < 0 for path in self.paths_of(leg))
 

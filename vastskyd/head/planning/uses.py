@@ -74,11 +74,12 @@ def plan_use(
     cut: Container[Connection],
     *,
     has_retried: bool = False,
+    is_paused: bool = False,
     users: tuple[str, ...] = (),
 ) -> UsePlan:
     """Plans the next actions. `base` is given on the head, and `cut` are the connections that were
-    disconnected. `has_retried`: the path has recently returned an error. `users` had the device
-    open when a detach was last tried."""
+    disconnected. `has_retried`: the path has recently returned an error. `is_paused`: the base
+    may fail read-ahead. `users` had the device open when a detach was last tried."""
     link, top = seen.link, seen.top
     is_broken = link is not None and not link.path
     if is_broken or (top is None and not spec.attached):
@@ -89,7 +90,7 @@ def plan_use(
     path = choose_path(spec, seen, base)
     actions = _disconnect(seen, cut, keep=path)
     if path is not None:
-        actions += _plan_link(spec, seen, path, has_retried=has_retried)
+        actions += _plan_link(spec, seen, path, has_retried=has_retried, is_paused=is_paused)
     elif link is not None and link.queues_io and not link.suspended and _has_dead_path(seen, link):
         actions.append(SuspendLink(seen.name.link()))
     works = link is not None and path is not None and link.works_through(path.device)
@@ -142,7 +143,7 @@ def _has_dead_path(seen: ObservedUse, link: ObservedLink) -> bool:
 
 
 def _plan_link(
-    spec: UseSpec, seen: ObservedUse, path: _Path, *, has_retried: bool
+    spec: UseSpec, seen: ObservedUse, path: _Path, *, has_retried: bool, is_paused: bool
 ) -> list[DeviceAction]:
     """Sets up or retries the link. A path that fails again although it is connected has returned an
     error of the volume itself, which programs have to see."""
@@ -154,7 +155,7 @@ def _plan_link(
         or not (link.uses(path.device) and link.queues_io and link.size_bytes == size_bytes)
     ):
         return [SetUpLink(name, path.device, size_bytes)]
-    if link.failed:
+    if link.failed and not is_paused:
         return [PassErrors(name) if has_retried else RetryLink(name)]
     return []
 
