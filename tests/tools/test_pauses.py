@@ -87,9 +87,10 @@ def test_fault_lasts_until_its_host_serves_again(views: dict[str, VolumeView]) -
     assert period.ended_s == 32
 
 
-def test_rebooted_head_is_missing_until_it_has_the_volume(views: dict[str, VolumeView]) -> None:
-    period = Period(HEAD, False, began_s=0, healed_s=10)
+@pytest.mark.parametrize(("reboots", "ended_s"), [(True, 40), (False, 30)])
+def test_only_a_rebooted_head_is_missing_until_it_has_the_volume(views, reboots, ended_s) -> None:
+    period = Period(HEAD, False, began_s=0, healed_s=10, reboots=reboots)
     timeline = Timeline([period])
     for at_s, health in ((20, "unknown"), (30, "unavailable"), (40, "stalled"), (50, "redundant")):
         timeline.add_views(at_s, at_s, [msgspec.structs.replace(views["whole"], health=health)])
-    assert period.ended_s == 40
+    assert period.ended_s == ended_s

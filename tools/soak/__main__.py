@@ -163,8 +163,9 @@ class Soak:
             self._save_journal(fault.host)
         self._log(str(fault))
         self.counts[fault.kind] += 1
-        self._periods[fault.host] = Period(fault.host, fault.is_one_network, time.monotonic())
-        self._timeline.periods.append(self._periods[fault.host])
+        period = Period(fault.host, fault.is_one_network, time.monotonic(), reboots=fault.reboots)
+        self._periods[fault.host] = period
+        self._timeline.periods.append(period)
         fault.begin()
 
     def _heal(self, fault: Fault) -> None:

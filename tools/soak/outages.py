@@ -22,6 +22,7 @@ class Period:
     began_s: float
     healed_s: float = math.inf
     ended_s: float = math.inf
+    reboots: bool = False
 
 
 @dataclass
@@ -35,7 +36,7 @@ class Timeline:
         self._times_s.append(answered_s)
         for period in self.periods:
             is_over = period.healed_s <= asked_s and period.ended_s == math.inf
-            if is_over and all(_serves(period.host, volume) for volume in volumes):
+            if is_over and all(_serves(period, volume) for volume in volumes):
                 period.ended_s = answered_s
 
     def outages(self, name: str, began_s: float, ended_s: float) -> Iterator[Outage]:
@@ -75,11 +76,12 @@ class Timeline:
         return down | (halved - {head} if head in halved else set())
 
 
-def _serves(host: str, volume: VolumeView) -> bool:
-    """A head serves once it has assembled the volume. In emulation, that is CPU-bound like the
+def _serves(period: Period, volume: VolumeView) -> bool:
+    """A rebooted head serves once it has assembled the volume. In emulation, that is as slow as the
     boot before it, so only the simulation limits its duration."""
+    host, lost = period.host, ("unknown", "unavailable") if period.reboots else ("unknown",)
     legs = (leg for segment in (*volume.segments, *volume.journals) for leg in segment.legs)
-    is_lost_head = volume.head == host and volume.health in ("unknown", "unavailable")
+    is_lost_head = volume.head == host and volume.health in lost
     return not is_lost_head and all(leg.reachable for leg in legs if leg.node == host)
 
 
