@@ -1,5 +1,6 @@
 """Questions over a connection of their own, beside the session or without one."""
 
+import asyncio
 from enum import StrEnum
 
 import msgspec
@@ -40,6 +41,41 @@ async def test_call_without_a_session_uses_the_responding_address(lab: Lab) -> N
     assert answer == (Done(), HOST)
     assert storage.seen == [(S2, ASKED)]
     assert head.changes == storage.changes == []
+
+
+async def test_only_simultaneous_calls_share_a_connection(lab: Lab) -> None:
+    head, storage = await lab.node(S2), await lab.node(S1)
+    released = asyncio.Event()
+
+    async def held(_: Record) -> Record:
+        await released.wait()
+        return Done()
+
+    def call() -> asyncio.Task:
+        return asyncio.create_task(head.hub.reach(S1, (HOST,), storage.hub.port, ASKED, BOUND_S))
+
+    storage.answer = held
+    calls = [call() for _ in range(4)]
+    await until(lambda: len(storage.seen) == 4)
+    assert len(storage.hub._calls) == 1
+    calls.append(call())
+    await until(lambda: len(storage.seen) == 5)
+    assert len(storage.hub._calls) == 2
+    calls.pop(0).cancel()
+    released.set()
+    assert await asyncio.gather(*calls) == [(Done(), HOST)] * 4
+    await until(lambda: not storage.hub._calls)
+
+
+async def test_call_outlives_the_one_that_began_to_dial(lab: Lab) -> None:
+    head, storage = await lab.node(S2), await lab.node(S1)
+    impatient, patient = await asyncio.gather(
+        *(head.hub.reach(S1, (HOST,), storage.hub.port, ASKED, each_s) for each_s in (0, BOUND_S)),
+        return_exceptions=True,
+    )
+    assert isinstance(impatient, UnreachableError)
+    assert patient == (Done(), HOST)
+    await until(lambda: not storage.hub._calls)
 
 
 async def test_errors_keep_their_meaning(lab: Lab) -> None:

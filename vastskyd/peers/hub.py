@@ -4,6 +4,7 @@ import asyncio
 import logging
 import secrets
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -27,6 +28,7 @@ from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.messages import Purpose
 from vastskyd.peers.rate_limited_log import RateLimitedLog
 from vastskyd.peers.session import Session, SessionContext
+from vastskyd.peers.shared_dials import SharedDials
 from vastskyd.peers.stream import FrameStream, open_stream
 from vastskyd.peers.tls import NodeTls
 from vastskyd.ports.peers import Handler
@@ -90,6 +92,7 @@ class PeerHub:
         self._changed: Changed | None = None
         self._sessions: dict[NodeId, Session] = {}
         self._calls: set[Session] = set()
+        self._dials = SharedDials(options.limits.call_stagger_s)
         self._ending: set[Session] = set()
         self._refusals: dict[NodeId, DeniedError] = {}
         self._duplicates: dict[NodeId, tuple[tuple[str, str], float]] = {}
@@ -200,22 +203,19 @@ class PeerHub:
     ) -> tuple[Record, str]:
         """Sends a request over a new connection, because an existing session may not have noticed a
         network failure."""
+        connect = partial(self._dial_call, node, addresses, port)
         try:
-            async with asyncio.timeout(timeout_s):
-                return await self._reach(node, addresses, port, request, timeout_s)
+            async with (
+                asyncio.timeout(timeout_s),
+                self._dials.session((node, addresses, port), connect) as session,
+            ):
+                return await session.call(request, timeout_s), session.peer.address
         except TimeoutError as error:
             raise UnreachableError(
                 f"node {node} did not answer within {round(timeout_s, 1):g} s"
             ) from error
 
-    async def _reach(
-        self,
-        node: NodeId,
-        addresses: tuple[str, ...],
-        port: int,
-        request: Record,
-        timeout_s: float,
-    ) -> tuple[Record, str]:
+    async def _dial_call(self, node: NodeId, addresses: tuple[str, ...], port: int) -> Session:
         stream = await self._open(node, addresses, port, self._limits.call_stagger_s)
         try:
             peer = await greet(stream, self._me, node, Purpose.CALL, self._limits)
@@ -226,10 +226,7 @@ class PeerHub:
             raise
         session = Session(stream, peer, self._context)
         session.start()
-        try:
-            return await session.call(request, timeout_s), peer.address
-        finally:
-            session.disconnect("answered")
+        return session
 
     async def _check_release(self, node: NodeId, addresses: tuple[str, ...], port: int) -> None:
         """Raises OlderReleaseError if the node does not support calls without a session."""
@@ -341,7 +338,7 @@ class PeerHub:
         return session
 
     def _serve_call(self, stream: FrameStream, peer: Peer) -> Session:
-        """Serves a connection made for a single request. It ends when the caller disconnects."""
+        """Serves a connection made for calls. It ends when the caller disconnects."""
         if len(self._calls) >= self._limits.calls:
             stream.abort()
             raise BusyError(f"{len(self._calls)} requests are being served already")

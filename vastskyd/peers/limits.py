@@ -37,7 +37,7 @@ class WireLimits(msgspec.Struct, frozen=True):
 
     # connections
     sessions: int = 1024
-    calls: int = 256  # connections that peers opened for a single request
+    calls: int = 256  # connections that peers opened for calls without a session
     unauthenticated: int = 64
     unauthenticated_per_address: int = 16
     anonymous: int = 16
@@ -47,7 +47,7 @@ class WireLimits(msgspec.Struct, frozen=True):
 
     # dialing
     stagger_s: float = 0.25  # between the addresses of one node
-    call_stagger_s: float = 1.0  # for a single request: the first address usually answers
+    call_stagger_s: float = 1.0  # for a call: the first address usually answers
     reconnect_first_s: float = 0.2
     reconnect_max_s: float = 5.0
 
