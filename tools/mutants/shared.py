@@ -102,7 +102,7 @@ MUTANTS = (
         "read-ahead-is-an-error",
         "programs on the head get I/O errors while a leg is suspended",
         "vastskyd/head/uses.py",
-        ("is_paused=observed.may_fail_read_ahead(spec.volume)", "is_paused=False"),
+        ("observed.may_fail_read_ahead(spec.volume)", "False"),
         f"{_FAULTS}read_ahead_that_a_suspended_leg_fails_is_not_an_error",
     ),
     _shared(

@@ -143,7 +143,8 @@ class Uses:
             if spec.volume not in waiting:  # else an earlier use still has the device's name
                 seen = observed.uses.get(name) or ObservedUse(name)
                 work = self._work.setdefault(name, _Work())
-                work.note_pause(seen.link, is_paused=observed.may_fail_read_ahead(spec.volume))
+                is_paused = spec.volume in bases and observed.may_fail_read_ahead(spec.volume)
+                work.note_pause(seen.link, is_paused=is_paused)
                 status = self._follow(spec, seen, bases.get(spec.volume))
                 self.statuses[spec.volume] = status
                 if status.condition is not UseCondition.ACTIVE or work.tasks():
@@ -173,7 +174,7 @@ class Uses:
         has_retried = now_s - work.retried_s < _RETRY_MEMORY_S
         plan = plan_use(
             spec, seen, base, work.cut,
-            has_retried=has_retried, is_paused=base is not None and work.is_paused, users=work.users,
+            has_retried=has_retried, is_paused=work.is_paused, users=work.users,
         )  # fmt: skip
         status = _explained(plan, work)
         self._begin(work, seen, plan.actions)
