@@ -6,13 +6,16 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
+from tests.sim import stores
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.pools import attach_idle, attach_thin, overwrite, spacious
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.snapshots import HEAD, OTHER, copied, make
 from tests.sim.fixtures.volumes import SMALL
 from tests.sim.shapes import simulated
+from tests.sim.shares import new_share
 from tests.tiers import long_except
+from vastskyd.head.planning.actions import UnmapCloneSource
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import CacheMode
@@ -130,6 +133,35 @@ async def test_deletion_just_after_the_last_clone_kills_no_server(
     if await cluster.find("w"):
         await cluster.delete("w")
     await cluster.nothing_left()
+
+
+SERVICES = {
+    "docs": (new_share(), requests.DeleteShare(volume="docs")),
+    "media-set-1": (stores.new_store(), requests.DeleteStore(store="media")),
+}
+
+
+@pytest.mark.parametrize(("volume", "delay_s"), [("docs", 3), ("media-set-1", 3), ("docs", 30)])
+@stores.simulated(hosts=2)
+async def test_deletion_of_a_service_waits_up_to_20_s_for_former_clones(
+    cluster: SimCluster, monkeypatch, volume: str, delay_s: int
+) -> None:
+    create, delete = SERVICES[volume]
+    await cluster.do(create)
+    for each in list(cluster.state().volumes.values()):
+        await cluster.detach(each.name)
+    job = await cluster.start_job(requests.CloneVolume(volume=volume, name="w"))
+    await _while_the_job_is_stored(cluster, job)
+    monkeypatch.setattr(FakeDm, "end_writers", end_writers := AsyncMock(return_value=()))
+    with monkeypatch.context() as patch:
+        patch.setattr(UnmapCloneSource, "run", lambda *_: asyncio.sleep(1))  # a slow head
+        job = await cluster.start_job(delete)
+        await asyncio.sleep(delay_s)
+        has_given_up = not await cluster.find(volume)
+    assert (await cluster.job(job)).state is JobState.DONE
+    await cluster.delete("w")
+    await cluster.nothing_left()
+    assert end_writers.called == has_given_up == (delay_s > 20)
 
 
 @pytest.mark.parametrize("near", long_except(["s1", "s2", "s3"], "s2"))

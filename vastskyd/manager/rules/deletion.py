@@ -3,10 +3,12 @@
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.jobs import JobKind, JobState, Trait, kinds_with
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState, Trait, kinds_with
 from vastskyd.model.cluster.pools import StepKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import BusyError, ConflictError, from_code
+
+_FORMER_CLONES_WAIT_S = 20.0
 
 
 def delete_detached(context: PlanningContext, volume: Volume) -> None:
@@ -28,6 +30,16 @@ def has_former_clones(context: PlanningContext, volume: Volume) -> bool:
         return False
     deletes_device = any(step.kind is StepKind.DELETE for step in pool.steps)
     return (bool(pool.clones) or deletes_device) and context.node_status[head].online
+
+
+def must_wait(context: PlanningContext, volume: Volume, job: Job) -> bool:
+    """Returns whether a job that deletes the volume waits for its head to release it."""
+    if context.running_jobs(JobKind.DETACH, subject=volume.id):
+        return True
+    return (
+        has_former_clones(context, volume)
+        and context.job_waited_s(job, "former clones") < _FORMER_CLONES_WAIT_S
+    )
 
 
 def is_needed(volume: Volume) -> bool:

@@ -16,7 +16,12 @@ from vastskyd.manager.features.objects.state import (
 )
 from vastskyd.manager.features.objects.status import current_report
 from vastskyd.manager.rules.attachment.attach import detach
-from vastskyd.manager.rules.deletion import check_deletable, check_detached, delete_detached
+from vastskyd.manager.rules.deletion import (
+    check_deletable,
+    check_detached,
+    delete_detached,
+    must_wait,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Severity, Volume
@@ -151,7 +156,7 @@ def _delete_store(context: PlanningContext, store: Store, job: Job) -> None:
 
 def _delete(context: PlanningContext, volumes: list[Volume], job: Job, again: str) -> bool:
     """Deletes all volumes once they are detached, or fails the job. Returns whether they are."""
-    if any(context.running_jobs(JobKind.DETACH, subject=each.id) for each in volumes):
+    if any(must_wait(context, each, job) for each in volumes):
         return False
     try:
         for volume in volumes:

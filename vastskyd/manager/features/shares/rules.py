@@ -3,7 +3,7 @@
 from vastskyd.manager.derived.job_progress import create_progress, of_volume, waiting_for_head
 from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.rules.attachment.services import attach_new_service
-from vastskyd.manager.rules.deletion import check_deletable, delete_detached
+from vastskyd.manager.rules.deletion import check_deletable, delete_detached, must_wait
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Phase, Progress
 from vastskyd.manager.state.services import is_stopped, service_report, service_state
@@ -70,7 +70,7 @@ def _follow_start(context: PlanningContext, job: Job) -> None:
 def _follow_deletion(context: PlanningContext, job: Job) -> None:
     """Deletes the volume of a removed share once it is detached, or raises the job's error."""
     volume = context.job_volume(job)
-    if volume.store is not None or context.running_jobs(JobKind.DETACH, subject=volume.id):
+    if volume.store is not None or must_wait(context, volume, job):
         return
     hint = (
         "the share is removed, but its volume remains; when it is not in use, run `vastskyctl"
