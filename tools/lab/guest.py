@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 
 from .disks import Disk, DiskBay
 from .emulator import Emulator, Machine, command_line
-from .host import SPAWNER, LabError, renice, say
+from .host import SPAWNER, LabError, say
 from .lines import Agent, ClosedError, Monitor, SilentError, connect_socket
 from .network import NETWORKS, Segments, address, mac, network_index
 from .progress import CLOCK, Deadline, poll
@@ -68,7 +68,6 @@ class Guest(DiskBay):
         self.segments = segments
         self._process: subprocess.Popen[bytes] | None = None
         self._frozen_before = 0
-        self._niceness = 0
         self._agent: Agent | None = None
         self._monitor: Monitor | None = None
         self._cut: set[str] = set()
@@ -112,19 +111,11 @@ class Guest(DiskBay):
         log = self.folder / "qemu.log"
         self._process = SPAWNER.start(argv, log, self._emulator.environment)
         CLOCK.watch(self._process.pid)
-        if self._niceness:
-            renice(self._process.pid, self._niceness)
         try:
             client = connect_socket(self.folder / "qmp.sock", lambda: self.is_running, 30)
             self._monitor = Monitor(f"{self.name}: QEMU", client)
         except LabError as error:
             raise LabError(f"{error}\n{self.last_words()}") from error
-
-    def set_niceness(self, niceness: int) -> None:
-        """Change the running guest's share of this machine's CPUs, also for later boots."""
-        assert self._process is not None
-        self._niceness = niceness
-        renice(self._process.pid, niceness)
 
     def _agent_socket(self, deadline: Deadline) -> socket.socket:
         return connect_socket(self.folder / "agent.sock", lambda: self.is_running, 10)

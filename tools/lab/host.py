@@ -262,14 +262,3 @@ class Spawner:
 
 
 SPAWNER = Spawner()
-
-
-def renice(pid: int, niceness: int) -> None:
-    """Set the niceness of a process that has its own session. With autogrouping, only that of the
-    session counts against other sessions: see sched(7)."""
-    process = Path(f"/proc/{pid}")
-    if (process / "autogroup").exists():
-        (process / "autogroup").write_text(str(niceness))
-    for thread in (process / "task").iterdir():
-        with contextlib.suppress(ProcessLookupError):
-            os.setpriority(os.PRIO_PROCESS, int(thread.name), niceness)

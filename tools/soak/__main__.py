@@ -29,7 +29,7 @@ from tools.lab.host import LabError
 from tools.lab.lab import Lab
 from tools.soak.faults import Fault, Faults
 from tools.soak.outages import Period, Timeline
-from tools.soak.volumes import KINDS, LIMIT_S, OTHER_HEAD, Volumes
+from tools.soak.volumes import KINDS, LIMIT_S, Volumes
 from vastskyd.model.api import views
 
 LOGS = Path("build/chaos")
@@ -39,9 +39,6 @@ COMMAND_LIMIT_S = 120
 WATCH_PAUSE_S = 20.0
 WATCHED = ("status", "volume list --json", "disk list")
 VIEW_PAUSE_S = 3.0
-# The heads make the decisions that writes wait for. With equal shares of two cores, a storage host
-# that boots or restarts its servers leaves each of them 0.4 cores to be emulated on.
-NICENESS = {MANAGER: -5, OTHER_HEAD: -3}
 DIAGNOSTICS = (
     "systemctl status --no-pager vastskyd dbus; journalctl -q --no-pager -u vastskyd -n 60;"
     " ps -eLo pid,lwp,ppid,stat,wchan:30,etime,args; uptime;"
@@ -220,8 +217,6 @@ def main() -> int:
             encryption = options.encryption
             cluster = make_cluster(lab, options.deb, encryption=encryption, disk_mib=DISK_MIB)
             cluster.cache_on_fast_disks()
-            for host, niceness in NICENESS.items():
-                cluster[host].set_niceness(niceness)
             soak = Soak(cluster, options.seed)
             soak.run(options.seconds, rude=options.rude)
         except Exception:  # noqa: BLE001 - any failure needs the journals
