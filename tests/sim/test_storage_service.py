@@ -243,10 +243,16 @@ def test_server_whose_second_start_timed_out_is_configured_later(monkeypatch) ->
             await store.ports.exports.ensure_server(msgspec.structs.replace(server, port=0))
             raise UnreachableError("the unit runs, but does not listen yet")
 
+        async def add(*arguments, **options) -> None:
+            ports.extend(server.port for server in await store.ports.exports.running())
+            await real_add(*arguments, **options)
+
         await store.converged(spec())
         await store.converged(spec(head=None))
         monkeypatch.setattr(store.ports.exports, "ensure_server", times_out)
+        ports, real_add, store.ports.exports.add = [], store.ports.exports.add, add
         await store.converged(spec(epoch=2))
+        assert ports == [10900], "an export was added to the unconfigured server"
         assert [server.port for server in await store.ports.exports.running()] == [10900]
 
     sim(body)

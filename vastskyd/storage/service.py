@@ -434,6 +434,9 @@ class StorageRole:
                 continue
             if not (spec.in_pool or self._is_fenced(spec)):
                 continue
+            if spec.transport is Transport.NBD and spec.head not in self._servers:
+                self._retry = True
+                continue  # each failing attempt would delay the next start of its server
             export = wanted_export(spec, spec.head)
             with self._retried(f"export of {spec.id} to {spec.head}"):
                 await self._exports.add(export, device, unaligned=self._is_unaligned(spec))
