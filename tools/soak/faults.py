@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from tools.cluster.cluster import Cluster
+from tools.lab.uml.guest import UmlGuest
 
 NETWORKS = ("A", "B")
 
@@ -91,6 +92,8 @@ class Faults:
         guest, networks = self.cluster[host], self.rng.sample(NETWORKS, count)
         ways = [("carrier loss", guest.cut_link), ("packet loss", guest.cut_silently)]
         kind, cut = self.rng.choice(ways)
+        if isinstance(guest, UmlGuest):  # its interfaces cannot lose their carrier
+            kind, cut = ways[1]
 
         def on_each(action: Callable[[str], None]) -> None:
             for network in networks:

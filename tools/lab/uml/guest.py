@@ -14,35 +14,75 @@ from tools.lab.agent import TCP_PORT
 from tools.lab.emulator import COMMON_KERNEL_OPTIONS, block_options, flat, root_block_options
 from tools.lab.guest import BOOT_LIMIT_S, Guest
 from tools.lab.host import SPAWNER, LabError
-from tools.lab.lines import Monitor
+from tools.lab.lines import Monitor, connect_socket
 from tools.lab.network import agent_link
 from tools.lab.progress import CLOCK, Deadline, poll
 
 from .affinity import keep_together
-from .root import DISK_DEVICES, EARLY_TARGET
+from .root import EARLY_TARGET
 
 RESTARTING = "reboot: Restarting system"
 VIRTIO_ID_BLOCK = 2
 # A nested SIGIO overwrites the kernel's list of edge-triggered events (arch/um/os-Linux/irq.c,
 # epoll_events, in 7.3). Without polling, a disk whose interrupt is lost never completes a request.
 POLL_INTERRUPTS = "irqpoll"
+DISK_DRIVER = "/sys/bus/platform/drivers/virtio-uml"
+
+
+def _throttle_options(disk: str) -> dict[str, object]:
+    return {
+        "driver": "throttle",
+        "node-name": f"throttle-{disk}",
+        "throttle-group": f"limits-{disk}",
+        "file": f"file-{disk}",
+        "discard": "unmap",
+    }
 
 
 class UmlGuest(Guest):
-    """Has no monitor, and hence no hot-plug, disk faults or carrier loss."""
+    """Has no monitor, and hence no new disks, bad sectors, SMART or carrier loss."""
 
     _storage: subprocess.Popen[bytes] | None = None
+    _served: tuple[str, ...] = ()
     _paused = False
 
     @property
     def monitor(self) -> Monitor:
-        raise LabError(f"{self.name}: this operation needs QEMU; give the test the marker `qemu`")
+        raise self._needs_qemu()
+
+    def _needs_qemu(self) -> LabError:
+        return LabError(f"{self.name}: this operation needs QEMU; give the test the marker `qemu`")
 
     def state(self) -> str:
         return "off" if not self.is_running else "paused" if self._paused else "running"
 
     def disk_link(self, name: str) -> str:
         return f"/dev/disk/by-id/virtio-{self.serial(name)}"
+
+    def unplug_disk(self, name: str, timeout_s: float = 20) -> None:
+        self.slow_disk(name, 0)  # the driver first waits for its requests
+        self.run(f"echo {self._removable(name)} >{DISK_DRIVER}/unbind", timeout_s)
+        del self._plugged[name]
+
+    def insert_disk(self, name: str) -> None:
+        self.run(f"echo {self._removable(name)} >{DISK_DRIVER}/bind")
+
+    def _removable(self, name: str) -> str:
+        """Returns the platform device of a disk that was present at boot, and has no cache."""
+        if name not in self._served or self._disks[name].has_cache:
+            raise self._needs_qemu()
+        return f"virtio-uml.{self._served.index(name) + 1}"
+
+    def slow_disk(self, name: str, bytes_per_s: int, requests_per_s: int = 0) -> None:
+        limits = {"bps-total": bytes_per_s, "iops-total": requests_per_s}
+        client = connect_socket(self.folder / "qmp.sock", lambda: self.is_running, 10)
+        with contextlib.closing(Monitor(f"{self.name}: qemu-storage-daemon", client)) as monitor:
+            monitor.execute("qom-set", path=f"limits-{name}", property="limits", value=limits)
+            # This drains the node. Its queued requests would otherwise wait at the former rate.
+            monitor.execute("blockdev-reopen", options=[_throttle_options(name)])
+        self._slow.discard(name)
+        if bytes_per_s:
+            self._slow.add(name)
 
     def _launch(self, incoming: bool) -> None:
         """With `incoming`, the boot ends before the services, which need the host's identity."""
@@ -59,8 +99,14 @@ class UmlGuest(Guest):
         ready = self.folder / "storage.pid"
         ready.unlink(missing_ok=True)
         nodes = [(root_block_options(self.machine), 512)]
-        nodes += [(block_options(d), d.sector_bytes) for d in map(self._plug_of, self.disks)]
         argv = [*self._emulator.storage_daemon, "--pidfile", str(ready)]
+        argv += ["--chardev", f"socket,id=qmp,path={self.folder}/qmp.sock,server=on,wait=off"]
+        argv += ["--monitor", "chardev=qmp"]
+        self._served = tuple(self.disks)
+        for disk in map(self._plug_of, self._served):
+            argv += ["--object", f"throttle-group,id=limits-{disk.name}"]
+            argv += ["--blockdev", flat(block_options(disk))]
+            nodes.append((_throttle_options(disk.name), disk.sector_bytes))
         for number, (node, sector_bytes) in enumerate(nodes):
             export = {
                 "type": "vhost-user-blk",
@@ -89,8 +135,8 @@ class UmlGuest(Guest):
             argv.append(f"vec{number}:transport=tap,ifname={nic.tap},mac={nic.mac},depth=128,gro=1")
         for number in range(1 + len(self.disks)):
             argv.append(f"virtio_uml.device={self.folder}/blk{number}.sock:{VIRTIO_ID_BLOCK}")
-        for device, disk in zip(DISK_DEVICES, self.disks, strict=False):
-            argv.append(f"lab_{device}={self.serial(disk)}")
+        for number, disk in enumerate(self.disks, 1):
+            argv.append(f"lab_disk{number}={self.serial(disk)}")
         return argv
 
     def _agent_socket(self, deadline: Deadline) -> socket.socket:

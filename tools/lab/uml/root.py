@@ -7,8 +7,6 @@ from pathlib import Path
 
 from tools.lab.guestroot import write_file
 
-DISK_DEVICES = [f"vd{letter}" for letter in "bcdefghi"]
-"""In the order of the kernel's command line. vda is the root disk."""
 EARLY_TARGET = "vastsky-lab-early.target"
 
 _EARLY = """\
@@ -27,11 +25,17 @@ ExecStartPre=ip link set vec2 up
 """
 
 # qemu-storage-daemon gives all disks one serial, and reports their enabled cache as disabled.
+# Platform devices are numbered by the command line, and keep that number when plugged in again.
+_SERIAL_RULE = """\
+KERNEL=="vd*", KERNELS=="virtio-uml.#", IMPORT{cmdline}="lab_disk#", ENV{LAB_DISK}="$env{lab_disk#}"
+"""
 _DISK_RULES = """\
-KERNEL=="DEVICE*", IMPORT{cmdline}="lab_DEVICE", ENV{ID_SERIAL}="$env{lab_DEVICE}"
-KERNEL=="DEVICE", SYMLINK="disk/by-id/virtio-$env{ID_SERIAL}"
-KERNEL=="DEVICE?*", SYMLINK="disk/by-id/virtio-$env{ID_SERIAL}-part%n"
-KERNEL=="DEVICE", ACTION=="add", ATTR{cache_type}="write back", ATTR{queue/rotational}="0"
+ENV{LAB_DISK}=="", GOTO="end"
+ENV{ID_SERIAL}="$env{LAB_DISK}"
+KERNEL=="vd?", SYMLINK="disk/by-id/virtio-$env{ID_SERIAL}"
+KERNEL=="vd??*", SYMLINK="disk/by-id/virtio-$env{ID_SERIAL}-part%n"
+KERNEL=="vd?", ACTION=="add", ATTR{cache_type}="write back", ATTR{queue/rotational}="0"
+LABEL="end"
 """
 
 
@@ -42,7 +46,7 @@ def adapt_root(root: Path, kernel: Path) -> str:
     shutil.copytree(kernel / "lib/modules", modules, symlinks=True)
     write_file(root, f"/etc/systemd/system/{EARLY_TARGET}", _EARLY)
     write_file(root, "/etc/systemd/system/vastsky-lab-net.service.d/uml.conf", _INTERFACES)
-    rules = "".join(_DISK_RULES.replace("DEVICE", name) for name in DISK_DEVICES)
-    write_file(root, "/etc/udev/rules.d/61-lab-disks.rules", rules)
+    rules = "".join(_SERIAL_RULE.replace("#", str(number)) for number in range(1, 9))
+    write_file(root, "/etc/udev/rules.d/61-lab-disks.rules", rules + _DISK_RULES)
     (release,) = modules.iterdir()
     return release.name
