@@ -30,6 +30,10 @@ class SharedMembers:
         self.votes: dict[str, bool] = {}
         """Whether the member on each host votes."""
         self.running: dict[str, None] = {}
+        self.dead: set[str] = set()
+        """The hosts on which no member can run, although its data is intact."""
+        self.damaged: set[str] = set()
+        """The hosts whose member has lost its data. Only a new member can run there."""
         self.records = MemoryStore()
         self.opening = 0
         self.leader = NodeId("")
@@ -42,17 +46,20 @@ class SharedMembers:
         self.spawn = spawn
         self.network = network
 
+    def runs(self, at: str) -> bool:
+        return at in self.running and at not in self.dead and at not in self.damaged
+
     def answers(self, at: str) -> bool:
         """Returns whether the member on that host is part of a connected majority."""
         voting = [name for name, votes in self.votes.items() if votes]
         near = [
             name
             for name in voting
-            if name in self.running
+            if self.runs(name)
             and self.network.hosts[name].powered
             and (name == at or self.network.control_ok(at, name))
         ]
-        return at in self.running and len(near) * 2 > len(voting)
+        return self.runs(at) and len(near) * 2 > len(voting)
 
     async def ask(self, at: str) -> None:
         """Raises UnreachableError unless the member on that host answers in time."""
@@ -183,6 +190,7 @@ class FakeManagerMembers:
         if members.token != token:
             members.token, members.votes, members.leads_until_s = token, {self._host: True}, 0.0
             members.running.clear()
+            members.damaged.discard(self._host)
             members.records.records.clear()
         members.running[self._host] = None
         await self._door.point("members.found.done")
@@ -206,9 +214,7 @@ class FakeManagerMembers:
     async def promote(self, address: str) -> bool:
         await self._ask("members.promote")
         name = self._name(address)
-        if name not in self._members.running or not self._members.network.control_ok(
-            self._host, name
-        ):
+        if not self._members.runs(name) or not self._members.network.control_ok(self._host, name):
             return False
         self._members.votes[name] = True
         return True
@@ -223,11 +229,14 @@ class FakeManagerMembers:
         await self._door.point("members.start")
         assert membership == f"member {self._host}"
         if self._host in self._members.votes:
+            if self._host not in self._members.running:  # a new member deletes the old data
+                self._members.damaged.discard(self._host)
             self._members.running[self._host] = None
 
     async def end(self) -> None:
         await self._door.point("members.end")
         self._members.running.pop(self._host, None)
+        self._members.damaged.discard(self._host)
 
     def _name(self, address: str) -> str:
         host = self._members.network.host_at(address)

@@ -203,6 +203,11 @@ class NodeStatus(msgspec.Struct, frozen=True):
         )
 
     @property
+    def counts_as_manager(self) -> bool:
+        """Whether the node, if it is a manager, counts towards the managers' majority now."""
+        return self.online
+
+    @property
     def is_tracked(self) -> bool:
         """Whether being offline means more than that the node has yet to find this manager."""
         return self.seen or self.inherited

@@ -335,7 +335,8 @@ def _missing_managers(context: PlanningContext, node: Node) -> list[NodeId]:
         missing = [
             other
             for other in managers
-            if other != node.id and (other in released or not context.node_status[other].online)
+            if other != node.id
+            and (other in released or not context.node_status[other].counts_as_manager)
         ]
         if missing and node.id in managers and 2 * (len(missing) + 1) > len(managers):
             return missing
