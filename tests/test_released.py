@@ -170,6 +170,22 @@ def test_level_3_features_survive_in_records_and_disk_metadata(state: Path) -> N
     assert any(e.settings.deleting for e in extents if e.settings)
 
 
+@since(4)
+def test_level_4_features_survive_in_records_and_disk_metadata(state: Path) -> None:
+    records = load(database(state / "manager.db"))
+    assert records.the_cluster().auto_managers
+    assert records.the_cluster().policies == (level_4.POLICY,)
+    protected, replaced = records.volume("protected"), records.volume("replaced")
+    assert protected.protected
+    assert (protected.standby, len(protected.applied)) == (("n1", "any"), 4)
+    assert [each.name for each in replaced.pool.snapshots] == ["together"]
+    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
+    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
+    settings = [(e.volume, e.settings) for e in extents if e.settings]
+    assert {volume for volume, each in settings if each.protected} == {protected.id}
+    assert (replaced.id, replaced.identity) in {(v, s.identity) for v, s in settings if s.identity}
+
+
 @all_releases
 def test_disks(version: str, state: Path) -> None:
     extents = 0

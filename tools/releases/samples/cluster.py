@@ -90,6 +90,9 @@ def capture(level: int) -> Capture:
 
 
 async def _populate(cluster: SimCluster, later: list[ModuleType]) -> None:
+    for level in later:
+        if hasattr(level, "prepare"):
+            level.prepare(cluster)
     await cluster.enrol_all()
     disks = (await cluster.ask(requests.ListDisks())).disks
     await execute(cluster, requests.RetireDisk(disk=next(d.id for d in disks if d.node == "n3")))
