@@ -1,5 +1,5 @@
 Name:           vastskyd
-Version:        0.6.0
+Version:        0.7.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: self-healing mirrored volumes
 License:        GPL-2.0-or-later
@@ -295,6 +295,9 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
+* Thu Dec 31 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.7.0-1
+- Raise the peer protocol to level 5
+
 * Wed Dec 30 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.6.0-1
 - Read "From 0.5.0" in the upgrade guide
 - Fix data loss in scrubs, database rebuilds, deferred deletions and clock steps

@@ -24,7 +24,7 @@ from vastskyd.model.state.desired_state import VolumeSpec
 
 OLDEST: Final = 0
 """The level of release 0.2.0, whose hello contains no level."""
-LEVEL: Final = 4
+LEVEL: Final = 5
 """The level of this release. A feature gate compares with the level that introduced the feature,
 never with this one."""
 
