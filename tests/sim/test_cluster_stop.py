@@ -1,21 +1,19 @@
 """Stopping the whole cluster, and starting its hosts in any order without a resync."""
 
 import asyncio
-from collections.abc import Iterable
 from functools import partial
 
 import pytest
 
 from tests.sim import backups, served, sharing, stores
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
-from tests.sim.fixtures.hosts import maintain, skip, still_running
+from tests.sim.fixtures.hosts import maintain, shut_down, skip, still_running
 from tests.sim.fixtures.releases import run_older
 from tests.sim.health import faults
 from tests.sim.parity import create_parity
 from tests.sim.shapes import INSTANT, PLAIN_HARDWARE, converged, simulate, simulated
 from tests.sim.shares import new_share, share_view
 from tests.tiers import long_except
-from vastskyd.head.shutdown import HeadShutdown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError
@@ -29,18 +27,6 @@ RESYNCS = {"leg-lost", "leg-replaced", "leg-in-sync", "volume-mending", "head-fe
 
 def three(managers: int = 1, **options: object) -> SimCluster:
     return converged(1, 3, disks=1, managers=managers, **{"hardware": PLAIN_HARDWARE} | options)
-
-
-async def shut_down(cluster: SimCluster, hosts: Iterable[str]) -> None:
-    """Does what systemd does on each host in turn."""
-    world = cluster.world
-    for host in hosts:
-        await world.daemons[host].door.spawn(cluster.members[host].announce_shutdown())
-        world.kill_daemon(host, down_s=3600)
-        ports = world.ports(host)
-        await HeadShutdown(ports.kernel, ports.clock).run()
-        world.power_cut(host)
-        await asyncio.sleep(1)
 
 
 async def written(cluster: SimCluster, name: str, head: str) -> None:

@@ -1,6 +1,7 @@
 """Requests that work with one manager also work after the cluster has added two."""
 
 import asyncio
+from itertools import product
 
 import pytest
 from msgspec.structs import replace
@@ -134,9 +135,35 @@ async def test_a_manager_becomes_a_storage_host(cluster: SimCluster) -> None:
     await settle_on(cluster, N1)
 
 
-@pytest.mark.parametrize("force", long_except([False, True], False))
-@pytest.mark.parametrize("both", long_except(["n2 n3", "n1 n2", "n2 n1"], "n2 n3"))
-@pytest.mark.parametrize("count", long_except([3, 5], 3))
+@pytest.mark.parametrize(
+    "command",
+    [
+        requests.RemoveNode(node=N3),
+        requests.SetNode(node=N3, roles=(Role.STORAGE,)),
+        requests.MaintainNode(node=N3, force=True),
+        requests.ReplaceNode(node=N3),
+    ],
+    ids=lambda command: type(command).__name__,
+)
+@simulated(empty_hosts)
+async def test_a_command_that_reduces_the_managers_warns(
+    cluster: SimCluster, command: requests.ChangeRequest
+) -> None:
+    await settle_on(cluster, *THREE)
+    if isinstance(command, requests.MaintainNode):
+        assert not (await cluster.ask(replace(command, node=N2))).warnings
+    for dry_run in (True, False):
+        (warning,) = (await cluster.ask(replace(command, dry_run=dry_run))).warnings
+        assert "n1 as the only manager" in warning or "the managers will be n1" in warning
+    await settle_on(cluster, N1)
+    assert "managers-reduced" in await cluster.events()
+
+
+@pytest.mark.default_cases("n2 n3-True-3", "n2 n3-False-5")
+@pytest.mark.parametrize(
+    ("both", "force", "count"),
+    [*product(("n2 n3", "n1 n2", "n2 n1"), [True], (3, 5)), ("n2 n3", False, 5)],
+)
 def test_two_managers_are_in_maintenance(both: str, force: bool, count: int) -> None:
     async def body(cluster: SimCluster) -> None:
         await settle_on(cluster, *THREE)

@@ -49,6 +49,13 @@ MUTANTS = (
         f"{_CHANGES}::test_late_cancellation_keeps_the_majority",
     ),
     mutant(
+        "managers-maintenance-leaves-one",
+        "maintenance reduces the cluster to one manager instead of waiting for an absent one",
+        "vastskyd/manager/commands/maintenance.py",
+        (" and has_substitute(context, node.id)", ""),
+        "tests/sim/test_default_maintenance.py::test_maintenance_waits_for_an_absent_manager",
+    ),
+    mutant(
         "managers-failed-default-repeats",
         "a failed automatic change of managers is started again and again",
         "vastskyd/manager/rules/hosts/managers.py",

@@ -3,7 +3,7 @@
 import msgspec
 
 from vastskyd.manager.rules.hosts.maintenance import bytes_on, end_maintenance
-from vastskyd.manager.rules.hosts.managers import make_way
+from vastskyd.manager.rules.hosts.managers import has_substitute, make_way, managers_of
 from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
 from vastskyd.manager.state.absences import is_released, stopped_nodes
 from vastskyd.manager.state.context import PlanningContext
@@ -31,7 +31,7 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
         )
     if not request.shutting_down:
         check_not_held(node)
-        if _is_another_manager_away(context, node):
+        if _gives_up_manager_role(context, node, force=request.force):
             make_way(context, node.id, for_good=False)
     if request.empty and only_copies(context, node):
         check_cluster(context, Capability.LAYOUT_CHANGES, "moving a single copy")
@@ -51,11 +51,19 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     return context.records.jobs[job.id]
 
 
-def _is_another_manager_away(context: PlanningContext, node: Node) -> bool:
+def _gives_up_manager_role(context: PlanningContext, node: Node, *, force: bool) -> bool:
+    """Returns whether the node should be no manager during its maintenance. Otherwise its job waits
+    for the absent managers, which is right if they are rebooting or no head can replace them."""
     cluster, awaited = context.records.the_cluster(), awaited_hosts(context)
     others = {*cluster.managers, *cluster.new_managers} - {node.id}
     nodes = [each for each in context.records.nodes.values() if each.id in others]
-    return any(n.maintenance or not (context.takes_extents(n.id) or n.id in awaited) for n in nodes)
+    away = [
+        n for n in nodes if n.maintenance or not (context.takes_extents(n.id) or n.id in awaited)
+    ]
+    if force:
+        return bool(away) or len(cluster.new_managers or managers_of(cluster)) == 1
+    will_return = all(each.maintenance and each.maintenance.until_back for each in away)
+    return not will_return and has_substitute(context, node.id)
 
 
 def _check_dispensable(context: PlanningContext, node: Node) -> None:

@@ -119,6 +119,9 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
             context.records.update(node, roles=roles)
     names = ", ".join(request.managers)
     context.event(Severity.INFO, "managers-set", cluster.id, f"the managers are {names}")
+    if len(request.managers) < len(cluster.managers):
+        message = f"the managers were reduced from {', '.join(cluster.managers)} to {names}"
+        context.event(Severity.WARNING, "managers-reduced", cluster.id, message)
     if hosts_without(context, Capability.AWAITING_HOSTS):  # they would never end the job
         for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
             end_change(context, job)

@@ -65,7 +65,7 @@ def _change_managers(context: PlanningContext, node: Node, first: NodeId | None)
         unable = list_names(heads.difference(present, spare))
         why = unable and f": {unable} must be online, have etcd, and not be in maintenance"
         raise ConflictError(message + why, hint=_JOIN_HINT)
-    set_managers(context, requests.SetManagers(managers=tuple(wanted)), is_choice=not others)
+    set_managers(context, requests.SetManagers(managers=tuple(wanted)), is_choice=False)
     return None if others else spare[0]
 
 
@@ -113,7 +113,7 @@ def follow_replacement(context: PlanningContext, job: Job) -> None:
         return
     if plan.manager and Role.MANAGER in node.roles:
         if all(context.node_status[each].online for each in context.records.nodes):
-            set_managers(context, requests.SetManagers(managers=(plan.manager,)))
+            set_managers(context, requests.SetManagers(managers=(plan.manager,)), is_choice=False)
     elif (is_lost or status.current) and not any(obstacles(context, node, plan)):
         if error := use_error(context, node, plan):
             raise error

@@ -104,12 +104,33 @@ def make_way(context: PlanningContext, node: NodeId, *, for_good: bool = True) -
     without it. Like an only manager, the oldest host does not leave for good while it is online."""
     cluster, plan = context.records.the_cluster(), context.records.nodes[node].maintenance
     involved = (*cluster.managers, *cluster.new_managers, *cluster.abandoned_managers)
-    if not cluster.auto_managers or node not in involved or (plan and plan.replacing):
+    if not cluster.auto_managers or (plan and plan.replacing):
         return False
     stays = for_good and node == oldest_candidate(context) and context.node_status[node].online
-    if not stays and (node in cluster.abandoned_managers or _choose(context, node)):
+    must_leave = node in involved and not stays
+    if must_leave and (node in cluster.abandoned_managers or _choose(context, node)):
         context.displaced.append(node)
+    _warn_of_one_manager(context, node)
     return node in context.displaced
+
+
+def _warn_of_one_manager(context: PlanningContext, node: NodeId) -> None:
+    """Warns also if the node has lost the role already, because a deferred command is answered
+    only when the client repeats it."""
+    cluster, heads = context.records.the_cluster(), {each.id for each in candidates(context)}
+    left = cluster.new_managers or managers_of(cluster)
+    if node in left and node in context.displaced:
+        left = _choose(context, node)
+    if len(left) == 1 and node in heads - {*left} and len(heads) >= AUTO_MANAGERS:
+        context.warnings.append(
+            f"this leaves {left[0]} as the only manager; the cluster returns to three when three"
+            " heads are online and not in maintenance"
+        )
+
+
+def has_substitute(context: PlanningContext, node: NodeId) -> bool:
+    """Returns whether the cluster would keep three managers if the node gave up the role."""
+    return len(_choose(context, node)) == AUTO_MANAGERS
 
 
 def displace(context: PlanningContext, node: NodeId) -> None:
