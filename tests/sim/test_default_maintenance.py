@@ -8,7 +8,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import is_ok
 from tests.sim.fixtures.hosts import maintain, shut_down, still_running
-from tests.sim.fixtures.managers import changes, managers, new_cluster, settle_on
+from tests.sim.fixtures.managers import changes, have, managers, new_cluster, settle_on
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import all_roles, simulate, simulated
 from tests.tiers import long_except
@@ -75,6 +75,18 @@ async def test_maintenance_waits_for_an_absent_manager(cluster: SimCluster, why:
     assert len(changes(cluster)) == 1
 
 
+@pytest.mark.parametrize("name", long_except(["n1", "n2", "n3", "n5"], "n3"))
+@simulated(lambda: hosts(5))
+async def test_a_change_of_managers_is_no_return(cluster: SimCluster, name: str) -> None:
+    await settle_on(cluster, *THREE)
+    await cluster.do(maintain(name, until_back=True))
+    await have(cluster, "n1", "n2", "n4")
+    await asyncio.sleep(10)
+    assert "maintenance-ended" not in await cluster.events()
+    cluster.world.kill_daemon(name)
+    await cluster.until("it ends", 30, lambda: not cluster.state().node(name).maintenance)
+
+
 @simulated(hosts)
 async def test_a_stop_keeps_the_managers(cluster: SimCluster) -> None:
     await use(cluster)
@@ -92,4 +104,5 @@ async def test_a_stop_keeps_the_managers(cluster: SimCluster) -> None:
 async def test_a_replacement_keeps_three_managers(cluster: SimCluster, old: str) -> None:
     await use(cluster)
     await cluster.do(requests.ReplaceNode(node=NodeId(old), successor="n4"))
+    cluster.world.power_cut(old)
     await verify(cluster, *{*THREE, "n4"} - {old})

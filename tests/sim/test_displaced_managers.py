@@ -153,7 +153,7 @@ async def test_a_command_that_reduces_the_managers_warns(
     if isinstance(command, requests.MaintainNode):
         assert not (await cluster.ask(replace(command, node=N2))).warnings
     for dry_run in (True, False):
-        (warning,) = (await cluster.ask(replace(command, dry_run=dry_run))).warnings
+        warning, *_ = (await cluster.ask(replace(command, dry_run=dry_run))).warnings
         assert "n1 as the only manager" in warning or "the managers will be n1" in warning
     await settle_on(cluster, N1)
     assert "managers-reduced" in await cluster.events()

@@ -37,6 +37,10 @@ def follow_maintenance(context: PlanningContext) -> None:
             continue
         online = context.node_status[node.id].online
         report = context.node_status[node.id].report
+        # A change of managers restarts the services of every host, which is not its return.
+        restarts = bool(plan.life and context.all_running_jobs(JobKind.MANAGE))
+        if restarts and report and report.boot_id == plan.boot_id and report.life != plan.life:
+            _put(context, node, plan := msgspec.structs.replace(plan, life=report.life))
         if context.wall_s >= plan.until_s:
             end_maintenance(context, node, "its time limit has expired")
         elif plan.until_back and online and _has_returned(context, node, plan):
@@ -49,7 +53,7 @@ def follow_maintenance(context: PlanningContext) -> None:
         elif plan.until_back and report and online and not (plan.life or plan.shutting_down):
             known = msgspec.structs.replace(plan, boot_id=report.boot_id, life=report.life)
             _put(context, node, known)
-        elif not (online or plan.left or first_report_left_s(context, node.id)):
+        elif not (online or plan.left or restarts or first_report_left_s(context, node.id)):
             _put(context, node, msgspec.structs.replace(plan, left=True))
         elif online and (plan.shutting_down or not awaited_hosts(context)):
             (_stop_volumes if plan.stopped else _move_volumes)(context, node, plan)
