@@ -183,7 +183,8 @@ async def test_one_command_displaces_a_manager(start: Start, command: str) -> No
         if command == "remove":
             await first.forward(requests.RemoveNode(node=NodeId("c")))
         else:
-            assert (await third.join(join())).problems == ()
+            (warning,) = (await third.join(join())).problems
+            assert "leaves a as the only manager" in warning
     seen = await status(first)
     assert (seen.manager, seen.managers, seen.nodes) == ("a", (), 2 if command == "remove" else 3)
 

@@ -191,6 +191,7 @@ async def test_a_reinstalled_manager_joins_without_the_role(cluster: SimCluster)
     token = await cluster.ask(requests.CreateToken(roles=JOINING_ROLES))
     joined = await admit(cluster, rejoin(cluster, token, N3))
     assert N3 not in cluster.world.shared.votes
+    assert "n1 as the only manager" in joined.warnings[0]
     before = cluster.members[N3].identity
     cluster.identities[N3] = replace(before, roles=joined.roles, managers=())
     cluster.power_on(N3)

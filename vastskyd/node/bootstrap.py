@@ -8,6 +8,7 @@ import logging
 import math
 import shutil
 import socket
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -338,6 +339,7 @@ async def join_cluster(
     request: JoinCluster,
     credentials: Credentials,
     here: Addresses,
+    warn: Callable[[str], None] = log.warning,
 ) -> Identity:
     """Joins the token's cluster, or gets a new certificate if this host is one of its nodes. Raises
     NotFoundError if the host lacks one of its addresses. A dry run does not contact the manager."""
@@ -372,6 +374,8 @@ async def join_cluster(
     attempt = partial(join, token, applicant, key, now_s=clock.now_s())
     # A node that is replaced may first have to give up the manager role.
     joined = await across_restarts(attempt, lambda: math.inf if request.replace else began_s)
+    for warning in joined.warnings:
+        warn(warning)
     key.save(
         tls_directory(config),
         joined.certificate_pem,

@@ -372,17 +372,17 @@ class Host:
         return _initialised(identity, missing)
 
     async def join(self, request: requests.JoinCluster) -> views.Initialised:
-        identity = self._identity
+        identity, warnings = self._identity, list[str]()
         if identity is None or not self._is_renewal(request):
             identity = await self._enter_cluster(
-                lambda: self._join(request), dry_run=request.dry_run
+                lambda: self._join(request, warnings.append), dry_run=request.dry_run
             )
         elif not request.dry_run:
-            identity = await self._join_again(identity, request)
+            identity = await self._join_again(identity, request, warnings.append)
         missing = missing_for(identity)
         if not request.dry_run:
             missing = await self._wait_until_usable(missing)
-        return _initialised(identity, missing)
+        return _initialised(identity, (*missing, *warnings))
 
     async def _wait_until_usable(self, missing: tuple[str, ...]) -> tuple[str, ...]:
         """Waits until the manager knows this node's disks and problems, as a script's next command
@@ -404,9 +404,11 @@ class Host:
         node = self._member
         return node is not None and node.identity == self._identity and node.has_reported(problems)
 
-    def _join(self, request: requests.JoinCluster) -> Awaitable[Identity]:
+    def _join(
+        self, request: requests.JoinCluster, warn: Callable[[str], None]
+    ) -> Awaitable[Identity]:
         return bootstrap.join_cluster(
-            self._join_config(), self._clock, request, self._credentials, self._addresses
+            self._join_config(), self._clock, request, self._credentials, self._addresses, warn
         )
 
     def _is_renewal(self, request: requests.JoinCluster) -> bool:
@@ -420,7 +422,9 @@ class Host:
             and {*request.roles} in (set(), {*now.roles} - {Role.MANAGER})
         )
 
-    async def _join_again(self, before: Identity, request: requests.JoinCluster) -> Identity:
+    async def _join_again(
+        self, before: Identity, request: requests.JoinCluster, warn: Callable[[str], None]
+    ) -> Identity:
         """Gets a new certificate for this host, which keeps its name, roles and disks."""
         async with self._changing:
             wanted = msgspec.structs.replace(
@@ -432,7 +436,7 @@ class Host:
                 replace=True,
                 fewer_networks=request.fewer_networks or not request.addresses,
             )
-            self._identity = await self._join(wanted)
+            self._identity = await self._join(wanted, warn)
             self._reread_certificates()
             if self._identity != before:
                 self._identity_changed.set()

@@ -116,6 +116,7 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
         roles=node.roles,
         certificate_pem=certificate,
         ca_pem=issuer.ca_pem(),
+        warnings=tuple(context.warnings),
     )
 
 

@@ -234,6 +234,8 @@ class Join(UserRequest):
 
 
 class Joined(Record):
+    ADDED: ClassVar[Mapping[str, int]] = {"warnings": 5}
+
     cluster: ClusterId
     cluster_name: str
     node: NodeId
@@ -243,6 +245,7 @@ class Joined(Record):
     roles: tuple[Role, ...]
     certificate_pem: str
     ca_pem: str
+    warnings: tuple[str, ...] = ()
 
 
 class RelayJoin(Record):

@@ -72,7 +72,7 @@ class Initialised(Record):
     addresses: tuple[str, ...] = ()
     """The addresses at which other hosts reach this one, one for each data network."""
     problems: tuple[str, ...] = ()
-    """What this host lacks for its roles and how to get it, as sentences."""
+    """What this host lacks for its roles and how to get it, and other warnings, as sentences."""
 
 
 class NewKey(Record):
