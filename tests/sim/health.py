@@ -5,6 +5,7 @@ from vastskyd.model.api.views import ClusterStatus, Problem
 # Small disks fill up, and rebuilds and failovers use up reserves.
 RISKS = (
     "cluster-lacks-space", "rebuild-lacks-space", "rack-shared", "failover-missing",
+    "managers-share-rack",
     "failover-paused",
 )  # fmt: skip
 

@@ -10,6 +10,7 @@ _ETCD = "tests/store/test_etcd.py"
 _MANAGERS = "tests/sim/test_managers.py"
 _DEFAULT = "tests/sim/test_default_managers.py"
 _CHANGES = "tests/sim/test_manager_changes.py"
+_RACKS = "tests/sim/test_manager_racks.py"
 _NEW = "tests/sim/test_new_manager.py"
 
 MUTANTS = (
@@ -54,6 +55,27 @@ MUTANTS = (
         "vastskyd/manager/commands/maintenance.py",
         (" and has_substitute(context, node.id)", ""),
         "tests/sim/test_default_maintenance.py::test_maintenance_waits_for_an_absent_manager",
+    ),
+    mutant(
+        "managers-ignore-racks",
+        "the cluster chooses a majority of managers in one rack",
+        "vastskyd/manager/state/space/racks.py",
+        ("sorted(turns, key=turns.__getitem__)", "list(turns)"),
+        f"{_RACKS}::test_writes_continue_without_the_first_rack",
+    ),
+    mutant(
+        "managers-failed-move-leaves-one",
+        "a failed move to another rack reduces the cluster to one manager",
+        "vastskyd/manager/rules/hosts/managers.py",
+        ("*_fallback(context)", "cluster.manager"),
+        f"{_RACKS}::test_a_failed_move_keeps_three_managers",
+    ),
+    mutant(
+        "probes-ignore-legs",
+        "a head is fenced although the host of its leg reaches it",
+        "vastskyd/manager/rules/hosts/witnesses.py",
+        ("(each not in stores, each)", "each"),
+        f"{_RACKS}::test_a_head_that_one_host_reaches_keeps_its_volume",
     ),
     mutant(
         "managers-failed-default-repeats",

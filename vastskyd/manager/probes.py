@@ -2,12 +2,13 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.witnesses import witnesses
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.node_status import NodeStatuses
-from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.ports.host import Clock
@@ -20,7 +21,6 @@ log = logging.getLogger(__name__)
 # A dead host makes the call time out, since the probing node tries to connect for longer.
 _PROBE_TIMEOUT_S = 8.0
 _PROBE_INTERVAL_S = 5.0
-_PROBES_AT_ONCE = 2
 _PING_TIMEOUT_S = 3.0
 _PING_INTERVAL_S = 0.5
 
@@ -38,7 +38,7 @@ class Probes:
         peers: Peers,
         clock: Clock,
         node_status: NodeStatuses,
-        nodes: Callable[[], Mapping[NodeId, Node]],
+        records: Callable[[], ClusterState],
         changed: Callable[[], None],
     ) -> None:
         """`node` is the manager's own node.
@@ -51,7 +51,7 @@ class Probes:
         self._peers = peers
         self._clock = clock
         self._node_status = node_status
-        self._nodes = nodes
+        self._records = records
         self._changed = changed
         self._probes: dict[NodeId, asyncio.Task[None]] = {}
         self._pings: dict[NodeId, asyncio.Task[None]] = {}
@@ -66,7 +66,7 @@ class Probes:
     def probe_offline_nodes(self) -> None:
         """Asks other nodes whether they can reach the offline nodes, before these count as dead."""
         for node, status in list(self._node_status.items()):
-            away = node in self._nodes() and not status.online and status.is_tracked
+            away = node in self._records().nodes and not status.online and status.is_tracked
             if away and not self.is_probing(node):
                 self._probes[node] = asyncio.create_task(self._probe(node), name=f"probe {node}")
 
@@ -85,13 +85,20 @@ class Probes:
 
     async def _reached_by(self, node: NodeId) -> NodeId | None:
         """Returns another node that reaches this one now, or None."""
-        target = self._nodes()[node]
+        target = self._records().nodes[node]
         request = peer_requests.Probe(node=node, addresses=target.addresses, port=target.port)
-        probers = [n for n in sorted(self._peers.connected()) if n not in (node, self._node)]
-        answers = await asyncio.gather(
-            *(self._ask_probe(prober, request) for prober in probers[:_PROBES_AT_ONCE])
-        )
-        return next((prober for prober in answers if prober is not None), None)
+        others = self._peers.connected() - {node, self._node}
+        asked = witnesses(self._records(), node, others, self._node_status[node].reached_by)
+        calls = [asyncio.create_task(self._ask_probe(each, request)) for each in asked]
+        try:
+            # A host that cannot reach the node answers only after the failover delay.
+            while True:
+                found = next(filter(None, (call.result() for call in calls if call.done())), None)
+                if found or not (pending := [call for call in calls if not call.done()]):
+                    return found
+                await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            await cancel_all(*calls)
 
     async def _ask_probe(self, prober: NodeId, request: peer_requests.Probe) -> NodeId | None:
         try:
@@ -126,5 +133,5 @@ class Probes:
         except Exception as raised:  # noqa: BLE001  # as_vastsky_error logs it
             error = as_vastsky_error(f"ping {node}", raised)
             log.info("ping of %s: %s", node, error.message)
-            return node in self._nodes() and await self._reached_by(node) is not None
+            return node in self._records().nodes and await self._reached_by(node) is not None
         return True

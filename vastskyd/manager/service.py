@@ -130,7 +130,7 @@ class Manager:
         self._rechecked: Iterator[VolumeId] = iter(())
         self._recheck_s = 0.0
         self._probes = Probes(
-            node, peers, clock, self._node_status, lambda: self._state.nodes, self._due.set
+            node, peers, clock, self._node_status, lambda: self._state, self._due.set
         )
         self._networks = NetworkMonitor(
             node, peers, clock, lambda: self._state.nodes, self._due.set

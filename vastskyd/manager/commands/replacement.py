@@ -14,6 +14,7 @@ from vastskyd.manager.rules.hosts.managers import able_candidates, candidates, m
 from vastskyd.manager.rules.hosts.nodes import fence_head
 from vastskyd.manager.rules.hosts.switch_off import attached_to, obstacles, stuck_data, used_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext
+from vastskyd.manager.state.space.racks import spread
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.uses import staying_users
 from vastskyd.model.api import requests
@@ -53,9 +54,10 @@ def _change_managers(context: PlanningContext, node: Node, first: NodeId | None)
     if node.id not in present or (plan and plan.manager and len(present) > 1):
         return plan.manager if plan else None
     heads = {each.id for each in candidates(context)} | ({first} if first else set())
-    ranked = dict.fromkeys((first, *able_candidates(context)))
-    spare = [each for each in ranked if each and each not in present]
     others = sorted(set(present) - {node.id}, key=lambda n: (not context.takes_extents(n), n))
+    spare = [first] if first and first not in present else []
+    able = (each for each in able_candidates(context) if each not in present)
+    spare += spread(context.records.nodes, able, (*others, *spare))
     wanted = [*others, *spare[:1]] if others else [node.id, *spare[:2]]
     if others and heads.issubset(present):
         wanted.pop()
@@ -90,7 +92,9 @@ def _replace_standby(
 ) -> None:
     on = volume.user_attachment()
     taken = (*volume.standby, on.head if on else node)
-    new = [head for head in successors(context, volume, first) if head not in taken][:1]
+    heads = [head for head in successors(context, volume, first) if head not in taken]
+    apart = spread(context.records.nodes, heads, {*taken} - {node})
+    new = (heads if first in heads else apart)[:1]
     standby = tuple(head for old in volume.standby for head in (new if old == node else [old]))
     if is_lost := not new and len(standby) < 2:
         context.warnings.append(f"no head can replace {node} as a standby of {volume.name}")

@@ -11,6 +11,7 @@ from vastskyd.manager.commands.settings import standby_heads
 from vastskyd.manager.commands.volumes import check_attachable
 from vastskyd.manager.rules.attachment.attach import can_take_over
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.space.racks import spread
 from vastskyd.model.cluster.records import Node, Role, Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
@@ -84,8 +85,8 @@ def _best(
 def _spare(
     context: PlanningContext, volume: Volume, ranked: list[Node], head: Node
 ) -> tuple[NodeId, ...]:
-    """Returns standby heads that have the servers. If the head is known to be in the share's
-    network, they must be too."""
+    """Returns standby heads that have the servers, in other racks if possible. If the head is known
+    to be in the share's network, they must be too."""
     suitable = (
         node.id
         for node in ranked
@@ -93,7 +94,9 @@ def _spare(
         and context.node_status[node.id].can_serve(volume)
         and (_is_in_network(context, node, volume) or not _is_in_network(context, head, volume))
     )
-    return tuple(suitable)[:_CHOSEN_STANDBYS]
+    apart = spread(context.records.nodes, suitable, [head.id])
+    apart.sort(key=lambda node: not can_take_over(context, volume, node))
+    return tuple(apart[:_CHOSEN_STANDBYS])
 
 
 def _is_in_network(context: PlanningContext, node: Node, volume: Volume) -> bool:

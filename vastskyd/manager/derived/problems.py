@@ -13,7 +13,12 @@ from vastskyd.manager.derived.health import (
     lacks_rebuild_space,
     smart_warnings,
 )
-from vastskyd.manager.derived.protection import clock_skew, indispensable_for, without_failover
+from vastskyd.manager.derived.protection import (
+    clock_skew,
+    indispensable_for,
+    managers_in_one_rack,
+    without_failover,
+)
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
@@ -105,6 +110,8 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
     if names := sorted(context.records.volumes[each].name for each in in_too_few_racks(context)):
         hint = "separate them: `vastskyctl cluster rebalance`"
         yield problem("rack-shared", f"legs of {join_names(names)} share a rack", hint)
+    if crowded := managers_in_one_rack(context):
+        yield problem("managers-share-rack", *crowded)
     if message := lack_of_space(context, spaces):
         hint = "enrol disks, delete volumes, or rebalance: snapshots and rebuilds need free space"
         yield problem("cluster-lacks-space", message, hint)

@@ -1,18 +1,24 @@
 """Finds what would make the next failure worse, although all volumes are healthy."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 
 from vastskyd.manager.rules.attachment.attach import next_standby, takes_any_head
-from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS, candidates
+from vastskyd.manager.rules.hosts.managers import (
+    AUTO_MANAGERS,
+    able_candidates,
+    best_managers,
+    candidates,
+)
 from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unavailable_without
 from vastskyd.manager.state.absences import is_released, is_restarting
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.manager.state.services import lists_own_head
+from vastskyd.manager.state.space.racks import count_racks
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.records import Node, Role, Volume
-from vastskyd.model.ids import ANY_HEAD
+from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.times import format_duration
 
 _EXAMINED_MAX = 1000
@@ -69,6 +75,36 @@ def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
         yield f"{error}; open TCP port 8887, see `journalctl -u vastsky-etcd`, and repeat: {choose}"
     elif lacking and not cluster.managers and len(hosts) >= AUTO_MANAGERS:
         yield f"for three managers, install etcd-server (Fedora: etcd) on {join_names(lacking)}"
+    if (risk := _majority_rack(context, cluster.managers)) and not managers_in_one_rack(context):
+        yield f"{risk}; avoiding that takes heads with etcd in more racks"
+
+
+def _majority_rack(context: PlanningContext, managers: Sequence[NodeId]) -> str:
+    """Describes the rack that has most of these managers, unless it holds the whole cluster."""
+    nodes = context.records.nodes
+    racks = {node: nodes[node].rack for node in managers if node in nodes}
+    for rack in filter(None, racks.values()):
+        names = sorted(node for node in racks if racks[node] == rack)
+        if 2 * len(names) > len(managers) and count_racks(nodes.values()) > 1:
+            return (
+                f"rack {rack} has a majority of the managers ({join_names(names)}), so its failure"
+                " stops failovers and can block writes"
+            )
+    return ""
+
+
+def managers_in_one_rack(context: PlanningContext) -> tuple[str, str] | None:
+    """Returns a message and a hint if other managers would survive the failure of any rack."""
+    cluster = context.records.the_cluster()
+    if not (risk := _majority_rack(context, cluster.managers)):
+        return None
+    better = best_managers(context, able_candidates(context), len(cluster.managers))
+    if len(better) < len(cluster.managers) or _majority_rack(context, better):
+        return None
+    hint = f"choose others: `vastskyctl cluster set --manager {' --manager '.join(sorted(better))}`"
+    if cluster.auto_managers and not cluster.managers_error:
+        hint = f"the role moves once all hosts are online and not in maintenance; or {hint}"
+    return risk, hint
 
 
 def clock_skew(context: PlanningContext) -> str:

@@ -3,6 +3,7 @@
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
+from vastskyd.manager.state.space.racks import count_racks, spread
 from vastskyd.manager.state.support import check_hosts, reported_hosts
 from vastskyd.manager.state.waits import Waiting
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -52,16 +53,38 @@ def add_managers(context: PlanningContext) -> None:
             if all(context.node_status[node].online for node in cluster.new_managers):
                 error = f"{job.about} could not become the managers ({job.message})"
                 context.records.update(cluster, managers_error=error)
-            undo_change(context, job, FailedError(job.message), cluster.manager)
+            undo_change(context, job, FailedError(job.message), *_fallback(context))
         return
-    oldest = oldest_candidate(context)
-    if cluster.managers and (oldest in cluster.managers or not can_manage(context, oldest)):
+    if cluster.managers and not _could_improve(context):
         return
     wanted = _choose(context)
-    if len(wanted) > 1 and wanted[0] not in cluster.managers:
+    if len(wanted) > 1 and {*wanted} != {*cluster.managers}:
         ends_s = (j.ended_s for j in context.records.jobs.values() if j.kind is JobKind.MANAGE)
         if all(abs(context.wall_s - end_s) > _SETTLE_S for end_s in ends_s):
             start_change(context, wanted)
+
+
+def _fallback(context: PlanningContext) -> tuple[NodeId, ...]:
+    """Returns the managers after a failed change: the previous ones if they can still serve."""
+    cluster = context.records.the_cluster()
+    previous = managers_of(cluster)
+    are_online = all(n in context.records.nodes and context.node_status[n].online for n in previous)
+    return previous if are_online and {*previous} != {*cluster.new_managers} else (cluster.manager,)
+
+
+def _could_improve(context: PlanningContext) -> bool:
+    """Returns whether several managers lack the oldest host, or could be in more racks. The latter
+    waits for all hosts, because one that is away might know none of the next leaders."""
+    nodes, present = context.records.nodes, context.records.the_cluster().managers
+    oldest = oldest_candidate(context)
+    if oldest not in present and can_manage(context, oldest):
+        return True
+    racks = count_racks(nodes[each] for each in present if each in nodes)
+    return (
+        racks < AUTO_MANAGERS
+        and all(context.takes_extents(node.id) or node.lost for node in nodes.values())
+        and racks < count_racks(nodes[each] for each in _choose(context))
+    )
 
 
 def candidates(context: PlanningContext) -> list[Node]:
@@ -87,13 +110,25 @@ def able_candidates(context: PlanningContext) -> list[NodeId]:
     return [node.id for node in able]
 
 
+def best_managers(context: PlanningContext, ranked: list[NodeId], count: int) -> list[NodeId]:
+    """Returns `count` of the ranked hosts in as many racks as possible. They include the first, and
+    a current manager, which hosts that are offline now can find."""
+    nodes, present = context.records.nodes, managers_of(context.records.the_cluster())
+    kept = ranked[:1]
+    if kept and kept[0] not in present:
+        kept += spread(nodes, (node for node in ranked if node in present), kept)[:1]
+    return [*kept, *spread(nodes, ranked, kept)][:count]
+
+
 def _choose(context: PlanningContext, leaving: str = "") -> tuple[NodeId, ...]:
     """Returns three managers, else a current one, else none. A leader is succeeded by a current
     manager, because hosts that are offline now would reject any other."""
     cluster = context.records.the_cluster()
     reports = [context.node_status[node].report for node in context.records.nodes]
     wanted = [node for node in able_candidates(context) if node != leaving]
-    three, staying = wanted[:AUTO_MANAGERS], [n for n in wanted if n in managers_of(cluster)]
+    three = best_managers(context, wanted, AUTO_MANAGERS)
+    staying = [node for node in wanted if node in managers_of(cluster)]
+    staying.sort(key=lambda node: not context.node_status[node].counts_as_manager)
     is_upgrading = len({report.version for report in reports if report}) > 1
     may_add = cluster.manager in wanted and not (is_upgrading or cluster.managers_error)
     return tuple(three if may_add and len(three) == AUTO_MANAGERS else staying[:1])
