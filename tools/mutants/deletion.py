@@ -11,6 +11,13 @@ def _mutant(name: str, off: str, file: str, change: tuple[str, str], test: str) 
 
 MUTANTS = (
     mutant(
+        "deletion-under-cut-off-head",
+        "a volume is deleted although its head may only be cut off with the legs",
+        "vastskyd/manager/commands/volumes.py",
+        ("is not None and not node.lost:", "is not None and False:"),
+        "tests/sim/test_lost_legs.py::test_volume_that_is_lost_with_its_head_can_be_deleted",
+    ),
+    mutant(
         "deletion-policy-fails-silently",
         "a setting that was refused is shown as applied",
         "vastskyd/manager/features/policies.py",

@@ -18,13 +18,20 @@ from vastskyd.manager.commands.uses import (
     remove_users,
 )
 from vastskyd.manager.rules import deletion
-from vastskyd.manager.rules.attachment.attach import attach_on, detach, is_interrupted, next_standby
+from vastskyd.manager.rules.attachment.attach import (
+    attach_on,
+    detach,
+    head_with_access,
+    is_interrupted,
+    next_standby,
+)
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
 from vastskyd.manager.state.leg_status import lacks_legs
+from vastskyd.manager.state.lost_legs import lacks_data
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import how_to_detach
@@ -129,6 +136,9 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
     deletion.check_deletion(context, volume)
     if context.may_wait and deletion.has_former_clones(context, volume):
         raise NotYetError
+    is_deferred = request.when_unused and deletion.is_needed(volume)
+    if not is_deferred:
+        volume = _without_lost_head(context, volume)
     attachment = volume.user_attachment()
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         raise BusyError(
@@ -139,7 +149,7 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
             " it",
         )
     check_detached(volume)
-    if request.when_unused and deletion.is_needed(volume):
+    if is_deferred:
         check_cluster(context, Capability.DEFERRED_DELETION)
         outcome = deletion.defer_deletion(context, volume)
     else:
@@ -148,6 +158,25 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
         share = " with its share" if volume.serving and volume.serving.share else ""
         outcome = f"volume {volume.name} deleted{share}; its extents are being wiped"
     return context.instant_job(JobKind.DELETE, volume.id, volume.name, outcome)
+
+
+def _without_lost_head(context: PlanningContext, volume: Volume) -> Volume:
+    """Ends the attachment of a volume that is lost together with its head. No leg is left to fence
+    that head, so the administrator must declare that it is not merely cut off."""
+    head = head_with_access(volume.attachment)
+    if head is None or context.node_status[head].online or not lacks_data(context, volume):
+        return volume
+    if (node := context.records.nodes.get(head)) is not None and not node.lost:
+        raise BusyError(
+            f"volume {volume.name}: its last head {head} is not fenced and may still write to it",
+            hint=f"wait for {head}; or make sure that it is off, run `vastskyctl node fail {head}`,"
+            " and repeat this command",
+        )
+    if any(context.node_status[use.node].online for use in volume.uses):
+        return volume
+    error = ConflictError(f"volume {volume.name} was deleted")
+    context.fail_jobs(volume.id, error, JobKind.ATTACH, JobKind.DETACH)
+    return context.records.update(volume, attachment=None, uses=())
 
 
 def attach_volume(context: PlanningContext, request: AttachVolume) -> Job:

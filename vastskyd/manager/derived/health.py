@@ -18,6 +18,7 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
+from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.leg_placement import replacement_shortage
@@ -92,8 +93,18 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
             "waits for its snapshot of" if is_pending(context, volume) else "is being copied from"
         )
         why = f"it {action} volume {source.name}"
+    elif worst is Health.DEGRADED and (advice := _blocked_attach(context, volume)):
+        worst, why = Health.UNAVAILABLE, f"{why}; {advice}"
     repair = detached_repair.repair_note(context, volume)
     return worst, "; ".join(filter(None, (why, repair)))
+
+
+def _blocked_attach(context: PlanningContext, volume: Volume) -> str:
+    """Returns the next step if an attach or a failover waits for a recovery quorum."""
+    on = volume.user_attachment()
+    if on is None or on.state not in (AttachmentState.FENCING, AttachmentState.ATTACHING):
+        return ""
+    return lost_legs_hint(context, volume, on)
 
 
 def _restart_obstacle(context: PlanningContext, volume: Volume) -> str:

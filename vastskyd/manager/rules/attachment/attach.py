@@ -58,7 +58,7 @@ def begin_attachment(
     attachment is for repair only.
     """
     epoch = volume.epoch + 1
-    last = _head_with_access(volume.attachment)
+    last = head_with_access(volume.attachment)
     attachment = Attachment(
         head=head,
         epoch=epoch,
@@ -116,7 +116,7 @@ def is_interrupted(context: PlanningContext, volume: Volume) -> bool:
     return not (runs and context.node_status[on.head].online)
 
 
-def _head_with_access(old: Attachment | None) -> NodeId | None:
+def head_with_access(old: Attachment | None) -> NodeId | None:
     """Returns the head that may still write. A head in state `fencing` cannot write yet."""
     if old is None or old.mending:
         return None

@@ -36,6 +36,7 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
+from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices, knows_refusals
@@ -259,7 +260,9 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
         _wait_for_source(context, volume, attachment)
         return
     if missing := missing or _only_suspect_legs(context, volume, attachment):
-        _fail_late_attach(context, volume, attachment, missing)
+        hint = lost_legs_hint(context, volume, attachment)
+        cause = UnreachableError(missing, hint=hint) if hint else None
+        _fail_late_attach(context, volume, attachment, missing, cause=cause)
         return
     if _awaits_other_legs(context, volume, attachment):
         return

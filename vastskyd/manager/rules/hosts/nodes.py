@@ -21,6 +21,7 @@ from vastskyd.manager.rules.hosts.disk_retirement import (
 from vastskyd.manager.rules.legs.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
+from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.uses import use_on
@@ -152,7 +153,7 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
             f" volume attach {trusted[0]} HEAD --force`",
         )
     used = {
-        volume.name
+        volume.name: lost_legs_hint(context, volume, volume.attachment)
         for disk in disks
         for volume, _, leg in legs_on(context, disk)
         if leg.state in CURRENT and volume.attachment is not None and volume.attachment.head != node
@@ -160,7 +161,8 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
     if used:
         raise ConflictError(
             f"the legs on {node} are still being removed from {', '.join(sorted(used))}",
-            hint=f"try again in a moment; `vastskyctl volume show {min(used)}` shows its legs",
+            hint=max(used.values())
+            or f"try again in a moment; `vastskyctl volume show {min(used)}` shows its legs",
         )
 
 
