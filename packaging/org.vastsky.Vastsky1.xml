@@ -609,6 +609,12 @@
         <annotation name="org.gtk.GDBus.DocString" value="The secret that JoinCluster takes." />
       </arg>
     </method>
+    <method name="RevokeTokens">
+      <annotation name="org.gtk.GDBus.DocString" value="Revokes all join tokens. Hosts that have joined stay in the cluster. polkit: org.vastsky.vastsky1.manage-nodes." />
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+    </method>
     <method name="SetCopiesApart">
       <annotation name="org.gtk.GDBus.DocString" value="Sets the failure domain. Existing copies are moved as space allows. polkit: org.vastsky.vastsky1.change-cluster." />
       <arg name="copies_apart" type="s" direction="in">

@@ -60,6 +60,7 @@ JSON: list[tuple[list[str], Record]] = [
     (["events", "-n", "0"], views.EventList(events=())),
     (["cluster", "init"], JOIN),
     (["cluster", "set", "--copies-apart", "disk"], STATUS),
+    (["cluster", "token", "--revoke"], requests.Done()),
     (["cluster", "renew-ca", "--yes"], requests.Done()),
     (["cluster", "token"], requests.Token(token="vsky1-secret")),
     (["join", "t"], JOIN),
@@ -734,3 +735,11 @@ def test_read_only_commands_have_watch(path: tuple[str, ...]) -> None:
     options = {name for param in _command(path).params for name in param.opts}
     assert ("--watch" in options) == (reads and path != ("job", "show"))
     assert "--json" in options
+
+
+@pytest.mark.parametrize("selection", ["--role=head", "--lifetime=1h", "--valid=2h"])
+def test_tokens_are_only_revoked_together(run: Run, cluster: FakeCluster, selection: str) -> None:
+    assert run("cluster", "token", "--revoke", selection).exit_code == 2
+    assert not cluster.asked
+    assert run("cluster", "token", "--revoke").stdout == "all join tokens are revoked\n"
+    assert [type(each) for each in cluster.asked] == [requests.RevokeTokens]

@@ -434,6 +434,7 @@ class FakeCluster:
             requests.DeleteSnapshot: requests.Done,
             requests.RollBackVolume: requests.Done,
             requests.SetSnapshotSchedule: requests.Done,
+            requests.RevokeTokens: requests.Done,
             requests.RenewCa: requests.Done,
             requests.SetManagers: lambda: requests.JobStarted(job=self.steps[0]),
             requests.CancelJob: requests.Done,

@@ -115,6 +115,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
         {"name": "data, log"},
     ),
     (ROOT, "Rebalance", "a{sv}", [{}], "change-cluster", {}),
+    (ROOT, "RevokeTokens", "a{sv}", [{}], "manage-nodes", {}),
     (ROOT, "RenewCa", "a{sv}", [{}], "manage-cluster", {}),
     (ROOT, "SetManagers", "asa{sv}", [["m1"], {}], "manage-cluster", {}),
     (ROOT, "InitCluster", "sa{sv}", ["demo", {}], "manage-cluster", {"name": "demo"}),

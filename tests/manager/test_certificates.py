@@ -13,6 +13,7 @@ from vastskyd.manager.rules.hosts.certificates import (
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.model.cluster.manager_records import JoinSecret
 from vastskyd.model.cluster.records import CaChange, CaStep, Cluster, Node, Role, Severity
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import ClusterId, NodeId
@@ -166,3 +167,13 @@ def test_expiring_ca_is_reported_a_year_ahead() -> None:
     assert not certificate_problems(context)
     (problem,) = certificate_problems(context_at(9.1, context.records))
     assert problem.startswith("the cluster's CA expires on ")
+
+
+def test_tokens_of_the_old_ca_end_when_the_new_one_signs() -> None:
+    context = context_at(1)
+    change(context, CaStep.MADE, S1)
+    context.records.put(JoinSecret(digest="d", roles=(Role.HEAD,), expires_s=context.wall_s + 60))
+    change(context, CaStep.MADE)
+    assert context.records.secrets
+    change(context, CaStep.SIGNS)
+    assert not context.records.secrets

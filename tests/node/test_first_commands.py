@@ -260,3 +260,21 @@ async def test_enrolling_a_plain_file_names_the_unit(start: Start) -> None:
     with pytest.raises(NotFoundError) as raised:
         await enrol(host, "/srv/my disk.img")
     assert "--template=vastsky-file@.service '/srv/my disk.img'" in raised.value.hint
+
+
+@pytest.mark.parametrize("revoke", [requests.RevokeTokens, requests.RenewCa])
+async def test_revoked_token_admits_no_host(start: Start, revoke: type) -> None:
+    first = start("a")
+    await first.init(init())
+    token = await first.forward(requests.CreateToken(roles=JOINING_ROLES))
+    join = partial(requests.JoinCluster, token=token.token)
+    await start("b").join(join(node="b", addresses=("127.0.0.2",)))
+    removal = requests.RemoveNode(node=NodeId("b"), dry_run=True)
+    (warning,) = (await first.forward(removal)).warnings
+    assert "`vastskyctl cluster token --revoke`" in warning
+    await first.forward(revoke())
+    with pytest.raises(DeniedError, match="no longer knows the token"):
+        await start("c").join(join(node="c", addresses=("127.0.0.3",)))
+    assert not (await first.forward(removal)).warnings
+    events = (await first.forward(requests.ListEvents())).events
+    assert {"token-created", "tokens-revoked"} <= {each.kind for each in events}

@@ -144,6 +144,11 @@ MANAGER = Interface(
             raises=(DamagedError,),
         ),
         Method(
+            "RevokeTokens", requests.RevokeTokens,
+            "Revokes all join tokens. Hosts that have joined stay in the cluster.",
+            Action.MANAGE_NODES,
+        ),
+        Method(
             "SetCopiesApart", requests.SetCopiesApart,
             "Sets the failure domain. Existing copies are moved as space allows.",
             Action.CHANGE_CLUSTER,

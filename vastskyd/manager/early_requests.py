@@ -30,6 +30,7 @@ _URGENT = (
     requests.CreateToken,
     requests.RemoveNode,
     requests.RenewCa,
+    requests.RevokeTokens,
     IssueCertificate,
     NoteCertificates,
     KeepCa,

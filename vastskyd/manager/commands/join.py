@@ -16,7 +16,7 @@ from vastskyd.model.ids import ClusterId, NodeId, node_id
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import IssueCertificate
 from vastskyd.model.protocol.peer_requests import Join, Joined
-from vastskyd.model.times import shown_time
+from vastskyd.model.times import format_duration, shown_time
 
 _SECRET_DIGITS = 64
 _VALID_MAX_S = 30 * 86400.0
@@ -67,6 +67,9 @@ def create_token(context: PlanningContext, issuer: Issuer, request: CreateToken)
     plain = context.new_token(_SECRET_DIGITS)
     expires_s = context.wall_s + request.valid_s
     context.records.put(JoinSecret(digest=_digest(plain), roles=request.roles, expires_s=expires_s))
+    roles = ", ".join(role for role in JOINING_ROLES if role in request.roles)
+    message = f"a join token was created ({roles}), valid for {format_duration(request.valid_s)}"
+    context.event(Severity.INFO, "token-created", cluster.id, message)
     manager = context.records.nodes[cluster.manager]
     return Token(token=issuer.token(cluster.id, manager, plain, expires_s, request.roles))
 

@@ -4,6 +4,7 @@ import re
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.certificates import warn_of_tokens
 from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, displace, make_way
 from vastskyd.manager.rules.hosts.nodes import remove
 from vastskyd.manager.state.absences import waiting_for_nodes
@@ -132,3 +133,4 @@ def remove_node(context: PlanningContext, request: RemoveNode) -> None:
             " mv /var/lib/vastsky /var/lib/vastsky.old && systemctl start vastskyd`",
         )
     remove(context, node)
+    warn_of_tokens(context, node)

@@ -8,6 +8,7 @@ from vastskyd.manager.commands.managers import set_managers
 from vastskyd.manager.commands.nodes import remove_node
 from vastskyd.manager.commands.volumes import attach_volume, detach_volume
 from vastskyd.manager.rules.attachment.attach import successors
+from vastskyd.manager.rules.hosts.certificates import warn_of_tokens
 from vastskyd.manager.rules.hosts.disk_retirement import check_sole_data, retire
 from vastskyd.manager.rules.hosts.maintenance import bytes_on, use_error
 from vastskyd.manager.rules.hosts.managers import able_candidates, candidates, managers_of
@@ -43,6 +44,7 @@ def replace_node(context: PlanningContext, request: requests.ReplaceNode) -> Job
     _check_movable(context, node)
     for volume in sorted(context.records.indexes.standby_for.get(node.id, ())):
         _replace_standby(context, context.records.volumes[volume], node.id, successor)
+    warn_of_tokens(context, node)
     return context.ensure_job(JobKind.MAINTAIN, node.id, node.id, bytes_on(context, node))
 
 

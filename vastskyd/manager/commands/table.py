@@ -87,6 +87,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.SetKey: keys.set_key,
         requests.CancelJob: jobs.cancel_job,
         requests.CreateToken: lambda context, request: join.create_token(context, issuer, request),
+        requests.RevokeTokens: lambda context, _: certificates.revoke_tokens(context),
         requests.RenewCa: lambda context, _: certificates.renew_ca(context),
         # Requests of the manager's own daemon
         IssueCertificate: lambda context, request: join.issue_certificate(context, issuer, request),

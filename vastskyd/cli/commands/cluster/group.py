@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.cluster.backup import backup, restore
@@ -190,18 +191,29 @@ def _warn_without_space(client: Client) -> None:
         type=Choice(JOINING_ROLES), default_text="storage and head")  # fmt: skip
 @option("--lifetime", "valid_s", old_name="--valid", field=requests.CreateToken.valid_s,
         callback=duration_s, default="1h", show_default=True, metavar="TIME")  # fmt: skip
+@option("--revoke", is_flag=True, help="Revoke all join tokens instead of creating one.")
 @json_option
-def token(roles: tuple[Role, ...], valid_s: float) -> None:
+def token(roles: tuple[Role, ...], valid_s: float, revoke: bool) -> None:
     """Create a token for joining hosts to the cluster.
 
-    Keep the token secret: any host that has it can join until it expires.
+    Keep the token secret: any host that has it can join until it expires or is revoked. A host that
+    joins with the head role controls the cluster, and may become a manager.
 
     \b
-    Example:
+    Examples:
       vastskyctl cluster token --role storage --lifetime 30m
+      vastskyctl cluster token --revoke
 
-    With --json: Token.
+    With --json: Token; Done with --revoke.
     """
+    if revoke:
+        lifetime = click.get_current_context().get_parameter_source("valid_s")
+        if roles or lifetime is ParameterSource.COMMANDLINE:
+            raise click.UsageError("--revoke revokes all tokens: omit --role and --lifetime")
+        with connect() as client:
+            text = "all join tokens are revoked"
+            change_now(client, requests.RevokeTokens(), RequestOptions(), text)
+        return
     request = requests.CreateToken(roles=roles or JOINING_ROLES, valid_s=valid_s)
     with connect() as client:
         created = client.ask(request, requests.Token)

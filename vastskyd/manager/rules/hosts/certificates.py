@@ -1,4 +1,4 @@
-"""Records when certificates expire, and warns about those that were not renewed."""
+"""Records when certificates expire, warns about those that were not renewed, and revokes tokens."""
 
 from typing import Final
 
@@ -9,6 +9,7 @@ from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import CaChange, CaStep, Node, Severity
 from vastskyd.model.errors import BusyError
 from vastskyd.model.protocol.certificates import DAY_S, WARNED_S, NoteCertificates, day, rejoin_hint
+from vastskyd.model.times import shown_time
 
 # A host that is only restarting is back before this time.
 _CA_WAIT_S: Final = 600.0
@@ -51,6 +52,8 @@ def _note_ca(context: PlanningContext, now: CaChange, has_new_key: bool) -> None
     else:
         now = msgspec.structs.replace(now, since_s=context.wall_s)
         context.event(Severity.INFO, "ca-changes", cluster.id, _CA_EVENTS[now.step])
+        if now.step is CaStep.SIGNS:  # tokens from the first step name the old CA
+            revoke_tokens(context)
     if now != cluster.ca:
         context.records.update(cluster, ca=now)
 
@@ -68,6 +71,29 @@ def renew_ca(context: PlanningContext) -> None:
     # Whoever has the CA's key, from a manager or a backup, has the sealing key too.
     key = cluster.sealing_key and context.new_token(SECRET_DIGITS)
     context.records.update(cluster, ca=wanted, sealing_key=key)
+    revoke_tokens(context)
+
+
+def revoke_tokens(context: PlanningContext) -> None:
+    """Deletes expired tokens too, because a step of the clock would make them valid again."""
+    if valid := len(_token_ends_s(context)):
+        cluster, message = context.records.the_cluster(), f"valid join tokens revoked: {valid}"
+        context.event(Severity.INFO, "tokens-revoked", cluster.id, message)
+    for secret in list(context.records.secrets.values()):
+        context.records.delete(secret)
+
+
+def warn_of_tokens(context: PlanningContext, leaving: Node) -> None:
+    if ends_s := _token_ends_s(context):
+        context.warnings.append(
+            f"{leaving.id} can join again with a token until {shown_time(max(ends_s))}; to prevent"
+            " that: `vastskyctl cluster token --revoke`"
+        )
+
+
+def _token_ends_s(context: PlanningContext) -> list[float]:
+    secrets = context.records.secrets.values()
+    return [each.expires_s for each in secrets if each.expires_s >= context.wall_s]
 
 
 def certificate_problems(context: PlanningContext) -> list[str]:

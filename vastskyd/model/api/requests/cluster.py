@@ -123,6 +123,10 @@ class CreateToken(ChangeRequest):
     """The token's lifetime, at most 30 days. API: In seconds."""
 
 
+class RevokeTokens(ChangeRequest):
+    """Revokes all join tokens. Hosts that have joined stay in the cluster."""
+
+
 class EnrolDisk(JobRequest):
     """Enrols a disk. If it is already enrolled, the job completes immediately."""
 
