@@ -278,7 +278,13 @@ def test_cluster_backup(version: str, state: Path, tmp_path: Path) -> None:
     restored.mkdir()
     backup.restore(parsed, restored)
     for path in state.glob("*/*.pem"):
-        assert (restored / path.relative_to(state)).read_bytes() == path.read_bytes()
+        old, new = path.read_text(), (restored / path.relative_to(state)).read_text()
+        if path.name in ("server-cert.pem", "client-cert.pem"):  # it is issued again
+            before, after = map(parse_certificate, (old, new))
+            assert (after.subject, after.issuer) == (before.subject, before.issuer)
+            assert after.public_key().public_numbers() == before.public_key().public_numbers()
+        else:
+            assert new == old
     assert database(restored / RESTORED) == database(state / "manager.db")
 
 

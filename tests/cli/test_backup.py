@@ -80,8 +80,12 @@ def test_restore_on_a_replacement_host(hosts: Hosts, tmp_path: Path) -> None:
     assert done.exit_code == 0, done.output
     assert "next, with all other hosts up: `vastskyctl cluster recover`" in done.stdout
     assert identity_file.load(hosts.state("new")) == identity
-    for directory in ("tls", "ca"):
-        assert files(hosts.state("new") / directory) == files(hosts.state("m1") / directory)
+    assert files(hosts.state("new") / "ca") == files(hosts.state("m1") / "ca")
+    old, new = (files(hosts.state(name) / "tls") for name in ("m1", "new"))
+    # A join under its name may have revoked the saved certificate.
+    assert {name for name in old if old[name] != new[name]} - {"client-cert.pem"} == {
+        "server-cert.pem"
+    }
     assert not (hosts.state("new") / "manager.db").exists()  # it is rebuilt from the disks
     restored = SqliteDatabaseFile(hosts.state("new") / "manager.db").restored()
     assert read(restored).the_cluster().name == "attic"

@@ -177,3 +177,11 @@ def test_tokens_of_the_old_ca_end_when_the_new_one_signs() -> None:
     assert context.records.secrets
     change(context, CaStep.SIGNS)
     assert not context.records.secrets
+
+
+def test_replaced_host_does_not_get_its_key_recorded_again() -> None:
+    context, later = context_at(1), Validity(begins_s=BEGAN_S + 1, ends_s=LIFE.ends_s)
+    new = ShownCertificate(node=S1, life=later, key="new", joined=True)
+    old = ShownCertificate(node=S1, life=LIFE, key="old")
+    note_certificates(context, NoteCertificates(shown=(new, old)))
+    assert context.records.nodes[S1].key == "new"

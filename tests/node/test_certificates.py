@@ -6,6 +6,7 @@ import ssl
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -128,8 +129,11 @@ class Hosts:
         def met(shown: ShownCertificate) -> None:
             certificates.met(shown)
 
+        def dialed(shown: ShownCertificate) -> None:
+            certificates.check_current(shown)
+
         tls = self.lab.enrol(name, now_s=NOW_S - aged * YEAR_S)
-        node = await self.lab.node(name, directory=tls, limits=quick(), met=met)
+        node = await self.lab.node(name, directory=tls, limits=quick(), met=met, dialed=dialed)
         hub = node.hub
         manager = certifier = None
         if name == M1:
@@ -298,7 +302,7 @@ async def test_rejoining_revokes_the_nodes_older_certificates(hosts: Hosts) -> N
     joined = msgspec.structs.replace(shown_by(issued, S1), joined=True)
     await manager.certificates._certifier.joined(joined)
     for host, name in ((other, S2), (manager, M1)):
-        await until(lambda host=host: host.certificates._members.get(S1) == joined.life.begins_s)
+        await until(lambda host=host: host.certificates._is_replaced(shown_by(old.certificate, S1)))
         assert str(joined.life.begins_s) in (host.tls / MEMBERS).read_text()
         raw = await hosts.lab.raw(host.node, directory=old.tls, server=name)
         refused = await raw.ask("hello", hello(S1, purpose="probe"))
@@ -312,6 +316,39 @@ async def test_rejoining_revokes_the_nodes_older_certificates(hosts: Hosts) -> N
     await other.certificates.answer(M1, told)
     with pytest.raises(DeniedError, match="was replaced"):
         other.certificates.met(ShownCertificate(node=S1, life=old.life))
+
+
+@pytest.mark.parametrize("dials", [False, True])
+async def test_replaced_manager_is_rejected_in_both_directions(hosts: Hosts, dials: bool) -> None:
+    hosts.managers = known_managers(S1)
+    old, other = await hosts.add(S1, 1), await hosts.add(S2)
+    caller, called, name = (old, other, S2) if dials else (other, old, S1)
+    caller.node.hub.keep(name, (HOST,), called.node.hub.port)
+    await until(lambda: S1 in other.node.hub.connected())
+
+    async def joins(key: str) -> None:
+        member = peer_requests.Belonging(node=S1, from_s=NOW_S, key=key)
+        await other.certificates.answer(
+            M1, peer_requests.TellTrust(members=(member,), authorities=())
+        )
+
+    await joins(shown_by(old.certificate, S1).key)  # as if renewed by an earlier clock
+    assert await caller.node.hub.probe(name, (HOST,), called.node.hub.port)
+    assert other.node.changes == [(S1, True)]
+    await joins("another key")
+    await until(lambda: S1 not in other.node.hub.connected())
+    assert not await caller.node.hub.probe(name, (HOST,), called.node.hub.port)
+
+
+async def test_standby_rejects_a_removed_host_until_a_recovery(hosts: Hosts) -> None:
+    host, supervisor = await hosts.add(M1), SimpleNamespace(records=None, shares_records=True)
+    host.certificates._certifier._manager = supervisor
+    told = peer_requests.TellTrust(members=(peer_requests.Belonging(node=M1),), authorities=())
+    await host.certificates.answer(M1, told)
+    gone = await hosts.add(S1)
+    assert not await gone.node.hub.probe(M1, (HOST,), host.node.hub.port)
+    supervisor.shares_records = False
+    assert await gone.node.hub.probe(M1, (HOST,), host.node.hub.port)
 
 
 async def test_older_host_is_reported_and_keeps_working(

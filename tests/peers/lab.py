@@ -132,6 +132,7 @@ class Lab:
         admit: Callable[[NodeId], bool] = lambda _: True,
         on_join: Callable[[Join, str], Awaitable[Joined]] | None = None,
         met: Callable[[ShownCertificate], None] = lambda _: None,
+        dialed: Callable[[ShownCertificate], None] = lambda _: None,
     ) -> Node:
         hub = PeerHub(
             HubOptions(
@@ -143,6 +144,7 @@ class Lab:
                 admit=admit,
                 on_join=on_join,
                 met=met,
+                dialed=dialed,
             )
         )
         built = Node(hub)

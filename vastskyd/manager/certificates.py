@@ -69,6 +69,9 @@ class Records(Protocol):
     @property
     def records(self) -> ClusterState | None: ...
 
+    @property
+    def shares_records(self) -> bool: ...
+
     async def execute(self, request: Record) -> Record: ...
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined: ...
@@ -133,6 +136,11 @@ class Certifier:
     @property
     def leads(self) -> bool:
         return self._manager.records is not None
+
+    @property
+    def follows(self) -> bool:
+        """Whether this manager is a standby: it neither leads nor rebuilds the records."""
+        return not self.leads and self._manager.shares_records
 
     async def issue(
         self, node: NodeId, request: peer_requests.RenewCertificate
@@ -384,7 +392,7 @@ def _has_completed_step(answer: peer_requests.Trusting | None, cas: ClusterCas) 
 
 def _current_trust(records: ClusterState, cas: ClusterCas | None) -> peer_requests.TellTrust:
     members = tuple(
-        peer_requests.Belonging(node=node.id, from_s=node.certified_from_s)
+        peer_requests.Belonging(node=node.id, from_s=node.certified_from_s, key=node.key)
         for _, node in sorted(records.nodes.items())
     )
     return peer_requests.TellTrust(members=members, authorities=() if cas is None else cas.trusted)

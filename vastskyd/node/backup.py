@@ -9,8 +9,9 @@ import gzip
 import io
 import re
 import tarfile
+import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Final
 
@@ -31,6 +32,7 @@ from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.record import PointInTime, Record
 from vastskyd.model.units import GIB, MIB
 from vastskyd.peers import private_files
+from vastskyd.peers.ca import CA_CERT, CertificateAuthority, NodeKey
 from vastskyd.store import identity_file
 from vastskyd.store.database_copy import content_of, copy_database, read_copy
 from vastskyd.store.database_file import DATABASE, RESTORED
@@ -279,6 +281,7 @@ def restore(backup: Backup, state_dir: Path) -> None:
         private_files.write(state_dir / directory, inside)
     for name, target in backup.links.items():
         private_files.replace_link(state_dir / name, target)
+    _renew_certificate(backup, state_dir)
     if backup.records:
         try:
             (state_dir / RESTORED).write_bytes(backup.records)
@@ -293,6 +296,18 @@ def restore(backup: Backup, state_dir: Path) -> None:
         managers=(),
     )
     identity_file.save(state_dir, alone)
+
+
+def _renew_certificate(backup: Backup, state_dir: Path) -> None:
+    """Hosts reject the saved certificate if another host has joined under its name since. It stays
+    if the backup lacks the CA, or the host's key, which may be a credential."""
+    identity, tls = backup.identity, state_dir / "tls"
+    with suppress(NotFoundError, DamagedError, ConflictError):
+        key, ca = NodeKey.load(tls), CertificateAuthority.load(state_dir / "ca")
+        issued = ca.issue(
+            key.csr_pem(), identity.node, identity.addresses, time.time(), is_manager=True
+        )
+        key.save(tls, issued, backup.texts.get(f"tls/{CA_CERT}", ca.certificate_pem))
 
 
 def is_readable(written: IO[bytes], backup: Backup) -> bool:

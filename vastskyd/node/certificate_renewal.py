@@ -109,7 +109,9 @@ class Certificates:
         self._peers = peers
         self._clock = clock
         self._certifier = certifier
-        self._members = {each.node: each.from_s for each in own.members()}
+        self._members = {each.node: each for each in own.members()}
+        # The latest certificate of each machine, to end its session if it is replaced.
+        self._accepted: dict[tuple[NodeId, str], ShownCertificate] = {}
         self._life: Validity | None = None
         self._due = asyncio.Event()
         self._servers_due = asyncio.Event()
@@ -234,7 +236,8 @@ class Certificates:
 
     def met(self, shown: ShownCertificate) -> None:
         """Raises DeniedError if the certificate of a connecting host is no longer accepted."""
-        self._check(shown)
+        self._check_member(shown.node)
+        self.check_current(shown)
         if self._certifier is not None:
             self._certifier.met(shown)
 
@@ -259,20 +262,29 @@ class Certificates:
             raise DeniedError(f"{self._node} is not a manager")
         return await self._certifier.admit(request)
 
-    def _check(self, shown: ShownCertificate) -> None:
-        if not self._members or shown.node in self._managers.hosts:
-            return
-        from_s = self._members.get(shown.node)
-        if from_s is None and self._certifier is not None:  # its records are newer
-            return
-        if from_s is None:
-            raise DeniedError(f"node {shown.node} is no longer in the cluster")
-        if shown.life.begins_s < from_s:
+    def _check_member(self, node: NodeId) -> None:
+        # The list of managers and a leader's records may be newer than the list of members.
+        decides = self._certifier is not None and not self._certifier.follows
+        is_known = node in self._members or node in self._managers.hosts
+        if self._members and not (is_known or decides):
+            raise DeniedError(f"node {node} is no longer in the cluster")
+
+    def _is_replaced(self, shown: ShownCertificate) -> bool:
+        member = self._members.get(shown.node)
+        if member is None or (member.key and member.key == shown.key):
+            return False
+        return shown.life.begins_s < member.from_s
+
+    def check_current(self, shown: ShownCertificate) -> None:
+        """Raises DeniedError if another host has joined under the peer's name. That suffices for a
+        peer that this host dials: a manager has named it, perhaps before it sent the members."""
+        if self._is_replaced(shown):
             raise DeniedError(
                 f"the certificate of node {shown.node} was replaced by a newer one",
                 hint="another host has joined under that name; join this one under a new name:"
                 " `vastskyctl join TOKEN --node NAME`",
             )
+        self._accepted[shown.node, shown.key] = shown
 
     async def answer(self, peer: NodeId, request: Record) -> Record:
         """Answers a request of _REQUESTS from an authenticated peer."""
@@ -285,19 +297,23 @@ class Certificates:
             f"{self._node} does not accept {peer_requests.method_of(type(request))} from {peer}"
         )
 
-    async def _apply_trust(self, wanted: peer_requests.TellTrust) -> peer_requests.Trusting:
+    async def _apply_members(self, told: tuple[peer_requests.Belonging, ...]) -> None:
         # After a database rebuild the manager sends 0, because it does not know the time.
-        members = {e.node: e.from_s or self._members.get(e.node, 0.0) for e in wanted.members}
-        if members != self._members:
-            kept = tuple(
-                peer_requests.Belonging(node=node, from_s=from_s)
-                for node, from_s in members.items()
-            )
-            await self._own.keep_members(kept)
-            self._members = members
-            known = members.keys() | self._managers.hosts.keys() | {self._node}
-            for node in self._peers.connected() - known:
-                self._own.cut(node, "it is no longer in the cluster")
+        members = {e.node: e if e.from_s else self._members.get(e.node, e) for e in told}
+        if members == self._members:
+            return
+        await self._own.keep_members(tuple(members.values()))
+        self._members = members
+        known = members.keys() | self._managers.hosts.keys() | {self._node}
+        for node in self._peers.connected() - known:
+            self._own.cut(node, "it is no longer in the cluster")
+        for machine, shown in list(self._accepted.items()):
+            if shown.node not in known or self._is_replaced(shown):
+                del self._accepted[machine]
+                self._own.cut(shown.node, "its certificate is revoked")
+
+    async def _apply_trust(self, wanted: peer_requests.TellTrust) -> peer_requests.Trusting:
+        await self._apply_members(wanted.members)
         if wanted.authorities:
             await self._own.trust(wanted.authorities)
         own = await self._own.read()

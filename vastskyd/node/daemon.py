@@ -280,6 +280,7 @@ class Host:
                 port=identity.port,
                 admit=self._admit,
                 met=self._met,
+                dialed=self._dialed,
                 on_join=self._on_join if Role.MANAGER in identity.roles else None,
                 limits=WireLimits(
                     heartbeat_s=timeouts.heartbeat_s, dead_after_s=timeouts.dead_after_s
@@ -317,6 +318,10 @@ class Host:
     def _met(self, shown: ShownCertificate) -> None:
         if self._certificates is not None:
             self._certificates.met(shown)
+
+    def _dialed(self, shown: ShownCertificate) -> None:
+        if self._certificates is not None:
+            self._certificates.check_current(shown)
 
     def _admit(self, node: str) -> bool:
         manager = None if self._member is None else self._member.manager

@@ -22,6 +22,7 @@ from vastskyd.model.protocol.levels import OLDEST
 from vastskyd.model.protocol.peer_requests import Ping
 from vastskyd.model.record import Record
 from vastskyd.peers.acceptor import Acceptor, AcceptorOptions, Met, OnJoin
+from vastskyd.peers.ca import shown_by
 from vastskyd.peers.dialer import backoff_s, first_stream, is_silent
 from vastskyd.peers.hello import Identity, Peer, greet
 from vastskyd.peers.limits import WireLimits
@@ -48,7 +49,8 @@ class _PermanentSession(msgspec.Struct, frozen=True):
 
 
 class HubOptions(msgspec.Struct, frozen=True):
-    """An empty `host` means all addresses. AcceptorOptions describes the other members."""
+    """An empty `host` means all addresses. `dialed` raises DeniedError to refuse the certificate
+    of a node that this one connects to. AcceptorOptions describes the other members."""
 
     identity: Identity
     tls_directory: Path
@@ -57,6 +59,7 @@ class HubOptions(msgspec.Struct, frozen=True):
     admit: Callable[[NodeId], bool] = lambda _: True
     on_join: OnJoin | None = None
     met: Met = lambda _: None
+    dialed: Met = lambda _: None
     limits: WireLimits = msgspec.field(default_factory=WireLimits)
     draw: Callable[[], float] = secrets.SystemRandom().random
 
@@ -292,7 +295,15 @@ class PeerHub:
         self, node: NodeId, addresses: tuple[str, ...], port: int, stagger_s: float = 0.0
     ) -> FrameStream:
         async def open_one(address: str) -> FrameStream:
-            return await open_stream(address, port, self._tls.client, node, self._limits)
+            stream = await open_stream(address, port, self._tls.client, node, self._limits)
+            try:
+                if (certificate := stream.peer_certificate()) is None:
+                    raise UnreachableError(f"{address} has closed the connection")
+                self._options.dialed(shown_by(certificate, node))
+            except BaseException:
+                stream.abort()
+                raise
+            return stream
 
         return await first_stream(addresses, open_one, stagger_s or self._limits.stagger_s)
 

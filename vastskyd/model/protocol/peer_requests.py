@@ -166,10 +166,14 @@ class StartMember(Record):
 
 
 class Belonging(Record):
-    """A cluster member. Its certificates issued before `from_s` are rejected."""
+    """A cluster member. Its certificates issued before `from_s` are rejected, unless they are for
+    its current `key`: the manager that renews one may have an earlier clock."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"key": 5}
 
     node: NodeId
     from_s: PointInTime = 0.0
+    key: str = ""
 
 
 class TellTrust(Record):

@@ -27,6 +27,9 @@ def note_certificates(context: PlanningContext, request: NoteCertificates) -> No
         node = context.records.nodes.get(shown.node)
         if node is None:
             continue
+        is_earlier = not shown.joined and shown.life.begins_s < node.certified_from_s
+        if is_earlier and shown.key not in ("", node.key):
+            continue  # a replaced host connected before this one knew of its successor
         noted = msgspec.structs.replace(
             node,
             certified_from_s=shown.life.begins_s if shown.joined else node.certified_from_s,
