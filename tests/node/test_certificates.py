@@ -458,3 +458,11 @@ async def test_cluster_survives_a_manager_clock_years_ahead(
     back = await hosts.add(S2, 4, manager)
     await until(lambda: back.life.ends_s > NOW_S + 4.9 * YEAR_S)
     assert host.node.changes == back.node.changes == [(M1, True)]
+
+
+async def test_only_a_leader_with_a_ca_counts_as_its_keeper(hosts: Hosts) -> None:
+    host, keepers = await hosts.add(S1), []
+    host.certificates._ca_kept_by = keepers.append
+    for cas in ((hosts.lab.ca.certificate_pem,), ()):
+        await host.certificates.answer(M1, peer_requests.TellTrust(members=(), authorities=cas))
+    assert keepers == [M1, None]

@@ -26,6 +26,7 @@ from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.daemon import Host
 from vastskyd.node.manager_storage import ManagerStorage
 from vastskyd.node.prerequisites import find_missing
+from vastskyd.peers.ca import NODE_CERT, names_manager, parse_certificate
 from vastskyd.peers.join_token import parse_token
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.simulator.kernel.host import FakeKernel
@@ -278,3 +279,31 @@ async def test_revoked_token_admits_no_host(start: Start, revoke: type) -> None:
     assert not (await first.forward(removal)).warnings
     events = (await first.forward(requests.ListEvents())).events
     assert {"token-created", "tokens-revoked"} <= {each.kind for each in events}
+
+
+@pytest.mark.usefixtures("fake_etcd")
+@pytest.mark.long
+async def test_former_manager_gives_up_its_secrets(start: Start, root: Path) -> None:
+    first, second = start("a"), start("b")
+    await first.init(init())
+    token = await first.forward(requests.CreateToken(roles=JOINING_ROLES))
+    join = partial(requests.JoinCluster, token=token.token)
+    await second.join(join(node="b", addresses=("127.0.0.2",)))
+    await start("c").join(join(node="c", addresses=("127.0.0.3",)))
+
+    def secrets() -> list[Path]:
+        found = [
+            p for name in ("ca/*.pem", "manager.db*", "access*") for p in root.glob(f"a/{name}")
+        ]
+        own = root / "a/tls" / NODE_CERT
+        return [*found, own] if names_manager(parse_certificate(own.read_text())) else found
+
+    async with asyncio.timeout(120):
+        while not (seen := await status(first)).managers or seen.jobs_running:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+        assert len(secrets()) >= 5
+        key = (root / "a/ca/ca-key.pem").read_text()
+        await second.forward(requests.SetManagers(managers=(NodeId("b"),)))
+        while secrets():  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    assert (root / "b/ca/ca-key.pem").read_text() == key

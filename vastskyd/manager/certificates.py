@@ -216,6 +216,8 @@ class Certifier:
         generation = records.generation.get("manager")
         if (texts := self._unloaded_ca(records)) is not None:
             await self._ca.adopt(texts)
+        if generation != self._generation:
+            self._sent.clear()  # another leader may have sent other settings since
         self._generation = generation
 
     def _unloaded_ca(self, records: ClusterState) -> Mapping[str, str] | None:

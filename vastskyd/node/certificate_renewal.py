@@ -92,7 +92,7 @@ class OwnCertificate(Protocol):
 
 class Certificates:
     """Renews this host's certificate and checks those of peers. Only the manager has a
-    `certifier`."""
+    `certifier`. `ca_kept_by` is told of a leader that has a usable CA, or None if it has none."""
 
     def __init__(
         self,
@@ -102,6 +102,7 @@ class Certificates:
         peers: Peers,
         clock: Clock,
         certifier: Certifier | None = None,
+        ca_kept_by: Callable[[NodeId | None], None] = lambda _: None,
     ) -> None:
         self._node = node
         self._managers = managers
@@ -109,6 +110,7 @@ class Certificates:
         self._peers = peers
         self._clock = clock
         self._certifier = certifier
+        self._ca_kept_by = ca_kept_by
         self._members = {each.node: each for each in own.members()}
         # The latest certificate of each machine, to end its session if it is replaced.
         self._accepted: dict[tuple[NodeId, str], ShownCertificate] = {}
@@ -175,7 +177,9 @@ class Certificates:
         self._life = own.life
         is_due = own.life.is_due(NODE_LIFE_S, self._clock.now_s())
         self._is_awaited = self._is_new_manager(own)
-        if not (is_due or _has_old_issuer(own) or self._is_awaited):
+        # etcd accepts every certificate with the manager name.
+        was_manager = own.is_manager and self._node not in self._managers.hosts
+        if not (is_due or _has_old_issuer(own) or self._is_awaited or was_manager):
             return
         request = peer_requests.RenewCertificate(csr_pem=await self._own.csr_pem())
         if self._certifier is not None and self._managers.leader == self._node:
@@ -292,7 +296,9 @@ class Certificates:
             case peer_requests.RenewCertificate() if self._certifier is not None:
                 return await self._certifier.issue(peer, request)
             case peer_requests.TellTrust() if peer in self._managers.hosts:
-                return await self._apply_trust(request)
+                trusting = await self._apply_trust(request)
+                self._ca_kept_by(peer if request.authorities else None)
+                return trusting
         raise InvalidError(
             f"{self._node} does not accept {peer_requests.method_of(type(request))} from {peer}"
         )

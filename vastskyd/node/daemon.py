@@ -47,7 +47,7 @@ from vastskyd.node.desired_state_file import DesiredStateFile
 from vastskyd.node.export_certificates import ServerCertificates
 from vastskyd.node.kernel import HostKernel
 from vastskyd.node.manager_client import across_restarts, with_key
-from vastskyd.node.manager_storage import ManagerStorage
+from vastskyd.node.manager_storage import ManagerStorage, delete_unneeded_secrets
 from vastskyd.node.managers import Managers, connection_delay_s
 from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.node.own_certificate import CertificateFiles
@@ -102,6 +102,7 @@ class Host:
         self._preflight: Preflight | None = None
         self._is_running = False
         self._certificates: Certificates | None = None
+        self._ca_keeper: NodeId | None = None
         self._has_identity = asyncio.Event()
         self._identity_changed = asyncio.Event()
         self._certificates_changed = asyncio.Event()
@@ -223,6 +224,7 @@ class Host:
         keys = KeyFiles(config.state_path / "keys", private_files.write)
         kernel = HostKernel(self._calls, tls, identity.node, config.runtime_path, keys)
         self._hub = hub = self._make_hub(identity, kernel.boot_id(), tls)
+        delete_unneeded_secrets(identity, config, self._ca_keeper)
         storage = ManagerStorage(identity, config, self._clock, _run)
         ports = Ports(
             kernel=kernel,
@@ -313,7 +315,15 @@ class Host:
             servers,
         )
         managers = Managers(identity) if self._member is None else self._member.managers
-        return Certificates(identity.node, managers, files, hub, self._clock, certifier)
+        return Certificates(
+            identity.node, managers, files, hub, self._clock, certifier, self._ca_kept_by
+        )
+
+    def _ca_kept_by(self, leader: NodeId | None) -> None:
+        self._ca_keeper = leader
+        # Until the services have restarted, a manager may still use the files.
+        if self._member is not None and self._member.identity == self._identity:
+            delete_unneeded_secrets(self._member.identity, self._config, leader)
 
     def _met(self, shown: ShownCertificate) -> None:
         if self._certificates is not None:

@@ -1,21 +1,26 @@
-"""Opens the database and the CA that a host needs for the manager role."""
+"""Opens the database and the CA for the manager role, and deletes them with the role."""
 
 import asyncio
 import logging
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from vastskyd.config.settings import Config
+from vastskyd.directories import sync_directory
 from vastskyd.manager.cluster_ca import CaFiles
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import VastskyError
+from vastskyd.model.ids import NodeId
 from vastskyd.node import bootstrap
 from vastskyd.node.generation_file import GenerationFile
+from vastskyd.node.managers import Managers
+from vastskyd.peers.ca import CertificateAuthority, ca_name
 from vastskyd.ports.host import Clock
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.ports.transport import Runner
-from vastskyd.store.database_file import SqliteDatabaseFile
+from vastskyd.store.database_file import SqliteDatabaseFile, record_files
 from vastskyd.store.etcd.gateway import Gateway
 from vastskyd.store.etcd.members import SOCKET, EtcdMembers
 from vastskyd.store.etcd.records import EtcdRecords
@@ -55,6 +60,8 @@ class ManagerStorage:
                 clock,
                 partial(bootstrap.issuer, config, clock, may_lack=bool(identity.managers)),
             )
+        else:
+            _archive_database(config, clock)
 
     async def run(self, certificates_changed: asyncio.Event) -> None:
         """Maintains this host's etcd member, or stops a leftover one. Runs until cancelled."""
@@ -73,3 +80,46 @@ class ManagerStorage:
             self.database.close()
         if self.shared is not None:
             self.shared.close()
+
+
+def _archive_database(config: Config, clock: Clock) -> None:
+    """A former manager that gets the role again must not lead with its outdated database."""
+    try:
+        SqliteDatabaseFile(bootstrap.database(config)).archive(clock.now_s())
+    except VastskyError as error:
+        log.warning("cannot archive the former manager's database: %s", error.message)
+
+
+def delete_unneeded_secrets(identity: Identity, config: Config, keeper: NodeId | None) -> None:
+    """Deletes the CA and all records on a host without the manager role.
+
+    `keeper` is the last leader that has shown that it has both. Unless that is still a manager,
+    these files may be the last copy.
+    """
+    if Role.MANAGER in identity.roles or keeper not in Managers(identity).hosts:
+        return
+    try:
+        files = [
+            *record_files(bootstrap.database(config)),
+            *bootstrap.ca_directory(config).rglob("*"),
+        ]
+        files = [path for path in files if not path.is_dir()]
+        if not files or _are_foreign(identity, config):
+            return
+        for path in files:
+            path.unlink(missing_ok=True)
+        for directory in {path.parent for path in files}:
+            sync_directory(directory)
+    except OSError as error:
+        log.warning("cannot delete the former manager's CA and records; will retry: %s", error)
+    else:
+        log.info("this host is no longer a manager; its copies of the CA and records are deleted")
+
+
+def _are_foreign(identity: Identity, config: Config) -> bool:
+    """Returns whether the files remain from another cluster, which this host once managed."""
+    with suppress(VastskyError):
+        ca = CertificateAuthority.load(bootstrap.ca_directory(config))
+        return ca.certificate.subject != ca_name(identity.cluster)
+    access = SqliteDatabaseFile(bootstrap.database(config)).access()
+    return access is not None and access.cluster != identity.cluster

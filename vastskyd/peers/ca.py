@@ -82,7 +82,7 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
     @staticmethod
     def create(cluster: ClusterId, now_s: float) -> "CertificateAuthority":
         life = Validity(begins_s=now_s - _CLOCK_SKEW_S, ends_s=now_s + CA_LIFE_S)
-        name = common_name(f"vastsky {cluster}"[:64])
+        name = ca_name(cluster)
         return CertificateAuthority._create(name, ec.generate_private_key(ec.SECP256R1()), life)
 
     def extended(self, now_s: float) -> "CertificateAuthority":
@@ -370,6 +370,10 @@ def key_usage(
         encipher_only=False,
         decipher_only=False,
     )
+
+
+def ca_name(cluster: ClusterId) -> x509.Name:
+    return common_name(f"vastsky {cluster}"[:64])
 
 
 def common_name(text: str) -> x509.Name:

@@ -144,5 +144,10 @@ def remove_database(path: Path) -> None:
         _beside(path, suffix).unlink(missing_ok=True)
 
 
+def record_files(path: Path) -> list[Path]:
+    """Returns the database, its archives and copies, and the access settings, where they exist."""
+    return [each for name in (path.name, _ACCESS) for each in path.parent.glob(f"{name}*")]
+
+
 def _beside(path: Path, suffix: str) -> Path:
     return path.with_name(path.name + suffix)
