@@ -6,6 +6,7 @@ from typing import Protocol
 
 from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, check_ca_loaded, make_way
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.former_managers import note_departure
 from vastskyd.model.api.requests import CreateToken, Token
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY, JoinSecret
 from vastskyd.model.cluster.network import ADDRESSES_MAX, free_export_port
@@ -102,6 +103,8 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
             raise ConflictError(f"{name} is one of the managers", hint=OTHER_MANAGERS_HINT)
     node = add_node(context, name, roles, request.addresses, request.port, request.rack)
     replaces = before is not None and before.key != key
+    if before is None or replaces:
+        note_departure(context, name)
     host = before.host if before is not None and not (replaces or request.host) else request.host
     node = context.records.update(node, key=key, host=host)
     cluster = context.records.the_cluster()

@@ -2,6 +2,7 @@
 
 from vastskyd.manager.rules.hosts.managers import end_change, managers_of, start_change, undo_change
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.former_managers import former_managers
 from vastskyd.manager.state.support import check_cluster, check_new_managers, hosts_without
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -112,6 +113,8 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     wanted = set(cluster.new_managers) & context.records.nodes.keys()
     if wanted and set(request.managers) != wanted:
         return  # the change was replaced or cancelled during its last step
+    former = former_managers(cluster, context.records.nodes, request.managers)
+    cluster = context.records.update(cluster, former_managers=former)
     managers = request.managers if len(request.managers) > 1 else ()
     context.records.update(cluster, managers=managers, new_managers=(), abandoned_managers=())
     for node in list(context.records.nodes.values()):

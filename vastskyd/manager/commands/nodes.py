@@ -9,6 +9,7 @@ from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, displace,
 from vastskyd.manager.rules.hosts.nodes import remove
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.former_managers import exposure_warnings, note_departure
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.manager.state.waits import Waiting
@@ -71,6 +72,7 @@ def set_node(context: PlanningContext, request: SetNode) -> Job:
         context.records.update(node, rack=rack, roles=roles, edited=True)
         message = f"node {node.id}: roles: {', '.join(roles)}; rack: {rack or 'none'}"
         context.event(Severity.INFO, "node-set", node.id, message)
+        context.warnings.extend(exposure_warnings(context))
     return context.start_job(JobKind.NODE, node.id, node.id)
 
 
@@ -133,4 +135,5 @@ def remove_node(context: PlanningContext, request: RemoveNode) -> None:
             " mv /var/lib/vastsky /var/lib/vastsky.old && systemctl start vastskyd`",
         )
     remove(context, node)
+    note_departure(context, node.id)
     warn_of_tokens(context, node)

@@ -31,6 +31,7 @@ from vastskyd.manager.state import alignment
 from vastskyd.manager.state.absences import stopped_nodes
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
+from vastskyd.manager.state.former_managers import exposure_warnings
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.services import mount_problem, service_report
@@ -59,6 +60,10 @@ def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) ->
     found += [
         Problem(kind="certificate-ends", severity=Severity.WARNING, message=message)
         for message in certificate_problems(context)
+    ]
+    found += [
+        Problem(kind="ca-exposed", severity=Severity.WARNING, message=message)
+        for message in exposure_warnings(context)
     ]
     found += _of_managers(context)
     for disk in context.records.disks.values():

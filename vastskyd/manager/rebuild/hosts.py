@@ -8,6 +8,7 @@ from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
+from vastskyd.manager.state.former_managers import former_managers
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.manager_records import Access, Generation
 from vastskyd.model.cluster.network import free_export_port
@@ -86,6 +87,7 @@ class HostRecords:
                 before,
                 name=found.name,
                 manager=found.manager,
+                former_managers=former_managers(before, source.before.nodes, (source.manager,)),
                 managers=(),
                 new_managers=(),
                 abandoned_managers=(),

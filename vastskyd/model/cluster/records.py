@@ -131,6 +131,8 @@ class Cluster(SparseRecord):
         "policies": 4,
         "auto_managers": 4,
         "managers_error": 4,
+        "former_managers": 5,
+        "departed_managers": 5,
     }
 
     id: ClusterId
@@ -152,6 +154,11 @@ class Cluster(SparseRecord):
     """The administrator has not chosen the managers; the cluster keeps three if it can."""
     managers_error: str = ""
     """Why that failed."""
+    former_managers: tuple[NodeId, ...] = ()
+    """The nodes that have given up the role since the CA's key was last replaced."""
+    departed_managers: tuple[NodeId, ...] = ()
+    """The latest managers, present or former, that were removed or replaced since then. Other
+    hosts may have these names now."""
     cache: CacheMode = CacheMode.WRITE_THROUGH
     """The cache mode of new volumes."""
     key_id: str = ""

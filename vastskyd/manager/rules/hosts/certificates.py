@@ -73,7 +73,9 @@ def renew_ca(context: PlanningContext) -> None:
     wanted = msgspec.structs.replace(cluster.ca, wanted=True)
     # Whoever has the CA's key, from a manager or a backup, has the sealing key too.
     key = cluster.sealing_key and context.new_token(SECRET_DIGITS)
-    context.records.update(cluster, ca=wanted, sealing_key=key)
+    context.records.update(
+        cluster, ca=wanted, sealing_key=key, former_managers=(), departed_managers=()
+    )
     revoke_tokens(context)
 
 
