@@ -18,7 +18,8 @@ from vastskyd.kernel.memory import hold_memory
 from vastskyd.model.api.views import LocalView
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.node.credentials import Credentials
-from vastskyd.node.daemon import Host, let_go
+from vastskyd.node.daemon import Host
+from vastskyd.node.deactivation import let_go
 from vastskyd.node.systemd import journal_handler, notify, watchdog_interval_s
 from vastskyd.ports.unexpected_errors import ErrorLog, as_vastsky_error
 from vastskyd.xmlrpc.service import xmlrpc_listener

@@ -9,7 +9,6 @@ import msgspec
 
 from vastskyd import __version__
 from vastskyd.config.settings import EFFECTS, Config, Effect
-from vastskyd.head.shutdown import HeadShutdown
 from vastskyd.kernel import subprocesses
 from vastskyd.kernel.addresses import HostAddresses
 from vastskyd.kernel.backup_units import BackupUnits
@@ -53,7 +52,7 @@ from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
 from vastskyd.node.shutdown_notice import is_shutting_down
-from vastskyd.node.transports import end_kernel_targets, make_target
+from vastskyd.node.transports import make_target
 from vastskyd.peers import private_files
 from vastskyd.peers.ca import finish_save
 from vastskyd.peers.hello import Identity as PeerIdentity
@@ -543,18 +542,6 @@ class Host:
             disks=() if self._member is None else self._member.local_disks(),
             problems=self._problems(),
         )
-
-
-async def let_go(calls: Calls) -> None:
-    """Deactivates this host's volumes at shutdown, after vastskyd has stopped. If an administrator
-    runs it without a shutdown, this host's disks stay exported."""
-    kernel = HostKernel(calls, Path("/nonexistent"))
-    try:
-        if await is_shutting_down():
-            await end_kernel_targets(calls, _run)
-        await HeadShutdown(kernel, SystemClock()).run()
-    finally:
-        kernel.close()
 
 
 def _initialised(identity: Identity, problems: tuple[str, ...]) -> views.Initialised:
