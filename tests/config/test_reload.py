@@ -14,7 +14,8 @@ from vastskyd.config.settings import EFFECTS, Config, Effect
 from vastskyd.manager.state.cluster_state import load as load_state
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Encryption, Role
-from vastskyd.node.daemon import Host, tuning
+from vastskyd.node.daemon import Host
+from vastskyd.node.tuning import tuning
 from vastskyd.program import _reload
 from vastskyd.store import identity_file
 from vastskyd.store.sqlite import SqliteStore

@@ -17,7 +17,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, DamagedError, InvalidError, NotFoundError
 from vastskyd.model.protocol.certificates import DAY_S
-from vastskyd.node import bootstrap, daemon
+from vastskyd.node import bootstrap
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.daemon import Host
 from vastskyd.peers.ca import NodeKey, key_pem, life_of, parse_certificate
@@ -45,7 +45,7 @@ async def test_a_host_joins_by_its_credentials_at_first_boot(lab: Lab, tmp_path:
 async def test_a_host_that_comes_up_before_the_manager_tries_again(
     lab: Lab, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(daemon, "_JOIN_RETRY_S", 0.05)
+    monkeypatch.setattr("vastskyd.node.joining.first_boot._JOIN_RETRY_S", 0.05)
     monkeypatch.setattr("vastskyd.node.manager_client._RESTART_S", 0.0)
     manager, registrar = await manager_of(lab)
     port = manager.hub.port
@@ -68,7 +68,7 @@ async def test_join_waits_for_a_late_address(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    monkeypatch.setattr(daemon, "_JOIN_RETRY_S", 0.05)
+    monkeypatch.setattr("vastskyd.node.joining.first_boot._JOIN_RETRY_S", 0.05)
     manager, registrar = await manager_of(lab)
     token = token_for(lab, manager).encode()
     here = FakeAddresses("10.0.0.7")

@@ -12,7 +12,6 @@ from tests.node.daemon_fixtures import Booting, config, given
 from tests.peers.certificate_fixtures import manager_of, token_for
 from tests.peers.lab import HOST, Lab, soon
 from vastskyd.kernel.clock import SystemClock
-from vastskyd.node import daemon
 from vastskyd.ports.watchdog import Watchdog
 from vastskyd.store import identity_file as identities
 
@@ -34,7 +33,7 @@ async def test_join_is_retried_after_an_unexpected_error(
 ) -> None:
     faults: list[Any] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, said: faults.append(said))
-    monkeypatch.setattr(daemon, "_JOIN_RETRY_S", 0.01)
+    monkeypatch.setattr("vastskyd.node.joining.first_boot._JOIN_RETRY_S", 0.01)
     manager, _ = await manager_of(lab)
     credentials = given(
         tmp_path / "c", token=token_for(lab, manager).encode(), addresses=f"{HOST}, 127.0.0.9"

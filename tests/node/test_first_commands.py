@@ -6,48 +6,30 @@ from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
 from tests.kernel.calls_here import CallsHere
-from tests.node.host_files import complete_host, put
+from tests.node.host_files import put
 from tests.peers.lab import HOST, soon
 from tests.tiers import long_except
 from vastskyd.config.settings import Config
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import JOINING_ROLES, Encryption, Role, Transport
 from vastskyd.model.errors import DeniedError, NotFoundError
 from vastskyd.model.ids import NodeId
-from vastskyd.node import bootstrap, daemon, preflight
+from vastskyd.node import daemon
 from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.daemon import Host
-from vastskyd.node.manager_storage import ManagerStorage
-from vastskyd.node.prerequisites import find_missing
 from vastskyd.peers.ca import NODE_CERT, names_manager, parse_certificate
 from vastskyd.peers.join_token import parse_token
-from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.simulator.kernel.host import FakeKernel
 from vastskyd.simulator.world import World
 
 Start = Callable[[str], Host]
 _HOST: ContextVar[str] = ContextVar("host")
 init = partial(requests.InitCluster, name="test", node="a", addresses=(HOST,))
-
-
-@pytest.fixture
-def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    root = complete_host(tmp_path / "root")
-    monkeypatch.setattr(preflight, "find_missing", partial(find_missing, root=root))
-    monkeypatch.setattr(preflight, "_INTERVAL_S", 0.05)
-    return root
-
-
-@pytest.fixture
-async def world() -> World:
-    return World(1)
 
 
 @pytest.fixture
@@ -103,31 +85,6 @@ async def test_disks_can_be_enrolled_right_after_init_and_join(start: Start, roo
     assert (await second.join(join())).problems == (problem,)
     assert f"node b: {problem}" in (await status(first)).problems
     await enrol(second, second.local().disks[0].path)
-
-
-@pytest.fixture
-def fake_etcd(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Replaces only etcd: hosts restart their services and renew their certificates as usual."""
-    world.shared.limits, world.shared.lost_answers = SharedLimits(election_s=0.5), 0.0
-
-    class Storage(ManagerStorage):
-        def __init__(self, identity: Identity, config: Config, *others: Any) -> None:
-            super().__init__(identity, config, *others)
-            ports = world.ports(identity.node)
-            self.members = ports.members  # type: ignore[assignment]
-            if self.shared is not None:
-                if bootstrap.database(config).exists():
-                    world.stores[identity.node].commit((("in", "use", b""),), ())
-                self.shared = ports.shared  # type: ignore[assignment]
-
-        async def run(self, certificates_changed: asyncio.Event) -> None:
-            pass
-
-        def close(self) -> None:
-            if self.database is not None:
-                self.database.close()
-
-    monkeypatch.setattr(daemon, "ManagerStorage", Storage)
 
 
 @pytest.mark.usefixtures("fake_etcd")

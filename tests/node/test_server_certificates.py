@@ -116,3 +116,21 @@ async def test_unreadable_server_is_outdated_if_the_cas_changed(
     assert await old(tmp_path) == (HEAD,)
     os.utime(known, (50, 50))
     assert await old(tmp_path) == ()
+
+
+@pytest.mark.parametrize("rotates", [False, True])
+async def test_only_a_server_without_a_common_ca_is_stopped_at_once(
+    ca: CertificateAuthority, other: CertificateAuthority, tmp_path: Path, rotates: bool
+) -> None:
+    keep(tmp_path / SERVER, ca, ca.certificate_pem)
+    keep(tmp_path / "now", other, other.certificate_pem + (ca.certificate_pem if rotates else ""))
+    exports: Any = Running(Encryption.TLS)
+    commands = []
+
+    async def run(argv: tuple[str, ...], timeout_s: float) -> Outcome:
+        commands.append(argv)
+        return Outcome(argv, 0, "7\n", "")
+
+    servers = ServerCertificates(exports, tmp_path / "run", MovedClock(), run, tmp_path)
+    await servers.stop_foreign(tmp_path / "now")
+    assert (("systemctl", "stop", export_unit(HEAD)) in commands) != rotates

@@ -10,6 +10,7 @@ import math
 import msgspec
 
 from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.founding import FoundingMode, are_founding_records
 from vastskyd.manager.recovery_mode import RecoveryMode
 from vastskyd.manager.service import Manager
 from vastskyd.manager.standby import Standby
@@ -152,6 +153,8 @@ class ManagerSupervisor:
             return None
         if self._identity.cluster not in found.cluster:
             return None
+        if are_founding_records(found):
+            return found
         # Hosts remember which certificates were replaced after the backup; do not override that.
         for node in list(found.nodes.values()):
             found.nodes[node.id] = msgspec.structs.replace(node, certified_from_s=0.0)
@@ -163,6 +166,10 @@ class ManagerSupervisor:
         before: ClusterState | None = None,
         restored: ClusterState | None = None,
     ) -> RecoveryMode:
+        if restored is not None and are_founding_records(restored):
+            return FoundingMode(
+                self._identity, self._database, self._peers, self._clock, self._issuer, restored
+            )
         return RecoveryMode(
             self._identity,
             self._database,
@@ -362,6 +369,8 @@ class ManagerSupervisor:
         match self._current:
             case Manager(records=records):
                 return access_of(records).trusts(peer)
+            case FoundingMode():
+                return self._current.trusts(peer)
             case RecoveryMode() if isinstance(request, _RECOVERY):
                 return self._current.trusts(peer)
             case Standby() if self._shared and isinstance(request, _RECOVERY):

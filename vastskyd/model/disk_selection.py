@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 
+FROM_DISKS = "`vastskyctl cluster init --from-disks`"
+
 
 def match(patterns: tuple[str, ...], names: tuple[str, ...]) -> str:
     """Returns the first pattern that matches one of the disk's names, or an empty string.

@@ -28,6 +28,7 @@ from vastskyd.model.host_names import node_name
 from vastskyd.model.ids import SHORT_ID_DIGITS, ClusterId, NodeId, node_id
 from vastskyd.node.addresses import checked, default_addresses, reachable, require_networks
 from vastskyd.node.credentials import Credentials
+from vastskyd.node.joining.from_disks import FoundCluster, leave_command
 from vastskyd.node.manager_client import across_restarts
 from vastskyd.peers import private_files
 from vastskyd.peers.ca import (
@@ -37,7 +38,9 @@ from vastskyd.peers.ca import (
     CertificateAuthority,
     NodeKey,
     csr_key,
+    fingerprint,
     key_pem,
+    parse_authorities,
     public_key_digest,
 )
 from vastskyd.peers.join_client import Applicant, join
@@ -45,7 +48,7 @@ from vastskyd.peers.join_token import JoinToken, parse_token
 from vastskyd.peers.private_files import replace_link
 from vastskyd.ports.host import Addresses, Clock
 from vastskyd.store import identity_file as identities
-from vastskyd.store.database_file import DATABASE, remove_database
+from vastskyd.store.database_file import DATABASE, RESTORED, SqliteDatabaseFile, remove_database
 from vastskyd.store.sqlite import SqliteStore
 
 log = logging.getLogger(__name__)
@@ -181,12 +184,10 @@ def init_cluster(
     request: InitCluster,
     credentials: Credentials,
     here: Addresses,
+    found: FoundCluster | None = None,
 ) -> Identity:
-    """Makes this host the manager of a new cluster. A dry run only validates the request and
-    returns the identity that the host would get."""
-    name = request.name or "vastsky"
-    if len(name) > _NAME_LENGTH_MAX or not name.isprintable():
-        raise InvalidError("a cluster name must have 1 to 64 printable characters")
+    """Makes this host the manager of a new cluster, or of one that was `found` on its disks. A dry
+    run only validates the request and returns the identity that the host would get."""
     host = "" if request.node else socket.gethostname()
     node = node_id(request.node) if request.node else node_name(host)
     roles = _first_roles(request, config)
@@ -195,17 +196,7 @@ def init_cluster(
         addresses = addresses or default_addresses(here)
     addresses = checked(addresses, here)
     _check_leftovers(config)
-    cluster = Cluster(
-        id=ClusterId(clock.new_token(SHORT_ID_DIGITS)),
-        name=name,
-        manager=node,
-        created_s=clock.now_s(),
-        encryption=_encryption(request, config),
-        copies_apart=FailureDomain.DISK if request.single else FailureDomain.HOST,
-        transport=request.transport,
-        sealing_key=clock.new_token(SECRET_DIGITS),
-        auto_managers=not request.one_manager,
-    )
+    cluster = new_cluster(config, clock, request, node, found)
     key = _new_key(credentials)
     member = Node(
         id=node,
@@ -218,16 +209,42 @@ def init_cluster(
         key=public_key_digest(key.key.public_key()),
         host=host,
     )
-    identity = _first_identity(cluster, member)
+    identity = first_identity(cluster, member)
     if not request.dry_run:
         remove_database(database(config))  # left by a failed attempt
         _create_ca(config, cluster.id, member, key, credentials, clock.now_s())
-        _write_records(database(config), cluster, member)
+        write = _write_founding_records if found else _write_records
+        write(database(config), cluster, member)
         identities.save(config.state_path, identity)
     return identity
 
 
-def _first_identity(cluster: Cluster, member: Node) -> Identity:
+def new_cluster(
+    config: Config, clock: Clock, request: InitCluster, node: NodeId, found: FoundCluster | None
+) -> Cluster:
+    name = (found.name if found else request.name) or "vastsky"
+    if len(name) > _NAME_LENGTH_MAX or not name.isprintable():
+        raise InvalidError("a cluster name must have 1 to 64 printable characters")
+    return Cluster(
+        id=found.id if found else ClusterId(clock.new_token(SHORT_ID_DIGITS)),
+        name=name,
+        manager=node,
+        created_s=clock.now_s(),
+        encryption=_encryption(request, config),
+        copies_apart=FailureDomain.DISK if request.single else FailureDomain.HOST,
+        transport=request.transport,
+        sealing_key=clock.new_token(SECRET_DIGITS),
+        auto_managers=not request.one_manager,
+    )
+
+
+def _write_founding_records(path: Path, cluster: Cluster, node: Node) -> None:
+    from vastskyd.manager.founding import begin_founding  # noqa: PLC0415 - slow to load
+
+    begin_founding(SqliteDatabaseFile(path), cluster, node)
+
+
+def first_identity(cluster: Cluster, member: Node) -> Identity:
     return Identity(
         cluster=cluster.id,
         cluster_name=cluster.name,
@@ -313,12 +330,18 @@ def already_member_error(config: Config, identity: Identity, nodes: int) -> Conf
     0."""
     state = config.state_path
     message = f"this host is already node {identity.node} of cluster {identity.cluster_name}"
-    leave = f"`systemctl stop vastskyd && mv {state} {state}.old && systemctl start vastskyd`"
+    leave = leave_command(state)
     if identity.manager != identity.node:
         return ConflictError(
             message,
             hint=f"to leave, run `vastskyctl node remove {identity.node}` on another host, then"
             f" {leave} here",
+        )
+    if not nodes and (state / RESTORED).exists():
+        return ConflictError(
+            f"{message}, and its manager, which has no records",
+            hint="run `vastskyctl cluster recover`; if the cluster was also founded again on"
+            f" another host, run {leave} here instead, then join that host",
         )
     if nodes != 1:
         return ConflictError(
@@ -331,6 +354,16 @@ def already_member_error(config: Config, identity: Identity, nodes: int) -> Conf
         hint=f"if that cluster was a mistake and none of its volumes is needed: {leave}; then join"
         " the other cluster",
     )
+
+
+def is_survivor(config: Config, token: JoinToken) -> bool:
+    """Returns whether this host is a node already, but does not know the token's CA."""
+    try:
+        trusted = parse_authorities((tls_directory(config) / CA_CERT).read_text("ascii"))
+    except (OSError, UnicodeDecodeError, DamagedError):
+        return False
+    is_node = identities.load(config.state_path) is not None
+    return is_node and token.ca_fingerprint not in map(fingerprint, trusted)
 
 
 async def join_cluster(
@@ -355,6 +388,7 @@ async def join_cluster(
         rack=request.rack or config.rack,
         host=host,
         replace=request.replace,
+        survivor=is_survivor(config, token),
     )
     identity = Identity(
         cluster=token.cluster,

@@ -16,6 +16,7 @@ from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.records import Role, with_manager_role
+from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import ConflictError, DeniedError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
@@ -282,7 +283,16 @@ class ClusterNode:
 
     async def forward(self, request: Record) -> Record:
         """Sends one of methods.ADMIN_REQUESTS to the manager, which may be this host."""
-        return await self._manager_client.forward(request)
+        try:
+            return await self._manager_client.forward(request)
+        except UnreachableError as error:
+            if self._peers.connected().isdisjoint(self.managers.hosts):
+                error.hint = (
+                    f"check vastskyd on {', '.join(self.managers.hosts)}; if all managers of"
+                    f" cluster {self.identity.cluster} are lost and it has no backup, run"
+                    f" {FROM_DISKS} on one host, then `vastskyctl join TOKEN` on the others"
+                )
+            raise
 
     async def announce_shutdown(self) -> None:
         """Notifies the manager, and gives the heads time to drop this host's legs."""

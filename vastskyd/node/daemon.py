@@ -3,12 +3,13 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from functools import cached_property
 from pathlib import Path
 
 import msgspec
 
 from vastskyd import __version__
-from vastskyd.config.settings import EFFECTS, Config, Effect
+from vastskyd.config.settings import Config, Effect
 from vastskyd.kernel import subprocesses
 from vastskyd.kernel.addresses import HostAddresses
 from vastskyd.kernel.backup_units import BackupUnits
@@ -19,18 +20,16 @@ from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.manager.certificates import Certifier
 from vastskyd.manager.cluster_ca import CaFiles
 from vastskyd.manager.state.cluster_state import NO_CLUSTER
-from vastskyd.manager.state.context import Policy
 from vastskyd.metrics.service import metrics_listener
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.cluster.smart import SmartLimits
 from vastskyd.model.device_names import volume_dm_name
 from vastskyd.model.errors import (
     BusyError,
     ConflictError,
     DeviceError,
-    NotFoundError,
+    InvalidError,
     UnreachableError,
     VastskyError,
 )
@@ -40,10 +39,12 @@ from vastskyd.model.protocol.certificates import ShownCertificate, rejoin_hint
 from vastskyd.model.record import Record
 from vastskyd.node import bootstrap
 from vastskyd.node.certificate_renewal import Certificates
-from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
+from vastskyd.node.cluster_node import ClusterNode, Ports
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.desired_state_file import DesiredStateFile
 from vastskyd.node.export_certificates import ServerCertificates
+from vastskyd.node.joining import from_disks
+from vastskyd.node.joining.first_boot import join_with_credential
 from vastskyd.node.kernel import HostKernel
 from vastskyd.node.manager_client import across_restarts, with_key
 from vastskyd.node.manager_storage import ManagerStorage, delete_unneeded_secrets
@@ -53,6 +54,7 @@ from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
 from vastskyd.node.shutdown_notice import is_shutting_down
 from vastskyd.node.transports import make_target
+from vastskyd.node.tuning import changed_settings, tuning
 from vastskyd.peers import private_files
 from vastskyd.peers.ca import finish_save
 from vastskyd.peers.hello import Identity as PeerIdentity
@@ -67,10 +69,7 @@ from vastskyd.udev.smartctl import LinuxSmart
 
 log = logging.getLogger(__name__)
 
-# systemd puts the credentials of each unit here.
-
-# At the first boot the network or the manager may not be up yet.
-_JOIN_RETRY_S = 10.0
+_REPORTED_PAUSE_S = 1.0
 _READY_S = 60.0
 _READY_PAUSE_S = 0.1
 
@@ -100,6 +99,7 @@ class Host:
         self._member: ClusterNode | None = None
         self._preflight: Preflight | None = None
         self._is_running = False
+        self._is_survivor = False
         self._certificates: Certificates | None = None
         self._ca_keeper: NodeId | None = None
         self._has_identity = asyncio.Event()
@@ -132,7 +132,8 @@ class Host:
     async def _run_services(self) -> None:
         if self._identity is None and (token := self._credentials.join_token()):
             async with asyncio.TaskGroup() as group:
-                joining = group.create_task(self._join_with_credential(token), name="first join")
+                first = join_with_credential(self.join, token, self._credentials, self._clock)
+                joining = group.create_task(first, name="first join")
                 await self._has_identity.wait()
                 joining.cancel()
         await self._has_identity.wait()
@@ -157,35 +158,12 @@ class Host:
             await asyncio.gather(running, waiting, return_exceptions=True)
         return True
 
-    async def _join_with_credential(self, token: str) -> None:
-        """Joins the cluster with the token provisioned for the first boot. Retries errors that may
-        be temporary: an address may appear when its network comes up."""
-        log.info("joining the cluster with the token from the credentials")
-        last = ""
-        while True:
-            try:
-                await self.join(
-                    requests.JoinCluster(token=token, addresses=self._credentials.addresses())
-                )
-            except (UnreachableError, NotFoundError) as error:
-                if error.message != last:
-                    log.warning("join: %s; will retry (%s)", error.message, error.hint)
-                last = error.message
-            except VastskyError as error:
-                log.error("join: %s", error)
-                return
-            except Exception as raised:  # noqa: BLE001 - logged by as_vastsky_error
-                log.error("join: %s; will retry", as_vastsky_error("join", raised))
-            else:
-                return
-            await self._clock.sleep(_JOIN_RETRY_S)
-
     def reconfigure(self, config: Config) -> None:
         """Applies settings that can change at run time, and logs those that need a restart."""
-        restart = _changed(self._config, config, Effect.RESTART)
+        restart = changed_settings(self._config, config, Effect.RESTART)
         if restart:
             log.warning("restart vastskyd to apply %s", ", ".join(restart))
-        too_late = _changed(self._new_config, config, Effect.JOIN)
+        too_late = changed_settings(self._new_config, config, Effect.JOIN)
         if too_late and self._identity is not None:
             log.warning(
                 "this host has already joined a cluster; these settings no longer apply: %s",
@@ -258,6 +236,7 @@ class Host:
                 group.create_task(self._member.run(certificates.around), name="member")
                 group.create_task(self._preflight.run(), name="preflight")
                 group.create_task(keys.decrypt_all(), name="keys")
+                group.create_task(self._restart_servers(servers, tls), name="export servers")
                 await hub.start()
                 for manager in self._member.managers.hosts.values():
                     if manager.node != identity.node:
@@ -269,6 +248,16 @@ class Host:
             await hub.stop()
             kernel.close()
             storage.close()
+
+    async def _restart_servers(self, servers: ServerCertificates, tls: Path) -> None:
+        """Restarts export servers from before the cluster was founded again. Their exports can be
+        created again only with a desired state."""
+        while not self._has_reported(()):
+            await self._clock.sleep(_REPORTED_PAUSE_S)
+        try:
+            await servers.stop_foreign(tls)
+        except Exception as raised:  # noqa: BLE001 - logged by as_vastsky_error
+            log.warning("export servers: %s", as_vastsky_error("export servers", raised))
 
     def _make_hub(self, identity: Identity, boot_id: str, tls: Path) -> PeerHub:
         timeouts = self._config.timeouts
@@ -347,6 +336,8 @@ class Host:
     # --- used by the D-Bus service --------------------------------------------------------
 
     async def forward(self, request: Record) -> Record:
+        if self._identity is None:
+            raise from_disks.no_cluster_error(await self._on_disks.find())
         keyed = with_key(request, self._clock)
         try:
             return await across_restarts(lambda: self._node().forward(keyed), self._since_s)
@@ -354,6 +345,10 @@ class Host:
             if expired := self._certificate_expired():
                 raise UnreachableError(expired, hint=rejoin_hint("this host")) from error
             raise
+
+    @cached_property
+    def _on_disks(self) -> from_disks.LocalClusters:
+        return from_disks.LocalClusters(LinuxDisks(self._calls))
 
     def _since_s(self) -> float:
         hub = None if self._identity_changed.is_set() else self._hub
@@ -368,22 +363,45 @@ class Host:
         return "" if self._certificates is None else self._certificates.expiry_message()
 
     async def init(self, request: requests.InitCluster) -> views.Initialised:
-        identity = await self._enter_cluster(
-            lambda: asyncio.to_thread(
-                bootstrap.init_cluster,
-                self._join_config(),
-                self._clock,
-                request,
-                self._credentials,
-                self._addresses,
-            ),
-            dry_run=request.dry_run,
-        )
+        found = await self._on_disks.find(reread=request.from_disks)
+        if request.from_disks:
+            async with self._changing:
+                identity = await self._init_from_disks(request, found)
+        elif request.cluster or request.peers:
+            raise InvalidError("--cluster and --peer need --from-disks", hint="add --from-disks")
+        else:
+            identity = await self._enter_cluster(
+                lambda: self._init(request), dry_run=request.dry_run
+            )
         encryption = request.encryption or self._new_config.placement.data_encryption
         missing = missing_for(identity, request.transport, encryption)
         if not request.dry_run:
             missing = await self._wait_until_usable(missing)
-        return _initialised(identity, missing)
+        return _initialised(identity, (*missing, *from_disks.disk_warnings(found, identity)))
+
+    async def _init(
+        self, request: requests.InitCluster, found: from_disks.FoundCluster | None = None
+    ) -> Identity:
+        arguments = self._join_config(), self._clock, request, self._credentials, self._addresses
+        return await asyncio.to_thread(bootstrap.init_cluster, *arguments, found)
+
+    async def _init_from_disks(
+        self, request: requests.InitCluster, found: from_disks.Found
+    ) -> Identity:
+        """Volumes that are still attached stay online: the recovery records them."""
+        before = self._identity
+        chosen = from_disks.choose_cluster(found, request, before, self._config.state_path)
+        if before is not None:
+            request = from_disks.for_survivor(request, before)
+        planned = await self._init(msgspec.structs.replace(request, dry_run=True), chosen)
+        if manager := await from_disks.running_manager(chosen, request.peers, planned, before):
+            raise from_disks.still_running_error(chosen, manager)
+        if request.dry_run:
+            return planned
+        self._identity = await self._init(request, chosen)
+        for event in (self._has_identity, self._identity_changed, self._view_changed):
+            event.set()
+        return self._identity
 
     async def join(self, request: requests.JoinCluster) -> views.Initialised:
         identity, warnings = self._identity, list[str]()
@@ -396,6 +414,7 @@ class Host:
         missing = missing_for(identity)
         if not request.dry_run:
             missing = await self._wait_until_usable(missing)
+        warnings += from_disks.disk_warnings(await self._on_disks.find(), identity)
         return _initialised(identity, (*missing, *warnings))
 
     async def _wait_until_usable(self, missing: tuple[str, ...]) -> tuple[str, ...]:
@@ -408,11 +427,27 @@ class Host:
                         missing = await self._preflight.check()
                         if self._has_reported(missing):
                             break
+                    elif await self._awaits_recovery():
+                        break
+                    elif self._is_refused():
+                        return (*missing, from_disks.LATE_JOIN)
                     await asyncio.sleep(_READY_PAUSE_S)
         except TimeoutError:
             late = "this node has not reported to the manager yet; see `vastskyctl status --local`"
             return (*missing, late)
         return missing
+
+    async def _awaits_recovery(self) -> bool:
+        node = self._member
+        if node is None or self._identity_changed.is_set() or not node.connected:
+            return False
+        return await from_disks.awaits_recovery(node)
+
+    def _is_refused(self) -> bool:
+        """Returns whether the manager refuses this host, as it does if a recovery has missed it."""
+        if self._hub is None or self._identity is None or self._identity_changed.is_set():
+            return False
+        return self._is_survivor and self._hub.refusal(self._identity.manager) is not None
 
     def _has_reported(self, problems: tuple[str, ...]) -> bool:
         node = self._member
@@ -441,6 +476,9 @@ class Host:
     ) -> Identity:
         """Gets a new certificate for this host, which keeps its name, roles and disks."""
         async with self._changing:
+            self._is_survivor = bootstrap.is_survivor(self._config, parse_token(request.token))
+            if self._is_survivor and self._member is not None:
+                await from_disks.refuse_if_managed(self._member)
             wanted = msgspec.structs.replace(
                 request,
                 node=before.node,
@@ -452,7 +490,7 @@ class Host:
             )
             self._identity = await self._join(wanted, warn)
             self._reread_certificates()
-            if self._identity != before:
+            if self._identity != before or self._is_survivor:
                 self._identity_changed.set()
             self._view_changed.set()
         return self._identity
@@ -553,42 +591,3 @@ def _initialised(identity: Identity, problems: tuple[str, ...]) -> views.Initial
         addresses=identity.addresses,
         problems=problems,
     )
-
-
-def _changed(old: Config, new: Config, effect: Effect) -> list[str]:
-    return [
-        key
-        for key, each in EFFECTS.items()
-        if each is effect and old.value_of(key) != new.value_of(key)
-    ]
-
-
-def tuning(config: Config) -> tuple[Policy, Tuning]:
-    """Returns the settings that can change at run time, for the manager and the other roles."""
-    policy = Policy(
-        rebuild_delay_s=config.timeouts.rebuild_delay_s,
-        failover_delay_s=config.timeouts.failover_delay_s,
-        rebuilds_per_disk=config.rebuild.per_disk,
-        scrub_interval_s=config.scrub.interval_h * 3600.0,
-        sync_rate_min_kib_s=config.rebuild.rate_min_kib_s,
-        sync_rate_max_kib_s=config.rebuild.rate_max_kib_s,
-        segment_max_bytes=config.placement.segment_max_bytes,
-        write_back_on_fast_disks=config.placement.write_back_disks == "all",
-        smart=SmartLimits(
-            reallocated=config.smart.reallocated,
-            pending=config.smart.pending,
-            media_errors=config.smart.media_errors,
-            wear_percent=config.smart.wear_percent,
-            temperature_c=config.smart.temperature_c,
-            forget_s=config.smart.forget_d * 86_400.0,
-        ),
-    )
-    tuned = Tuning(
-        leg_timeout_s=config.timeouts.leg_timeout_s,
-        parity_leg_timeout_s=config.timeouts.parity_leg_timeout_s,
-        smart_interval_s=config.smart.interval_s,
-        auto_enroll=config.auto_enroll,
-        allowed_units=config.serve.units,
-        zeroing_bytes_s=config.zeroing.rate_max_kib_s * 1024,
-    )
-    return policy, tuned

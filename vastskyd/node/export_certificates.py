@@ -5,6 +5,7 @@ them: it removed the property `loaded` of TLS credentials in 9.2, and `display-r
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
@@ -71,6 +72,17 @@ class ServerCertificates:
                 if self._is_old(server.head, directory, certificate, authorities):
                     found.append(server.head)
         return tuple(found)
+
+    async def stop_foreign(self, tls: Path) -> None:
+        """Stops the servers that share no CA with this host, whose certificates are in `tls`. They
+        refuse all connections, so volumes cannot become redundant first, as in a CA rotation."""
+        own = _keys(parse_authorities((tls / CA_CERT).read_text("ascii")))
+        for server in [each for target in self._targets for each in await target.running()]:
+            if server.encryption is Encryption.TLS:
+                path = await self._credentials(server.head) / CA_CERT
+                with suppress(OSError):  # it has just exited
+                    if own.isdisjoint(_keys(parse_authorities(path.read_text("ascii")))):
+                        await self.renew(server.head)
 
     async def _credentials(self, head: NodeId) -> Path:
         unit = export_unit(head)

@@ -8,6 +8,7 @@ token, and carries the secret.
 import asyncio
 
 import msgspec
+from cryptography import x509
 
 from vastskyd.model.cluster.network import with_port
 from vastskyd.model.cluster.records import Role
@@ -55,6 +56,7 @@ class Applicant(msgspec.Struct, frozen=True):
     rack: str = ""
     host: str = ""
     replace: bool = False
+    survivor: bool = False
 
 
 async def join(
@@ -78,6 +80,7 @@ async def join(
         csr_pem=key.csr_pem(),
         host=applicant.host,
         replace=applicant.replace,
+        survivor=applicant.survivor,
     )
     try:
         joined, ca_pem = await _apply(token, request, now_s, bounds)
@@ -104,6 +107,9 @@ async def _apply(
     except InvalidError as error:
         if not _is_unknown_member(error, request):
             raise
+        if request.survivor:
+            plain = msgspec.structs.replace(request, survivor=False)
+            return await _apply(token, plain, now_s, limits)
         # The first release does not know these members. It identifies hosts by name only.
         plain = msgspec.structs.replace(request, host="", replace=False)
         return await _apply(token, plain, now_s, limits)
@@ -163,16 +169,20 @@ async def _trusted_stream(
     return stream, found[stream]
 
 
-async def _fetch_ca(token: JoinToken, address: str, limits: WireLimits) -> str:
+async def unverified_ca(address: str, port: int, limits: WireLimits) -> x509.Certificate:
     """Returns only the CA's certificate, because the rest of the answer is not authenticated."""
-    stream = await open_stream(address, token.port, unverified_context(), None, limits)
+    stream = await open_stream(address, port, unverified_context(), None, limits)
     try:
         answer = await _ask(stream, FetchCa(), limits)
     finally:
         stream.abort()
     if not isinstance(answer, Ca):
         raise TypeError(f"fetch_ca is answered by {type(answer).__name__}")
-    certificate = parse_certificate(answer.ca_pem)
+    return parse_certificate(answer.ca_pem)
+
+
+async def _fetch_ca(token: JoinToken, address: str, limits: WireLimits) -> str:
+    certificate = await unverified_ca(address, token.port, limits)
     if fingerprint(certificate) != token.ca_fingerprint:
         where = with_port(address, token.port)
         raise DeniedError(

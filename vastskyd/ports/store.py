@@ -37,6 +37,9 @@ class DatabaseFile(Protocol):
         """Yields the records of a backup that was restored, like Store.rows, until the next
         `replace`. Raises DamagedError if they cannot be read."""
 
+    def save_restored(self, puts: tuple[tuple[str, str, bytes], ...]) -> None:
+        """Durably replaces the records that `restored` yields. Raises DeviceError."""
+
     def access(self) -> Access | None:
         """Returns what was last saved, or None if that is missing or unreadable."""
 

@@ -19,6 +19,8 @@ class FakeNetwork:
         self.changed = Signal()
         # Hosts that hang: they neither send nor answer.
         self.frozen: dict[str, None] = {}
+        # The number of each host's CA, if the cluster was founded again.
+        self.authorities: dict[str, int] = {}
         self._data: dict[tuple[str, str, int], None] = {}
         self._control: dict[tuple[str, str], None] = {}
 
@@ -30,7 +32,15 @@ class FakeNetwork:
             return True
         return (*_pair(a, b), network) not in self._data and not self._hang(a, b)
 
+    def authority_of(self, host: str) -> int:
+        return self.authorities.get(host, 0)
+
     def control_ok(self, a: str, b: str) -> bool:
+        if self.authorities and self.authority_of(a) != self.authority_of(b):
+            return False
+        return self.reaches(a, b)
+
+    def reaches(self, a: str, b: str) -> bool:
         return _pair(a, b) not in self._control and not self._hang(a, b)
 
     def _hang(self, a: str, b: str) -> bool:

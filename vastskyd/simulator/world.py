@@ -7,6 +7,7 @@ power failure kills the daemon with all of its tasks, and a restart calls the fa
 import asyncio
 import contextvars
 import random
+from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -180,6 +181,10 @@ class FakeDatabaseFile:
     def save_access(self, access: Access) -> None:
         self.store.access = access
 
+    def save_restored(self, puts: tuple[tuple[str, str, bytes], ...]) -> None:
+        self.store.restored = {}
+        MemoryStore(self.store.restored).commit(puts, ())
+
     def archive(self, now_s: float) -> str:
         self.door.point_now("store.set_aside")
         return self.store.archive()
@@ -223,6 +228,7 @@ class World:
         self.hosts = self.network.hosts
         self.daemons: dict[str, Daemon] = {}
         self.stores: dict[str, MemoryStore] = {}
+        self.installations = Counter[str]()
         self.full_stores: dict[str, None] = {}
         self.shared = SharedMembers(self.network, self.spawn)
         self.generations: dict[str, int] = {}
@@ -508,6 +514,16 @@ class World:
         self.hosts[host].power_on()
         if factory is not None:
             self.start_daemon(host, factory)
+
+    def reinstall(self, host: str) -> None:
+        """Reboots the host without a daemon, and without all that its system disk held."""
+        self.power_cut(host)
+        self.installations[host] += 1
+        self._factories.pop(host, None)
+        self.stores[host] = MemoryStore()
+        self.shared.running.pop(host, None)
+        self.hosts[host].key_ids.clear()
+        self.power_on(host)
 
     def freeze(self, host: str) -> None:
         """Freezes the host: it keeps its memory, but runs nothing and sends nothing."""

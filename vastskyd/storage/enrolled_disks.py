@@ -10,7 +10,7 @@ import msgspec
 from vastskyd.model.changes import by_id
 from vastskyd.model.cluster.flushes import FlushProfile, classify
 from vastskyd.model.cluster.smart import SmartHealth
-from vastskyd.model.disk_selection import match
+from vastskyd.model.disk_selection import FROM_DISKS, match
 from vastskyd.model.errors import (
     ConflictError,
     DamagedError,
@@ -237,6 +237,8 @@ class EnrolledDisks:
                 claim = _claim(found.description)
                 reason = f"disk {claim.disk} of another cluster, {claim.cluster_name}"
                 reason += f" ({claim.cluster})" if claim.cluster_name else str(claim.cluster)
+                if found.description.extents:
+                    reason += f"; {FROM_DISKS} recovers its volumes"
                 self._foreign[block.path] = _Foreign(reason, claim)
             case Damaged():
                 reason = f"damaged vastsky disk: {found.message}"

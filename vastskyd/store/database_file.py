@@ -12,8 +12,8 @@ import msgspec
 from vastskyd.directories import sync_directory
 from vastskyd.model.cluster.manager_records import Access
 from vastskyd.model.errors import DECODE_ERRORS, DeviceError, NotFoundError
-from vastskyd.store.database_copy import read_copy
-from vastskyd.store.identity_file import write_json
+from vastskyd.store.database_copy import content_of, read_copy
+from vastskyd.store.identity_file import write_file, write_json
 from vastskyd.store.new_database import Records, write_database
 from vastskyd.store.sqlite import SqliteStore
 
@@ -54,6 +54,9 @@ class SqliteDatabaseFile:
         except OSError as error:
             raise DeviceError(f"{RESTORED} cannot be read: {error.strerror}") from error
         yield from read_copy(content)
+
+    def save_restored(self, puts: Records) -> None:
+        write_file(self._path.with_name(RESTORED), content_of(puts), 0o600)
 
     def access(self) -> Access | None:
         with contextlib.suppress(OSError, *DECODE_ERRORS):

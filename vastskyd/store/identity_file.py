@@ -41,9 +41,12 @@ def save(state_dir: Path, identity: Identity) -> None:
 
 
 def write_json(path: Path, record: msgspec.Struct, mode: int) -> None:
-    """Writes the record durably. After a crash, the file has either the old or the new content."""
+    write_file(path, msgspec.json.format(msgspec.json.encode(record), indent=2) + b"\n", mode)
+
+
+def write_file(path: Path, content: bytes, mode: int) -> None:
+    """Writes the file durably. After a crash, it has either the old or the new content."""
     state_dir, temporary = path.parent, path.with_name(path.name + ".new")
-    content = msgspec.json.format(msgspec.json.encode(record), indent=2) + b"\n"
     try:
         state_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         with open(temporary, "wb", opener=partial(os.open, mode=mode)) as file:

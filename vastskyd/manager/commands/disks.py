@@ -2,7 +2,7 @@
 
 import shlex
 
-from vastskyd.manager.rules.hosts.disk_discovery import begin_enrolment
+from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, begin_enrolment, was_missed
 from vastskyd.manager.rules.hosts.disk_retirement import retire
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk, names_of
 from vastskyd.manager.state.node_status import unreachable_hint
@@ -10,7 +10,7 @@ from vastskyd.model.api.requests import EnrolDisk, RetireDisk
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.disk_selection import is_in_use
+from vastskyd.model.disk_selection import FROM_DISKS, is_in_use
 from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError, UnreachableError
 from vastskyd.model.state.reported_state import CandidateStatus
 
@@ -30,17 +30,21 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
     if candidate.found and not request.wipe:
         raise ConflictError(
             f"{request.node}:{candidate.path} is not empty: {candidate.found}",
-            hint=(
-                f"`lsblk -f {candidate.path}` on {node.id} shows what uses it; stop that first"
-                if is_in_use(candidate.in_use, candidate.found)
-                else (
-                    "to destroy its contents: `vastskyctl disk enrol "
-                    f"{request.node}:{request.path} --wipe`"
-                )
-            ),
+            hint=_not_empty_hint(context, candidate, request),
         )
     flags = {"smart_ignored": request.failing, "wipe": request.wipe}
     return begin_enrolment(context, node.id, candidate, **flags)
+
+
+def _not_empty_hint(context: PlanningContext, disk: CandidateStatus, request: EnrolDisk) -> str:
+    if is_in_use(disk.in_use, disk.found):
+        return f"`lsblk -f {disk.path}` on {request.node} shows what uses it; stop that first"
+    wipe = f"to destroy its contents: `vastskyctl disk enrol {request.node}:{request.path} --wipe`"
+    if was_missed(context, disk):
+        return f"to keep its volumes: {ADD_DISKS}; {wipe}"
+    if disk.claim and disk.claim.cluster not in ("", *context.records.cluster):
+        return f"to keep its volumes: {FROM_DISKS} on {request.node}; {wipe}"
+    return wipe
 
 
 def _enrolled_already(context: PlanningContext, disk: Disk, *, wipe: bool) -> Job:
@@ -49,6 +53,8 @@ def _enrolled_already(context: PlanningContext, disk: Disk, *, wipe: bool) -> Jo
     for job in context.running_jobs(JobKind.ENROL, subject=disk.id):
         return job
     message = f"{disk_name(disk)} is enrolled already, as disk {disk.id}"
+    if disk.state is DiskState.UNSEEN:
+        raise ExistsError(message, hint=f"to keep its volumes: {ADD_DISKS}")
     if disk.state is not DiskState.ONLINE:
         keep = "to keep using it, cancel its job: `vastskyctl job list --running` shows it"
         again = f"to enrol it again, retire it first: `vastskyctl disk retire {disk.id}`"

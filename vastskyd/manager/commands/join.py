@@ -106,7 +106,9 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     if before is None or replaces:
         note_departure(context, name)
     host = before.host if before is not None and not (replaces or request.host) else request.host
-    node = context.records.update(node, key=key, host=host)
+    # A desired state would stop the volumes that it still runs, and that the records lack.
+    unseen = request.survivor and (before is None or before.unseen)
+    node = context.records.update(node, key=key, host=host, unseen=unseen)
     cluster = context.records.the_cluster()
     manager = context.records.nodes[cluster.manager]
     certificate = issuer.issue(request.csr_pem, node.id, node.addresses)

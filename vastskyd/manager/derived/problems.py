@@ -22,6 +22,7 @@ from vastskyd.manager.derived.protection import (
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
+from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
 from vastskyd.manager.rules.hosts.nodes import STANDBY_HINT
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
@@ -209,6 +210,9 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     elif node_status.online and node_status.report is not None:
         for each in node_status.report.problems:
             yield problem("node-fails", f": {each}")
+        if any(was_missed(context, each) for each in node_status.report.storage.candidates):
+            message = " has disks of this cluster that the manager does not know"
+            yield problem("disks-unknown", message, f"add them and their volumes: {ADD_DISKS}")
         if locked := locked_volumes(context, node.id):
             first = min(locked, key=lambda each: each.name)
             more = f" and {len(locked) - 1} more" if locked[1:] else ""

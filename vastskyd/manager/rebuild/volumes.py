@@ -69,6 +69,7 @@ from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.desired_state import LegLocation
 from vastskyd.model.units import align_up
 
+NO_SEALING_KEY = "the sealing key for the settings of volume "
 _EXPORT_KEY_DIGITS = 32
 _SHORT_ID = 8
 
@@ -210,7 +211,7 @@ class _Rebuilding:
         opened = tuple(access.unsealed(key, each) for each in found)
         has_settings = any(f.record.sealed or f.record.settings for f in found)
         if has_settings and not any(f.record.settings for f in opened):
-            self._missing.append(f"the sealing key for the settings of volume {volume.name}")
+            self._missing.append(NO_SEALING_KEY + volume.name)
         volume, notes = with_settings(
             volume,
             self._source.before.volumes.get(volume.id),

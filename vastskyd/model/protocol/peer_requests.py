@@ -222,9 +222,10 @@ class Join(UserRequest):
     """A host without a certificate asks to join with a token's secret. `csr_pem` is a PKCS#10
     request, whose subject is ignored. `host` is the full host name if `node` was derived from it;
     the manager then chooses another name if two hosts would get the same. `replace`: take the place
-    of an unreachable node of that name. Answer: Joined."""
+    of an unreachable node of that name. `survivor`: the host is a node of this cluster, but does
+    not know the token's CA. Answer: Joined."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"host": 1, "replace": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"host": 1, "replace": 1, "survivor": 5}
 
     secret: str
     node: NodeId
@@ -235,6 +236,7 @@ class Join(UserRequest):
     csr_pem: str
     host: str = ""
     replace: bool = False
+    survivor: bool = False
 
 
 class Joined(Record):

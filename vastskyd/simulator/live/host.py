@@ -73,6 +73,8 @@ class SimulatedHost:
     async def _init(self, request: requests.InitCluster) -> views.Initialised:
         if self._cluster is not None:
             raise ConflictError(f"this host is already a node of {self._cluster.name}")
+        if request.from_disks:
+            raise ConflictError("the simulated disks are empty", hint=_REAL_CLUSTER)
         if not request.dry_run:
             apart = FailureDomain.DISK if request.single else FailureDomain.HOST
             shape = with_one_manager(self._shape) if request.one_manager else self._shape

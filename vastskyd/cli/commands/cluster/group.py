@@ -67,6 +67,9 @@ def cluster() -> None:
 @option("--transport", field=requests.InitCluster.transport, type=Choice(Transport),
         default="nbd", default_text="nbd")  # fmt: skip
 @option("--one-manager", field=requests.InitCluster.one_manager, is_flag=True)
+@option("--from-disks", field=requests.InitCluster.from_disks, is_flag=True)
+@option("--cluster", field=requests.InitCluster.cluster, default="", metavar="ID")
+@option("--peer", "peers", field=requests.InitCluster.peers, multiple=True, metavar="ADDRESS")
 @option("--dry-run", field=requests.InitCluster.dry_run, is_flag=True)
 @json_option
 def init(**fields: Any) -> None:
@@ -76,6 +79,7 @@ def init(**fields: Any) -> None:
     Examples:
       vastskyctl cluster init --single
       vastskyctl cluster init --name demo --address 10.0.1.1 --address 10.0.2.1
+      vastskyctl cluster init --from-disks --address 10.0.1.1
 
     With --json: Initialised.
     \f
@@ -85,13 +89,23 @@ def init(**fields: Any) -> None:
 
     The command waits up to 60 seconds for the node to become usable. Missing prerequisites are
     printed as warnings, also with --dry-run, and do not change the exit status; see vastskyd(8).
+
+    With --from-disks, the command first searches about 20 seconds for a manager of the old cluster,
+    and is refused if one answers. It cannot find one that is off or cut off. Then the other hosts
+    join, and `cluster recover` rebuilds the database. No data disk is changed before that.
     """
     request = requests.InitCluster(**fields)
     with connect() as client:
         _skip_member(client, lambda here: here.cluster_name == request.name)
         host = client.ask(request, views.Initialised)
     _report(host, dry_run=request.dry_run)
-    if not wants_json() and not request.dry_run:
+    if wants_json() or request.dry_run:
+        return
+    if request.from_disks:
+        say("no old manager answered; if one is only off or cut off, it must not run again")
+        say("next: `vastskyctl cluster token`, then `vastskyctl join TOKEN` on each other host")
+        say("then: `vastskyctl cluster recover`, which also lists what you must set again")
+    else:
         _print_next_steps(host.addresses, single=request.single)
 
 

@@ -72,7 +72,8 @@ def _begin(client: Client, *, again: bool, yes: bool) -> views.RecoveryView:
         raise ConflictError(
             _INTACT,
             hint="to add hosts that were missing in the last recovery: `vastskyctl cluster recover"
-            " --again`",
+            " --again`; for the disks of an earlier cluster:"
+            " `vastskyctl cluster init --from-disks`",
         )
     confirm("Discard the manager's database and rebuild it from the disks?", yes=yes)
     view = client.ask(requests.BeginRecovery(), views.RecoveryView)

@@ -22,6 +22,7 @@ TRY_AGAIN_S = 60.0
 JUST_RETIRED_S = 60.0
 PERMANENT = "/dev/disk/"
 
+ADD_DISKS = "`vastskyctl cluster recover --again`"
 MATCHES = "it matches auto_enroll"
 
 
@@ -81,6 +82,14 @@ def _report_recognised(
         f"{node}:{candidate.path} is recognised: {what_is_on(context, candidate)}; it is left alone"
     )
     context.event(Severity.INFO, "disk-recognised", claim.disk or candidate.path, message)
+
+
+def was_missed(context: PlanningContext, candidate: CandidateStatus) -> bool:
+    """Returns whether this is a disk of the cluster that was absent during a recovery."""
+    claim, records = candidate.claim, context.records
+    if claim is None or claim.cluster not in records.cluster or claim.disk in records.retired:
+        return False
+    return claim.disk not in records.disks or records.disks[claim.disk].state is DiskState.UNSEEN
 
 
 def what_is_on(context: PlanningContext, candidate: CandidateStatus) -> str:

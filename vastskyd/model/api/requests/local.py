@@ -42,7 +42,14 @@ class InitCluster(UserRequest):
     """Creates a cluster with this host as its first node. Empty options use the configuration."""
 
     ANSWER = views.Initialised
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "dry_run": 1, "one_manager": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "transport": 1,
+        "dry_run": 1,
+        "one_manager": 4,
+        "from_disks": 5,
+        "cluster": 5,
+        "peers": 5,
+    }
 
     name: str
     """The cluster's name. API: Empty for `vastsky`."""
@@ -66,6 +73,15 @@ class InitCluster(UserRequest):
     one_manager: bool = False
     """Keep this host as the only manager. By default, the first two heads that join and have etcd
     become managers too."""
+    from_disks: bool = False
+    """Found the cluster on this host's disks again, with a new CA, after all its managers were
+    lost. It keeps its id and name."""
+    cluster: str = ""
+    """The id or name of the cluster to found again, if the disks belong to several. A host without
+    disks needs the id."""
+    peers: tuple[str, ...] = ()
+    """Another host of the cluster to found again. The command is refused if a manager answers
+    there."""
 
 
 class JoinCluster(UserRequest):

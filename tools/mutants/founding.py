@@ -1,0 +1,37 @@
+"""Mutants of founding a cluster again from its disks."""
+
+from tools.mutants.mutant import mutant
+
+_SIMULATED = "tests/sim/test_reinstallation.py"
+_REAL = "tests/node/test_reinstallation.py"
+
+MUTANTS = (
+    mutant(
+        "founding-ignores-old-manager",
+        "a cluster is founded again while its manager runs",
+        "vastskyd/node/daemon.py",
+        ("raise from_disks.still_running_error(chosen, manager)", "pass"),
+        f"{_REAL}::test_an_old_manager_is_found_by_name_or_address",
+    ),
+    mutant(
+        "founding-takes-managed-host",
+        "a host leaves its working cluster for one with the same id",
+        "vastskyd/node/daemon.py",
+        ("await from_disks.refuse_if_managed(self._member)", "pass"),
+        f"{_REAL}::test_an_old_manager_is_found_by_name_or_address",
+    ),
+    mutant(
+        "founding-trusts-storage-hosts",
+        "a restricted host creates a token for a head",
+        "vastskyd/manager/supervisor.py",
+        ("case FoundingMode():", "case FoundingMode() if False:"),
+        f"{_SIMULATED}::test_sealed_settings_and_keys_are_named",
+    ),
+    mutant(
+        "founding-stops-late-survivor",
+        "a host that joins after the recovery loses its attached volumes",
+        "vastskyd/manager/commands/join.py",
+        ("unseen = request.survivor and", "unseen = False and"),
+        f"{_SIMULATED}::test_a_late_survivor_keeps_its_volume_attached",
+    ),
+)
