@@ -29,6 +29,7 @@ from tests.sim import (
     shared_storm,
     storm,
 )
+from tests.sim.disaster.storm import DisasterStorm
 from tests.sim.season import Mode
 
 STORMS = {
@@ -62,6 +63,7 @@ STORMS = {
     "cache-clones": cache_storm.CacheCloneStorm.run_seed,
     "cache-shared": cache_storm.SharedCacheStorm.run_seed,
     "cache-served": cache_storm.ServedCacheStorm.run_seed,
+    "disaster": DisasterStorm.run_seed,
 }
 """In "lossy" ones the manager's records are lost, too."""
 MODES = (*(mode.value for mode in Mode), *STORMS)

@@ -1,0 +1,219 @@
+"""An administrator who runs only what `status`, errors and the guide suggest.
+
+Suggestions are the commands between backticks in the real output. The administrator adds what a
+person at the site knows: which hosts are running, and which ones are beyond repair.
+"""
+
+import contextlib
+import re
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from tests.sim.disaster.ledger import Ledger
+from tests.sim.disaster.site import Site
+from tests.sim.disaster.terminal import Result
+from vastskyd.cli import exit_codes
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Role
+from vastskyd.model.errors import VastskyError
+
+HOSTS_MIN = 3
+HINTS_MAX = 5
+# A refusal may be a race with the cluster's own work, unless it is repeated after this time.
+REFUSED_MAX_S = 120.0
+LAST_RESORT_S = 200.0
+
+_COMMAND = re.compile(r"`vastskyctl ([^`]+)`")
+_SPLIT = re.compile(r"(\w+)-split-[\w-]+")
+_REPEAT = re.compile(r"\b(first|repeat)\b")
+_NO_STEP = re.compile(r"status|events|cluster (token|backup)|\w+ (list|show|wait)|.*--help")
+
+
+@dataclass(frozen=True)
+class Suggestion:
+    command: str
+    line: str = ""
+
+
+def suggestions(output: str) -> Iterator[Suggestion]:
+    for line in output.splitlines():
+        for command in _COMMAND.findall(line):
+            if not _NO_STEP.match(command):
+                yield Suggestion(command, line)
+
+
+class Administrator:
+    """Works on the host `seat`. A hasty one also gives up hosts that will return."""
+
+    def __init__(self, site: Site, ledger: Ledger, *, is_hasty: bool) -> None:
+        self._site = site
+        self._world = site.world
+        self._ledger = ledger
+        self._is_hasty = is_hasty
+        self._rng = site.world.rng("administrator")
+        self.seat = self._rng.choice(site.running())
+        self.status = ""
+        self.done = Counter[str]()
+        self._online: list[str] = []
+        self._refused_s: dict[str, float] = {}
+        self._inspected: set[str] = set()
+        self._tried: set[tuple[str, str]] = set()
+
+    async def attend(self) -> bool:
+        """Looks at the cluster, and takes the next steps. Returns whether none was needed."""
+        if not self._site.running():
+            return False
+        self._tried.clear()
+        status = await self._look()
+        self.status, self._online = status.output, [self.seat]
+        has_manager = status.code == exit_codes.OK
+        with contextlib.suppress(VastskyError):
+            if has_manager:
+                await self._follow_guide()
+        for line in self.status.splitlines():
+            await self._follow_one(self.seat, line)
+        return has_manager and not self._tried and self._is_healthy()
+
+    def _is_healthy(self) -> bool:
+        return bool(
+            re.search(r"^Health +ok$", self.status, re.M)
+            and re.search(r"^Manager +\w+ \(leader\), \w+, \w+$", self.status, re.M)
+            and set(self._online) == set(self._site.running())
+        )
+
+    async def _look(self) -> Result:
+        """Runs `status`. If that fails, moves to a host where it works, or else to a manager."""
+        if self.seat not in self._site.running():
+            self.seat = self._rng.choice(self._site.running())
+        results = {}
+        for host in dict.fromkeys((self.seat, *self._site.near(self.seat))):
+            results[host] = await self._site.run(host, "status")
+            if results[host].code == exit_codes.OK:
+                break
+        self.seat = max(results, key=lambda host: (not results[host].code, len(self._roles(host))))
+        return results[self.seat]
+
+    def _roles(self, host: str) -> tuple[Role, ...]:
+        return self._site.local_view(host).roles
+
+    # --- the guide's steps ------------------------------------------------------------------------
+
+    async def _follow_guide(self) -> None:
+        """Joins hosts until there are three, enrols new disks, and attaches detached volumes."""
+        site, seat = self._site, self.seat
+        for host in site.near(seat):
+            if not site.local_view(host).connected:
+                await self._visit(host)
+        nodes = (await site.answer(seat, requests.ListNodes())).nodes
+        self._online = [node.id for node in nodes if node.state == "online"] or [seat]
+        for host in site.near(seat):
+            if host not in self._online and site.local_view(host).connected:
+                await self._visit(host)
+        if sum(not self._is_lost(host) for host in self._world.hosts) < HOSTS_MIN:
+            await self._visit(site.add_spare(beside=seat))
+        for disk in (await site.answer(seat, requests.ListDisks())).disks:
+            if disk.state == "candidate":
+                await self._follow(seat, Suggestion(f"disk enrol {disk.node}:{disk.path}"))
+        for volume in (await site.answer(seat, requests.ListVolumes())).volumes:
+            if not volume.head:
+                await self._follow(seat, Suggestion(f"volume attach {volume.name} HEAD"))
+            elif _SPLIT.match(volume.name) and await self._ledger.inspect(volume.name, volume.head):
+                self._inspected.add(volume.name)
+
+    async def _visit(self, host: str) -> None:
+        """Looks at a host that is running, but is not in the cluster."""
+        status = await self._site.run(host, "status")
+        for each in suggestions(status.output):
+            if each.command.startswith("join"):
+                await self._follow(host, each)
+                return
+
+    # --- suggestions ------------------------------------------------------------------------------
+
+    async def _follow_one(self, host: str, output: str, hints_left: int = HINTS_MAX) -> bool:
+        choices = [each for each in suggestions(output) if self._applies(host, each)]
+        return bool(choices) and await self._follow(host, self._rng.choice(choices), hints_left)
+
+    async def _follow(self, host: str, suggested: Suggestion, hints_left: int = HINTS_MAX) -> bool:
+        """Runs the command, and then what its error suggests. Returns whether it succeeded."""
+        if (host, suggested.command) in self._tried or not hints_left:
+            return False
+        self._tried.add((host, suggested.command))
+        while True:
+            result = await self._run(host, suggested)
+            if not result.code and "--dry-run" not in suggested.command:
+                return True
+            hint = result.output.removeprefix(result.confirmed)
+            if not (await self._follow_one(host, hint, hints_left - 1) and _REPEAT.search(hint)):
+                return False
+
+    async def _run(self, host: str, suggested: Suggestion) -> Result:
+        command, began_s = self._filled(suggested), self._world.now_s()
+        if "TOKEN" in command:
+            token = await self._run(self.seat, Suggestion("cluster token"))
+            if token.code:
+                return Result(token.code, "", "")
+            command = command.replace("TOKEN", token.output.split()[-1])
+        result = await self._site.run(host, command)
+        self._ledger.accept(suggested.line if "--force" in command else result.confirmed, began_s)
+        if (split := _SPLIT.search(command)) and not result.code:
+            is_unread = split[0] not in self._inspected and "delete" in command
+            if is_unread or "--force" in command or "replace" in command:
+                self._ledger.give_up_history(split[1])
+        self._judge(suggested.command, result)
+        return result
+
+    def _filled(self, suggested: Suggestion) -> str:
+        """Replaces the placeholders, except TOKEN."""
+        command, heads = suggested.command, self._online
+        if command.startswith("volume rename"):
+            return command.replace("NAME", f"kept{self._world.now_s():.0f}")
+        for name in self._ledger.named_in(f"{command} {suggested.line}")[:1]:
+            command = command.replace("NAME", name)
+            heads = [each for each in heads if each not in self._ledger.heads_of(name)] or heads
+        return command.replace("HEAD", self._rng.choice(heads))
+
+    def _applies(self, host: str, suggested: Suggestion) -> bool:
+        """Judges the condition with which a command is suggested, such as "if it is lost"."""
+        is_stuck = self._world.now_s() - self._site.changed_s > LAST_RESORT_S
+        if (split := _SPLIT.search(suggested.command)) and "split brain" in suggested.line:
+            return split[0] in self._inspected
+        match suggested.command.split():
+            case ["node", "remove" | "fail", node]:
+                return self._is_lost(node)
+            case ["volume", "delete", _]:
+                return is_stuck and not self._awaits_hosts()
+            case ["volume", "attach", _, _, "--force"]:
+                return self._is_hasty or not self._awaits_hosts()
+            case ["cluster", "set", "--manager", *_]:  # it would hide a failed automatic choice
+                return False
+            case ["cluster", "init", *options]:
+                managers = (h for h in self._world.hosts if Role.MANAGER in self._roles(h))
+                return "--from-disks" in options and all(map(self._is_lost, managers))
+            case ["join", *_]:
+                return host != self.seat
+        return True
+
+    def _is_lost(self, host: str) -> bool:
+        is_absent = host not in self._site.near(self.seat)
+        return host in self._site.destroyed or (self._is_hasty and is_absent)
+
+    def _awaits_hosts(self) -> bool:
+        return bool(self._world.hosts.keys() - self._site.destroyed - {*self._site.near(self.seat)})
+
+    def _judge(self, command: str, result: Result) -> None:
+        """Fails if a command keeps being refused, and no other one is suggested. While hosts are
+        still to return, waiting for them is a further step."""
+        now_s = self._world.now_s()
+        assert "Usage:" not in result.output, f"`{command}` is no valid command:\n{result.output}"
+        if not result.code:
+            self.done[" ".join(re.findall(r"^join|^\S+ \S+|--\S+", command))] += 1
+        error = result.output.rpartition("vastskyctl: ")[2]
+        has_step = any(each.command != command for each in suggestions(error))
+        if not result.code or has_step or self._awaits_hosts():
+            self._refused_s.pop(command, None)
+        elif self._refused_s.get(command, -1.0) < self._site.changed_s:
+            self._refused_s[command] = now_s
+        elif now_s - self._refused_s[command] > REFUSED_MAX_S:
+            raise AssertionError(f"`{command}` is refused without a further step:\n{error}")
