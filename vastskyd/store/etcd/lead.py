@@ -67,4 +67,6 @@ class Lead:
             if time.monotonic() > self._claimed_s + _UNCLAIMED_LEASES * self._lease_s:
                 return
             with contextlib.suppress(VastskyError):
+                # A member with a hung disk still renews leases, but cannot serve this read.
+                self._gateway.call("kv/range", {"key": encoded(LEADER)})
                 self._gateway.call("lease/keepalive", {"ID": self._lease})
