@@ -162,10 +162,12 @@ function ioTile() {
 
 const swatch = kind => h("span", { class: `swatch ${kind}` });
 
+const needsEveryManager = ({ managers, managers_down: down }) => down?.length > 0 && 2 * (down.length + 1) > managers.length;
+
 const clusterTolerance = status => toleranceText(status) && [
     status.blocking_manager
         ? format(_("Writes block if $0, the only manager, fails. Use three managers."), status.blocking_manager)
-        : toleranceText(status),
+        : needsEveryManager(status) ? _("No other manager may fail.") : toleranceText(status),
     status.volumes_single > 0 && [" ", _("Volumes with a single copy are not counted.")]];
 
 function volumesNote(status) {

@@ -51,3 +51,16 @@ def test_status_names_the_only_manager(run: Run, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr("tests.dbus.fake_cluster.STATUS", status)
     shown = run("status").stdout
     assert ("writes block if host1 fails" in shown, "may fail" in shown) == (True, False)
+
+
+@pytest.mark.parametrize(("names", "is_at_risk"), [("abc", True), ("abcde", False)])
+def test_status_counts_only_working_managers(
+    run: Run, monkeypatch: pytest.MonkeyPatch, names: str, is_at_risk: bool
+) -> None:
+    status = msgspec.structs.replace(
+        STATUS, tolerated_failures=1, manager="a", managers=tuple(names), managers_down=("b",)
+    )
+    monkeypatch.setattr("tests.dbus.fake_cluster.STATUS", status)
+    shown = run("status").stdout
+    assert "a (leader), b (down), c" in shown
+    assert ("no other manager may fail" in shown) == is_at_risk

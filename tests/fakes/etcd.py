@@ -1,6 +1,7 @@
 """Runs real members of etcd on this host, as their units would."""
 
 import contextlib
+import functools
 import os
 import re
 import shlex
@@ -24,6 +25,11 @@ START_S = HANG_LIMIT_S
 
 def program() -> str:
     return require_program("etcd", "etcd-server")
+
+
+@functools.cache
+def _version() -> str:
+    return subprocess.check_output([program(), "--version"], text=True, timeout=START_S)
 
 
 def answers(gateway: Gateway) -> bool:
@@ -53,14 +59,19 @@ class EtcdHost:
     def __init__(self, folder: Path, environment: dict[str, str] | None = None) -> None:
         self.folder = folder
         self.runtime = folder / "run"
-        self.starts = 0
+        self.starts = self._log_offset = 0
         self.gateway = Gateway(folder / "run/etcd:0")
         self._environment = environment or {}
         self._process: subprocess.Popen[bytes] | None = None
         (folder / "run").mkdir(parents=True)
 
     async def run(self, argv: tuple[str, ...], timeout_s: float) -> Outcome:
+        output = ""
         match argv[1]:
+            case "--version":
+                output = _version()
+            case since if argv[0] == "journalctl":
+                output = self._log_since(float(since.removeprefix("--since=@")))
             case "start":
                 self.start()
             case "stop":
@@ -70,7 +81,13 @@ class EtcdHost:
                 self.start()
             case "clean":
                 shutil.rmtree(self.folder / "state", ignore_errors=True)
-        return Outcome(argv=argv, status=0, output="", errors="")
+        return Outcome(argv=argv, status=0, output=output, errors="")
+
+    def _log_since(self, since_s: float) -> str:
+        """The messages of the last process, unless they are older."""
+        log = self.folder / "log"
+        is_recent = log.exists() and log.stat().st_mtime >= since_s
+        return log.read_bytes()[self._log_offset :].decode(errors="replace") if is_recent else ""
 
     def start(self, *more: str) -> None:
         if self._process is not None and self._process.poll() is None:
@@ -85,6 +102,7 @@ class EtcdHost:
         (self.folder / "run/etcd:0").unlink(missing_ok=True)
         words = self._command() if settings.exists() else self._plain_command()
         with (self.folder / "log").open("ab") as log:
+            self._log_offset = log.tell()
             self._process = subprocess.Popen(
                 [program(), *words, *more],
                 cwd=self.folder / "run",

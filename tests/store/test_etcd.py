@@ -1,23 +1,27 @@
 """Several managers over real members of etcd, which speak by TLS on the loopback."""
 
 import asyncio
+import os
+import shutil
+import socket
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
-from tests.fakes.etcd import UNIT, EtcdHost, one_member
+from tests.fakes.etcd import UNIT, EtcdHost, answers, one_member
 from tests.free_port import free_port
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.model.cluster.records import Node, Role
 from vastskyd.model.errors import ConflictError, NoSpaceError, NotLeadingError, UnreachableError
 from vastskyd.model.ids import ClusterId, NodeId
+from vastskyd.model.state.reported_state import MemberCondition
 from vastskyd.model.units import MIB
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.ports.store import Store
-from vastskyd.store.etcd.members import SETTINGS, EtcdMembers
+from vastskyd.store.etcd.members import SEARCH_PATH, SETTINGS, EtcdMembers, urls
 from vastskyd.store.etcd.records import EtcdRecords
 from vastskyd.store.etcd.space import reclaim_space
 
@@ -34,22 +38,27 @@ class ManagerHost:
         self.authority = authority
         self.etcd = EtcdHost(folder / self.id)
         self.certify(authority, authority.certificate_pem)
+        self.data = self.etcd.folder / "state"
+        self.use_addresses(self.address)
+        self.records = EtcdRecords(self.id, self.etcd.gateway, self.etcd.folder / "manager.db")
+
+    def use_addresses(self, *addresses: str) -> None:
         self.members = EtcdMembers(
             self.id,
-            (self.address,),
+            addresses,
             self.etcd.folder,
             self.etcd.runtime,
             self.etcd.gateway,
             self.etcd.run,
+            self.data,
         )
-        self.records = EtcdRecords(self.id, self.etcd.gateway, self.etcd.folder / "manager.db")
 
     def certify(
         self, authority: CertificateAuthority, trusted_pem: str, *, is_manager: bool = True
     ) -> None:
         key = NodeKey.create()
-        # etcd compares the address from which a member connects, which here is always the first.
-        addresses = (self.address, "127.0.0.1")
+        # All members connect from 127.0.0.1, like hosts that were given a secondary address.
+        addresses = (self.address,)
         issued = authority.issue(
             key.csr_pem(), self.id, addresses, SystemClock().now_s(), is_manager=is_manager
         )
@@ -382,3 +391,161 @@ async def test_lease_follows_the_timeout_setting(tmp_path: Path) -> None:
             assert gateway.call("lease/timetolive", granted)["grantedTTL"] == lease
             await records.resign()
             records.close()
+
+
+async def works(host: ManagerHost) -> None:
+    async with asyncio.timeout(LIMIT_S):
+        while (await host.members.check()).condition is not MemberCondition.WORKING:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+
+
+async def fails_to_start(host: ManagerHost) -> None:
+    host.etcd.start()
+    exited = asyncio.create_task(asyncio.to_thread(host.etcd.wait))
+    while not (await asyncio.wait([exited], timeout=0.1))[0]:
+        assert not answers(host.etcd.gateway), "it has started"
+    await exited
+
+
+def peer_port() -> int:
+    return int(urls(["host"])[0].rpartition(":")[2])
+
+
+def corrupt(path: Path, offset: int, length: int) -> None:
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(b"Z" * length)
+
+
+DAMAGES = {
+    "log header": lambda data: corrupt(next(data.glob("member/wal/*.wal")), 0, 4096),
+    "log entry": lambda data: corrupt(next(data.glob("member/wal/*.wal")), 20_000, 10),
+    "empty log": lambda data: os.truncate(next(data.glob("member/wal/*.wal")), 0),
+    "database header": lambda data: corrupt(data / "member/snap/db", 0, 8192),
+    "database pages": lambda data: corrupt(data / "member/snap/db", 8192, MIB),
+    "short database": lambda data: os.truncate(data / "member/snap/db", 8192),
+}
+LARGE_ROWS = (("volumes", "v", b"v" * 50_000),)
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+async def test_corrupt_files_are_recognized(hosts: list[ManagerHost], damage: str) -> None:
+    host = hosts[0]
+    await found(host)
+    await host.records.fill(LARGE_ROWS)
+    await works(host)
+    host.etcd.kill()
+    assert await host.members.diagnose() is None
+    DAMAGES[damage](host.data)
+    await fails_to_start(host)
+    assert (await host.members.check()).condition is MemberCondition.FAILED
+    assert (await host.members.diagnose()).condition is MemberCondition.DAMAGED, host.etcd.log()
+
+
+async def test_occupied_port_is_no_damage(hosts: list[ManagerHost]) -> None:
+    host = hosts[0]
+    await found(host)
+    host.etcd.kill()
+    with socket.create_server((host.address, peer_port())):
+        await fails_to_start(host)
+    cause = await host.members.diagnose()
+    assert cause.condition is MemberCondition.FAILED
+    assert "address already in use" in cause.message
+
+
+async def test_first_member_does_not_found_again_without_its_data(hosts: list[ManagerHost]) -> None:
+    host = hosts[0]
+    await found(host)
+    await host.records.fill(ROWS)
+    await works(host)
+    host.etcd.kill()
+    await found(host)
+    assert sorted((await host.records.open()).rows()) == sorted(ROWS)
+    shutil.rmtree(host.data)
+    assert (await host.members.check()).condition is MemberCondition.DAMAGED
+    host.etcd.kill()
+    await fails_to_start(host)
+    assert (await host.members.check()).condition is MemberCondition.DAMAGED
+
+
+async def test_damaged_member_works_again_as_a_new_one(hosts: list[ManagerHost]) -> None:
+    first, second, third = hosts[:3]
+    await found(first)
+    await first.records.fill(LARGE_ROWS)
+    await add(first, second)
+    await add(first, third)
+    await works(first)
+    first.etcd.kill()
+    DAMAGES["log entry"](first.data)
+    await fails_to_start(first)
+    await remove(second, first)
+    await add(second, first)
+    assert await first.members.diagnose() is None
+    await works(first)
+    second.etcd.kill()
+    await is_led(first, first.id)
+    assert tuple((await first.records.open()).rows()) == LARGE_ROWS
+
+
+async def test_member_works_only_as_a_voter_of_a_majority(hosts: list[ManagerHost]) -> None:
+    first, second = hosts[:2]
+    await found(first)
+    await second.members.start(await first.members.add(second.node))
+    async with asyncio.timeout(LIMIT_S):
+        while (await second.members.check()).condition is not MemberCondition.JOINING:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    await add(first, second)
+    await works(second)
+    first.etcd.kill()
+    assert (await second.members.check()).condition is MemberCondition.FAILED
+
+
+async def test_member_starts_while_an_address_is_absent(hosts: list[ManagerHost]) -> None:
+    host = hosts[0]
+    host.use_addresses(host.address, "192.0.2.3")
+    await found(host)
+    await works(host)
+    # Any address that appears later is served, too.
+    socket.create_connection(("127.0.0.9", peer_port())).close()
+
+
+@pytest.mark.parametrize(
+    ("version", "prefix"),
+    [("3.4.23", "EXPERIMENTAL_"), ("3.5.16", "EXPERIMENTAL_"), ("3.6.0", ""), ("3.10.1", "")],
+)
+async def test_option_has_the_name_that_the_version_accepts(
+    hosts: list[ManagerHost], monkeypatch: pytest.MonkeyPatch, version: str, prefix: str
+) -> None:
+    monkeypatch.setattr("tests.fakes.etcd._version", lambda: f"etcd Version: {version}\n")
+    await hosts[0].members.found("first")
+    options = (hosts[0].etcd.runtime / SETTINGS).read_text().split()
+    expected = f"ETCD_{prefix}PEER_SKIP_CLIENT_SAN_VERIFICATION=true"
+    assert [each for each in options if "_SAN_" in each] == [expected]
+
+
+async def test_program_is_searched_where_the_unit_does(
+    hosts: list[ManagerHost], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert f"ExecSearchPath={SEARCH_PATH}\n" in UNIT.read_text()
+    monkeypatch.setattr("vastskyd.store.etcd.members.SEARCH_PATH", f"{tmp_path}/a:{tmp_path}")
+    assert (await hosts[0].members.diagnose()).message == "etcd is not installed"
+    (tmp_path / "etcd").touch(0o755)
+    assert hosts[0].members.can_start()
+
+
+async def test_leader_with_a_hung_disk_loses_its_lease(hosts: list[ManagerHost]) -> None:
+    """Such a member still renews leases, but serves neither reads nor writes."""
+    first, second = hosts[:2]
+    await found(first)
+    await add(first, second)
+    await is_led(first, first.id)
+    call = first.etcd.gateway.call
+
+    def hung(method, *arguments):
+        if method.startswith("kv/"):
+            raise UnreachableError("etcd did not answer")
+        return call(method, *arguments)
+
+    first.etcd.gateway.call = hung
+    async with asyncio.timeout(4 * first.records.limits.lease_s):
+        await is_led(second, second.id)

@@ -11,6 +11,7 @@ _MANAGERS = "tests/sim/test_managers.py"
 _DEFAULT = "tests/sim/test_default_managers.py"
 _CHANGES = "tests/sim/test_manager_changes.py"
 _RACKS = "tests/sim/test_manager_racks.py"
+_MEMBERS = "tests/sim/test_manager_members.py"
 _NEW = "tests/sim/test_new_manager.py"
 
 MUTANTS = (
@@ -34,6 +35,34 @@ MUTANTS = (
         "vastskyd/manager/rules/attachment/states.py",
         (".intersection(awaited_hosts(context))", ".intersection(())"),
         f"{_NEW}::test_legs_of_a_late_host_are_kept",
+    ),
+    mutant(
+        "members-dead-one-counts",
+        "maintenance releases the majority while a member is dead",
+        "vastskyd/manager/state/node_status.py",
+        (" and not self.is_member_down", ""),
+        f"{_MEMBERS}::test_maintenance_waits_for_a_member_before_status_warns",
+    ),
+    mutant(
+        "members-intact-one-is-deleted",
+        "a member that is only stopped loses its data",
+        "vastskyd/manager/manager_changes.py",
+        ("member.condition is MemberCondition.DAMAGED", "member.has_failed"),
+        f"{_MEMBERS}::test_dead_member_is_reported_and_keeps_its_data",
+    ),
+    mutant(
+        "members-rebuilt-without-majority",
+        "a damaged member is removed while the others need its vote",
+        "vastskyd/manager/manager_changes.py",
+        (" if not self._supervisor.status_of(node).is_member_down]", "]"),
+        f"{_MEMBERS}::test_nothing_is_deleted_unless_the_others_have_a_majority",
+    ),
+    mutant(
+        "members-first-one-founds-again",
+        "the first member founds an empty cluster after losing its data",
+        "vastskyd/store/etcd/members.py",
+        ('"INITIAL_CLUSTER_STATE": "existing", ', ""),
+        f"{_ETCD}::test_first_member_does_not_found_again_without_its_data",
     ),
     mutant(
         "managers-empty-etcd-is-led",
@@ -156,7 +185,7 @@ MUTANTS = (
         "managers-needed-vote-is-removed",
         "a manager that only restarts is removed, and the others have no majority",
         "vastskyd/manager/manager_changes.py",
-        ("if await self._is_majority_alive([voters", "if bool([voters"),
+        ("if not await self._is_majority_alive([voters", "if not bool([voters"),
         "tests/sim/test_manager_changes.py"
         "::test_restarting_manager_is_not_removed_while_another_is_down[three-0]",
     ),

@@ -1,4 +1,4 @@
-"""Changes the set of managers, one step at a time.
+"""Changes the set of managers and rebuilds their damaged members, one step at a time.
 
 The records hold the requested managers and the replicated store holds the actual members, so any
 leader can continue an interrupted change. A single manager keeps using its local database until all
@@ -7,6 +7,7 @@ members vote and answer in time, so that it works whatever happens to them.
 
 import asyncio
 import logging
+import math
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.supervisor import ManagerSupervisor
@@ -16,6 +17,7 @@ from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.manager_requests import NoteManagers, NoteManagerStep
 from vastskyd.model.protocol.peer_requests import Ping, StartMember
+from vastskyd.model.state.reported_state import MemberCondition
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.shared_records import ManagerMembers
@@ -30,6 +32,8 @@ _TRIAL_PAUSE_S = 0.2
 _RETRIAL_LEASES = 6
 # A change that takes longer is a problem in `vastskyctl status`, and its job gets a hint.
 _OVERDUE_LEASES = 12
+# Until then, a report of damage may concern the member's predecessor.
+_NEW_MEMBER_S = 60.0
 _HINT = "see `journalctl -u vastskyd -u vastsky-etcd` there; etcd needs TCP port 8887"
 
 
@@ -53,6 +57,7 @@ class ManagerChanges:
         # The job for which this daemon has last taken a step, started etcd, and begun a trial.
         self._seen = self._founded = self._tried = ""
         self._overdue_s = 0.0
+        self._added_s: dict[NodeId, float] = {}
 
     async def run(self) -> None:
         """Runs until cancelled. Does nothing while another host is the leader."""
@@ -61,6 +66,7 @@ class ManagerChanges:
                 records, job = self._supervisor.records, self._job()
                 if records is None or job is None:
                     self._watchdog.tell(_NAME, "")
+                    await self._repair()
                 else:
                     await self._advance(records, job)
             await self._clock.sleep(self._limits.election_s)
@@ -72,6 +78,21 @@ class ManagerChanges:
             return None
         running = (job for job in records.jobs.values() if job.state is JobState.RUNNING)
         return next((job for job in running if job.kind is JobKind.MANAGE), None)
+
+    async def _repair(self) -> None:
+        """Takes the next step of a rebuild. That is no job, because the managers stay the same, and
+        the hosts' reports and etcd's membership show any leader what remains to be done."""
+        records = self._supervisor.records
+        if records is None or not self._supervisor.shares_records:
+            return
+        settled = (cluster for cluster in records.cluster.values() if not cluster.new_managers)
+        names = (name for cluster in settled for name in cluster.managers)
+        managers = [records.nodes[name] for name in names if name in records.nodes]
+        if any(self._supervisor.status_of(node.id).is_member_down for node in managers):
+            try:
+                await self._change_members(records, managers)
+            except VastskyError as error:  # the member remains a problem in `vastskyctl status`
+                log.debug("repairing the managers' members: %s", error.message)
 
     async def _advance(self, records: ClusterState, job: Job) -> None:
         if job.id != self._seen:
@@ -159,21 +180,25 @@ class ManagerChanges:
     async def _change_members(self, records: ClusterState, wanted: list[Node]) -> bool:
         """Takes the next step, and returns whether the change is complete.
 
-        Unreachable members are removed first, because they count towards the majority, and so is an
+        Failed members are removed first, because they count towards the majority, and so is an
         unwanted learner, because etcd allows only one. The leader is removed last, by its
         successor.
         """
         nodes = {address: node.id for node in records.nodes.values() for address in node.addresses}
         listed = await self._members.members()
         votes = {nodes.get(address): is_voter for address, is_voter in listed.items()}
-        names, connected = {node.id for node in wanted}, self._peers.connected()
+        names = {node.id for node in wanted}
+        working = {node for node in self._peers.connected() if not self._has_failed(node)}
         unwanted = [address for address in listed if nodes.get(address) not in names]
-        first = [each for each in unwanted if nodes.get(each) not in connected or not listed[each]]
+        first = [each for each in unwanted if nodes.get(each) not in working or not listed[each]]
         followers = [address for address in unwanted if nodes.get(address) != self._node]
         missing = [node for node in wanted if not votes.get(node.id, False)]
         voters = {each: nodes.get(each, NodeId("")) for each in listed if listed[each]}
+        damaged = [each for each in listed if each in nodes and self._needs_rebuild(nodes[each])]
         if first:
             await self._remove(first[0], voters)
+        elif damaged and await self._remove(damaged[0], voters):
+            log.warning("rebuilding the damaged etcd member of %s", nodes[damaged[0]])
         elif missing:
             node = min(missing, key=lambda each: each.id not in votes)
             await self._add(node, is_new=node.id not in votes)
@@ -191,14 +216,33 @@ class ManagerChanges:
             await self._supervisor.hand_over()
         return False
 
-    async def _remove(self, address: str, voters: dict[str, NodeId]) -> None:
-        """Keeps the member while the others need its vote. That of a removed node is lost."""
-        if await self._is_majority_alive([voters[each] for each in voters if each != address]):
+    def _has_failed(self, node: NodeId) -> bool:
+        member = self._supervisor.status_of(node).member
+        return member is not None and member.has_failed and node != self._node
+
+    def _needs_rebuild(self, node: NodeId) -> bool:
+        """A member that has lost data must not vote again, so it is removed and added as a new one.
+        Its host deletes the old data only then, which proves that the others have a majority."""
+        member = self._supervisor.status_of(node).member
+        is_damaged = member is not None and member.condition is MemberCondition.DAMAGED
+        age_s = self._clock.monotonic_s() - self._added_s.get(node, -math.inf)
+        return is_damaged and age_s > _NEW_MEMBER_S and self._supervisor.shares_records
+
+    async def _remove(self, address: str, voters: dict[str, NodeId]) -> bool:
+        """Returns False and keeps the member while the others need its vote. That of a removed node
+        is lost. The leader leaves the removal of its own member to its successor."""
+        if not await self._is_majority_alive([voters[each] for each in voters if each != address]):
+            return False
+        if voters.get(address) == self._node:
+            await self._supervisor.hand_over()
+        else:
             await self._members.remove(address)
+        return True
 
     async def _is_majority_alive(self, nodes: list[NodeId]) -> bool:
         """Pings the nodes, because the session of a dead host stays open for some seconds."""
-        calls = (self._peers.call(node, Ping(), self._limits.answer_s) for node in nodes)
+        up = [node for node in nodes if not self._supervisor.status_of(node).is_member_down]
+        calls = (self._peers.call(node, Ping(), self._limits.answer_s) for node in up)
         answers = await asyncio.gather(*calls, return_exceptions=True)
         return 2 * sum(not isinstance(each, BaseException) for each in answers) > len(nodes)
 
@@ -208,6 +252,8 @@ class ManagerChanges:
         if node.id not in self._peers.connected():
             await self._report(f"waiting for {node.id}, which is unreachable")
             return
+        if is_new:
+            self._added_s[node.id] = self._clock.monotonic_s()
         membership = await self._members.add(node)
         try:
             await self._peers.call(node.id, StartMember(membership=membership), _START_TIMEOUT_S)

@@ -160,6 +160,9 @@ class Manager:
         """The committed records."""
         return self._state
 
+    def status_of(self, node: NodeId) -> NodeStatus:
+        return self._node_status[node]
+
     def uninformed_nodes(self) -> list[NodeId]:
         hosts = manager_hosts(self._state)
         online = sorted(node for node in self._state.nodes if self._node_status[node].online)

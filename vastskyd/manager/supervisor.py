@@ -18,6 +18,7 @@ from vastskyd.manager.state.access import access_of, needs_trust
 from vastskyd.manager.state.cluster_state import ClusterState, read
 from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
+from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.errors import (
@@ -184,6 +185,10 @@ class ManagerSupervisor:
     def shares_records(self) -> bool:
         """Whether the records are shared with other managers."""
         return self._shares
+
+    def status_of(self, node: NodeId) -> NodeStatus:
+        """Returns what the manager knows of the node: nothing, unless it is the leader."""
+        return self._current.status_of(node) if isinstance(self._current, Manager) else NodeStatus()
 
     def uninformed_nodes(self) -> list[NodeId]:
         """Returns the connected hosts that have not accepted the current list of managers."""

@@ -101,6 +101,7 @@ class NodeAgent:
         self._node = inventory.node
         self._managers = managers
         self._can_manage = can_manage
+        self._fields: dict[str, object] = {}
         self._kernel = kernel
         self._peers = peers
         self._clock = clock
@@ -129,6 +130,12 @@ class NodeAgent:
     def add_loop(self, name: str, loop: Callable[[], Awaitable[None]]) -> None:
         """Adds a loop that runs alongside the services and is restarted after an error."""
         self._loops[name] = loop
+
+    def report_fields(self, **fields: object) -> None:
+        """Sets fields of all further reports."""
+        if not fields.items() <= self._fields.items():
+            self._fields |= fields
+            self._report_due.set()
 
     def wake(self, name: str) -> None:
         """Makes the service check its devices now."""
@@ -296,6 +303,7 @@ class NodeAgent:
         parts.update(RELEASE_REPORT, version=__version__)
         parts["key_ids"] = self._kernel.crypt.key_ids()
         parts["can_manage"] = self._can_manage()
+        parts.update(self._fields)
         return self._revision_reported(), parts, self._watchdog.problems()
 
     async def _report(self, content: _Content) -> bool:

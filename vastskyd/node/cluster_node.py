@@ -26,6 +26,7 @@ from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.manager_client import ManagerClient
 from vastskyd.node.managers import Managers, with_managers
+from vastskyd.node.member_monitor import MemberMonitor
 from vastskyd.node.shutdown_notice import await_release, give_notice
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
@@ -174,6 +175,14 @@ class ClusterNode:
             self._storage = self._add_storage(ports, tuning)
         if Role.HEAD in identity.roles:
             self._head = self._add_head(ports, tuning, dead_after_s)
+        if self.manager is not None and ports.members is not None:
+            self._add_monitor(ports.members)
+
+    def _add_monitor(self, members: ManagerMembers) -> None:
+        monitor = MemberMonitor(members, self._clock, self._agent.report_fields)
+        self._agent.add_loop("checking free space", monitor.follow_space)
+        if self.identity.managers:
+            self._agent.add_loop("checking etcd", monitor.follow_member)
 
     def _add_storage(self, ports: Ports, tuning: Tuning) -> StorageRole:
         # A head exports the sources of clones, even if it has no cluster disks.

@@ -7,6 +7,7 @@ import msgspec
 
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.reported_state import MemberReport
 from vastskyd.ports.store import Store
 
 _DEAD_AFTER_ELECTIONS = 6
@@ -75,6 +76,15 @@ class ManagerMembers(Protocol):
 
     def can_start(self) -> bool:
         """Whether this host has everything installed that a member needs."""
+
+    async def check(self) -> MemberReport:
+        """Returns whether this host's member works, has lost its files, or does not answer."""
+
+    async def diagnose(self) -> MemberReport | None:
+        """Returns the error with which this host's member has recently exited, if any."""
+
+    async def low_space(self) -> str:
+        """Describes a nearly full directory of this host's member or local database, if any."""
 
     async def found(self, token: str) -> None:
         """Starts the first member, on this host. One with another token is deleted first."""

@@ -94,10 +94,15 @@ class ExportServer(msgspec.Struct, frozen=True):
     """The host whose certificate is accepted, if it is not `head`."""
 
 
+class CommandResult(Protocol):
+    @property
+    def output(self) -> str: ...
+
+
 class Runner(Protocol):
     """Runs a command to completion. Raises DeviceError if it fails or times out."""
 
-    def __call__(self, argv: tuple[str, ...], timeout_s: float, /) -> Awaitable[object]: ...
+    def __call__(self, argv: tuple[str, ...], timeout_s: float, /) -> Awaitable[CommandResult]: ...
 
 
 class ExtentTarget(Protocol):

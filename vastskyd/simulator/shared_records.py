@@ -11,6 +11,7 @@ from typing import Any
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, NotLeadingError, UnreachableError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.reported_state import MemberCondition, MemberReport
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.network import FakeNetwork
@@ -34,6 +35,9 @@ class SharedMembers:
         """The hosts on which no member can run, although its data is intact."""
         self.damaged: set[str] = set()
         """The hosts whose member has lost its data. Only a new member can run there."""
+        self.unlinked: set[str] = set()
+        """The hosts whose member still runs, although its files were deleted."""
+        self.nearly_full: set[str] = set()
         self.records = MemoryStore()
         self.opening = 0
         self.leader = NodeId("")
@@ -48,6 +52,10 @@ class SharedMembers:
 
     def runs(self, at: str) -> bool:
         return at in self.running and at not in self.dead and at not in self.damaged
+
+    def delete_data(self, at: str) -> None:
+        self.damaged.discard(at)
+        self.unlinked.discard(at)
 
     def answers(self, at: str) -> bool:
         """Returns whether the member on that host is part of a connected majority."""
@@ -184,13 +192,34 @@ class FakeManagerMembers:
     def can_start(self) -> bool:
         return True
 
+    async def check(self) -> MemberReport:
+        members, host = self._members, self._host
+        if host in members.unlinked:
+            return MemberReport(condition=MemberCondition.DAMAGED, message="its data is missing")
+        if members.votes.get(host) and members.answers(host):
+            return MemberReport(condition=MemberCondition.WORKING)
+        if members.answers(host):
+            return MemberReport(condition=MemberCondition.JOINING, message="it has no vote yet")
+        message = "etcd did not answer in time" if members.runs(host) else "etcd is not running"
+        return MemberReport(condition=MemberCondition.FAILED, message=message)
+
+    async def diagnose(self) -> MemberReport | None:
+        if self._host not in self._members.damaged - self._members.dead:
+            return None
+        message = "cannot start: walpb: crc mismatch"
+        return MemberReport(condition=MemberCondition.DAMAGED, message=message)
+
+    async def low_space(self) -> str:
+        is_low = self._host in self._members.nearly_full
+        return "less than 1.0 GiB free in /var/lib/vastsky" if is_low else ""
+
     async def found(self, token: str) -> None:
         await self._door.point("members.found")
         members = self._members
         if members.token != token:
             members.token, members.votes, members.leads_until_s = token, {self._host: True}, 0.0
             members.running.clear()
-            members.damaged.discard(self._host)
+            members.delete_data(self._host)
             members.records.records.clear()
         members.running[self._host] = None
         await self._door.point("members.found.done")
@@ -230,13 +259,13 @@ class FakeManagerMembers:
         assert membership == f"member {self._host}"
         if self._host in self._members.votes:
             if self._host not in self._members.running:  # a new member deletes the old data
-                self._members.damaged.discard(self._host)
+                self._members.delete_data(self._host)
             self._members.running[self._host] = None
 
     async def end(self) -> None:
         await self._door.point("members.end")
         self._members.running.pop(self._host, None)
-        self._members.damaged.discard(self._host)
+        self._members.delete_data(self._host)
 
     def _name(self, address: str) -> str:
         host = self._members.network.host_at(address)

@@ -134,8 +134,10 @@ def _volumes(view: views.ClusterStatus) -> str:
 
 def _tolerance(view: views.ClusterStatus) -> str:
     others = " (not counting single copies)" if view.volumes_single else ""
+    survived = f"data survives the loss of {view.tolerated_failures} of the hosts{others}"
+    if view.tolerated_failures and 0 < len(view.managers) < 2 * (len(view.managers_down) + 1):
+        return f"no other manager may fail; {survived}"
     if view.blocking_manager:
-        survived = f"data survives the loss of {view.tolerated_failures} of the hosts{others}"
         return f"writes block if {view.blocking_manager} fails; {survived}"
     return may_fail(view.tolerated_failures) + (others if view.tolerated_failures else "")
 
@@ -167,5 +169,6 @@ def _describe(local: views.LocalView) -> str:
 
 def _managers(view: views.ClusterStatus) -> str:
     """Formats the list of managers, with the leader first."""
-    others = [node for node in view.managers if node != view.manager]
+    followers = (node for node in view.managers if node != view.manager)
+    others = [f"{node} (down)" if node in view.managers_down else node for node in followers]
     return f"{view.manager} (leader), {', '.join(others)}" if others else view.manager

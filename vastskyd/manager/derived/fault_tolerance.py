@@ -1,4 +1,6 @@
-"""Counts how many more storage hosts may fail before a volume loses data."""
+"""Counts how many more storage hosts may fail before a volume loses data, and how many managers
+before they lose their majority.
+"""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -89,6 +91,19 @@ def cluster_tolerance(context: PlanningContext) -> int | None:
         if least and volume.copies > 1:
             least = min(least, tolerated_failures(context, volume))
     return least
+
+
+def managers_down(context: PlanningContext) -> tuple[NodeId, ...]:
+    """Returns the managers that are unreachable, or whose etcd member has failed. The member of a
+    manager that is leaving stops before the records show that."""
+    cluster = context.records.the_cluster()
+    staying = cluster.new_managers or cluster.managers
+    return tuple(
+        node
+        for node in cluster.managers
+        if not (status := context.node_status[node]).online
+        or (node in staying and status.member and status.member.has_failed)
+    )
 
 
 def spare_host_notes(context: PlanningContext) -> tuple[str, ...]:

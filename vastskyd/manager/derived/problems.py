@@ -5,6 +5,7 @@ from functools import partial
 
 import msgspec
 
+from vastskyd.manager.derived.fault_tolerance import managers_down
 from vastskyd.manager.derived.health import (
     CRITICAL,
     GOOD,
@@ -24,6 +25,7 @@ from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
+from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.hosts.nodes import STANDBY_HINT
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
@@ -46,6 +48,7 @@ from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
+from vastskyd.model.state.reported_state import MemberCondition
 from vastskyd.model.times import format_duration
 
 UNREACHABLE_NOTICE_S = 3.0
@@ -53,6 +56,13 @@ UNREACHABLE_NOTICE_S = 3.0
 LOST_DISKS = (DiskState.FAILED, DiskState.MISSING, DiskState.UNSEEN)
 Reporter = Callable[[str, Severity, str], Problem]
 _ORDER = [Severity.ERROR, Severity.WARNING, Severity.INFO]
+_MEMBER_HINTS = {
+    MemberCondition.FAILED: "on {node}, see `journalctl -u vastsky-etcd`, check the system disk and"
+    " TCP port 8887, and run `systemctl restart vastsky-etcd`",
+    MemberCondition.DAMAGED: "it is rebuilt automatically while the other managers have a majority",
+    MemberCondition.JOINING: "wait until it has copied the records",
+}
+_SPACE_HINT = "free some space there: a manager fails when its file system is full"
 
 
 def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) -> list[Problem]:
@@ -83,16 +93,25 @@ def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) ->
 
 
 def _of_managers(context: PlanningContext) -> Iterator[Problem]:
-    """Yields a warning if managers are unreachable, and says if the majority is at risk."""
-    managers = context.records.the_cluster().managers
-    away = [node for node in managers if not context.node_status[node].online]
-    if away:
-        spare = (len(managers) - 1) // 2 - len(away)
-        message = f"{len(away)} of {len(managers)} managers unreachable ({', '.join(away)})"
-        if not spare:
-            message += ": another failure would leave no majority"
+    """Yields warnings if managers are down or may soon be, and says if the majority is at risk."""
+    managers, down = managers_of(context.records.the_cluster()), managers_down(context)
+    is_at_risk = 2 * (len(down) + 1) > len(managers)
+    risk = ": another failure would leave no majority" if is_at_risk else ""
+    if away := [node for node in down if not context.node_status[node].online]:
+        message = f"{len(away)} of {len(managers)} managers unreachable ({', '.join(away)}){risk}"
         hint = "start it, or replace it: `vastskyctl cluster set --manager NODE`"
         yield Problem(kind="manager-away", severity=Severity.WARNING, message=message, hint=hint)
+    for node in managers:
+        status = context.node_status[node]
+        about = reporter(SubjectType.NODE, node, node, f"manager {node}")
+        if node in down and (member := status.member):
+            hint = _MEMBER_HINTS[member.condition].format(node=node)
+            message = f" has a {member.condition} etcd member ({member.message}){risk}"
+            found = about("manager-fails", Severity.WARNING, message)
+            yield msgspec.structs.replace(found, hint=hint)
+        if status.online and status.report and (low := status.report.low_space):
+            found = about("manager-lacks-space", Severity.WARNING, f" has {low}")
+            yield msgspec.structs.replace(found, hint=_SPACE_HINT)
 
 
 def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem]:

@@ -11,6 +11,7 @@ from vastskyd.manager.derived.colocation import colocation_notes
 from vastskyd.manager.derived.desired_state import candidate_message, manager_disk_info
 from vastskyd.manager.derived.fault_tolerance import (
     cluster_tolerance,
+    managers_down,
     placed_tolerance,
     spare_host_notes,
 )
@@ -134,6 +135,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         volume_bytes=state.indexes.volume_bytes,
         tolerated_failures=tolerated,
         blocking_manager=blocking,
+        managers_down=managers_down(context),
     )
 
 

@@ -29,6 +29,8 @@ from vastskyd.model.state.reported_state import (
     ExtentCondition,
     ExtentStatus,
     LegCondition,
+    MemberCondition,
+    MemberReport,
     NodeReportedState,
     ScrubStatus,
     ServiceReport,
@@ -203,9 +205,19 @@ class NodeStatus(msgspec.Struct, frozen=True):
         )
 
     @property
+    def member(self) -> MemberReport | None:
+        """The node's etcd member, if it was reported in the current session."""
+        return self.report.member if self.report and self.online and self.fresh else None
+
+    @property
+    def is_member_down(self) -> bool:
+        """Whether the node's etcd member is known not to work. Older releases do not report it."""
+        return self.member is not None and self.member.condition is not MemberCondition.WORKING
+
+    @property
     def counts_as_manager(self) -> bool:
         """Whether the node, if it is a manager, counts towards the managers' majority now."""
-        return self.online
+        return self.online and self.fresh and not self.is_member_down
 
     @property
     def is_tracked(self) -> bool:

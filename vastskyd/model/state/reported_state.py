@@ -361,6 +361,26 @@ class HeadReportedState(SparseRecord):
     """What its kernel was found to lack, such as ALIGNMENT_CHECK."""
 
 
+class MemberCondition(StrEnum):
+    """The condition of a manager's etcd member, as observed by its host."""
+
+    WORKING = "working"  # it votes, and has the majority's latest commit
+    STARTING = "starting"  # it does not answer, but for no longer than a restart takes
+    FAILED = "failed"
+    DAMAGED = "damaged"  # its data is corrupt or missing, so it has to be rebuilt
+    JOINING = "joining"  # it is new, and does not vote yet
+
+
+class MemberReport(SparseRecord):
+    condition: MemberCondition
+    message: str = ""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the member has been out of service for longer than a restart takes."""
+        return self.condition not in (MemberCondition.WORKING, MemberCondition.STARTING)
+
+
 class NodeReportedState(SparseRecord):
     """A node's observed state after it received the desired state of `revision`."""
 
@@ -385,6 +405,8 @@ class NodeReportedState(SparseRecord):
         "write_back": 2,
         "first_generation": 3,
         "time_s": 4,
+        "member": 5,
+        "low_space": 5,
     }
 
     boot_id: str
@@ -437,4 +459,8 @@ class NodeReportedState(SparseRecord):
     write_back: bool = False
     """Whether the node's release supports write-back caching."""
     time_s: PointInTime = 0.0
+    member: MemberReport | None = None
+    """The etcd member, if the node is one of several managers."""
+    low_space: str = ""
+    """Describes a nearly full state directory, if the node is a manager."""
     """When the report was sent, by the node's clock."""

@@ -11,6 +11,9 @@ import contextlib
 import hashlib
 import logging
 import os
+import re
+import shutil
+import time
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -18,10 +21,13 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from vastskyd.directories import sync_directory
+from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.reported_state import MemberCondition, MemberReport
 from vastskyd.ports.transport import Runner
+from vastskyd.store.etcd.diagnosis import diagnose_log, has_data, lack_of_space
 from vastskyd.store.etcd.gateway import Gateway, Json, encoded
 from vastskyd.store.etcd.lead import LEADER
 
@@ -31,7 +37,12 @@ UNIT: Final = "vastsky-etcd.service"
 SOCKET: Final = Path("/run/vastsky-etcd/etcd:0")
 SETTINGS: Final = "etcd.env"
 PORT: Final = 8887
-_PROGRAM: Final = Path("/usr/bin/etcd")
+DATA: Final = Path("/var/lib/vastsky-etcd")
+SEARCH_PATH: Final = "/usr/bin:/usr/local/bin"
+"""The unit's ExecSearchPath."""
+_WILDCARD: Final = "0.0.0.0"  # noqa: S104 - members need certificates; for Go it includes IPv6
+_LOG_S: Final = 60.0
+_LOG_LINES: Final = 2000
 _SYSTEMCTL_TIMEOUT_S: Final = 45.0
 _RETRY_S: Final = 5.0
 _CERTIFICATES: Final = ("server-cert.pem", "ca-cert.pem")
@@ -49,22 +60,78 @@ class EtcdMembers:
         runtime_dir: Path,
         gateway: Gateway,
         run: Runner,
-        program: Path = _PROGRAM,
+        data: Path | None = None,
     ) -> None:
         self._node = node
         self._addresses = addresses
         self._settings = directory / SETTINGS
         self.limits = gateway.limits
-        self._timeouts = runtime_dir / SETTINGS
+        self._options = runtime_dir / SETTINGS
         self._changing = asyncio.Lock()
         self._tls = runtime_dir / "tls"
         self._used = runtime_dir / "etcd-certificates"
         self._gateway = gateway
         self._run = run
-        self._program = program
+        self._data = data or DATA
+        self._version: tuple[int, ...] = ()
+        # Earlier messages concern a fault that has ended, or a deleted member.
+        self._log_from_s = 0.0
 
     def can_start(self) -> bool:
-        return self._program.exists()
+        return find_program() is not None
+
+    async def check(self) -> MemberReport:
+        try:
+            async with self._changing:
+                is_lost = await asyncio.to_thread(self._has_lost_data)
+            if is_lost:
+                return MemberReport(
+                    condition=MemberCondition.DAMAGED, message="its data is missing"
+                )
+            # Only a voter that has applied the majority's latest commit serves this read.
+            await self._call("kv/range", {"key": encoded(LEADER)})
+        except (VastskyError, OSError) as error:
+            message = error.message if isinstance(error, VastskyError) else str(error)
+            if message.endswith("not supported for learner"):
+                return MemberReport(condition=MemberCondition.JOINING, message="it has no vote yet")
+            return MemberReport(condition=MemberCondition.FAILED, message=message)
+        self._log_from_s = time.time()
+        return MemberReport(condition=MemberCondition.WORKING)
+
+    def _has_lost_data(self) -> bool:
+        """Returns whether the member's files are gone. Once they exist, it changes the settings so
+        that etcd cannot start without them: the first member would found a second, empty cluster,
+        and the others would vote again without the commits that they have acknowledged."""
+        if not self._settings.exists():
+            return True
+        text = self._settings.read_text("utf-8", "replace")
+        if not has_data(self._data):
+            return self._resume_only() in text
+        if self._resume_only() not in text:
+            with contextlib.suppress(DeviceError):  # the disk is full; the next check tries again
+                _write(self._settings, text + self._resume_only())
+        return False
+
+    def _resume_only(self) -> str:
+        """Returns settings that leave etcd no cluster to found or to join. The last value wins."""
+        alone = _membership({self._node: urls(self._addresses)})
+        return _environment({"INITIAL_CLUSTER_STATE": "existing", "INITIAL_CLUSTER": alone})
+
+    async def diagnose(self) -> MemberReport | None:
+        if not self.can_start():
+            return MemberReport(condition=MemberCondition.FAILED, message="etcd is not installed")
+        since_s = max(self._log_from_s, time.time() - _LOG_S)
+        options = (f"--since=@{since_s:.6f}", f"--lines={_LOG_LINES}", "--boot", "--output=cat")
+        try:
+            found = await self._run(("journalctl", *options, "--unit", UNIT), _SYSTEMCTL_TIMEOUT_S)
+        except DeviceError as error:
+            log.debug("cannot read etcd's log: %s", error.message)
+            return None
+        return diagnose_log(found.output)
+
+    async def low_space(self) -> str:
+        found = await asyncio.to_thread(lack_of_space, self._settings.parent)
+        return found or await asyncio.to_thread(lack_of_space, self._data)
 
     async def found(self, token: str) -> None:
         await self._start(_membership({self._node: urls(self._addresses)}), token)
@@ -134,17 +201,26 @@ class EtcdMembers:
                 await self._start_unit()
 
     async def _start_unit(self) -> None:
-        """Restarts a running member only if it has other certificates or timeouts. Does not wait,
+        """Restarts a running member only if it has other certificates or options. Does not wait,
         because a member only becomes ready when it has a majority."""
-        # The heartbeat interval stays, so that members with different timeouts work together.
-        timeouts = f"ETCD_ELECTION_TIMEOUT={self.limits.election_s * 1000:.0f}\n"
-        found = timeouts + self._certificates()
+        self._version = self._version or await self._read_version()
+        options = _options(self._addresses, self.limits.election_s, self._version)
+        found = options + self._certificates()
         if self._used.exists() and self._used.read_text("utf-8") == found:
             await self._systemctl("start", "--no-block")
         else:
-            _write(self._timeouts, timeouts)
+            _write(self._options, options)
             await self._systemctl("restart", "--no-block")
             _write(self._used, found)
+
+    async def _read_version(self) -> tuple[int, ...]:
+        """Returns etcd's major and minor version; nothing if it cannot be run."""
+        try:
+            shown = await self._run((find_program() or "etcd", "--version"), _SYSTEMCTL_TIMEOUT_S)
+        except DeviceError:  # the unit retries until etcd is installed
+            return ()
+        found = re.search(r"etcd Version: (\d+)\.(\d+)", shown.output)
+        return tuple(map(int, found.groups())) if found else ()
 
     def _certificates(self) -> str:
         content = b"".join((self._tls / name).read_bytes() for name in _CERTIFICATES)
@@ -154,8 +230,10 @@ class EtcdMembers:
         """Starts the unit. Data of an earlier member with other settings is deleted first."""
         text = _settings(self._node, self._addresses, membership, token)
         async with self._changing:
-            if not self._settings.exists() or self._settings.read_text("utf-8") != text:
+            old = self._settings.read_text("utf-8", "replace") if self._settings.exists() else ""
+            if old.removesuffix(self._resume_only()) != text:
                 await self.end()
+                self._log_from_s = time.time()
                 await asyncio.to_thread(_write, self._settings, text)
             await self._start_unit()
 
@@ -173,12 +251,18 @@ class EtcdMembers:
         return await asyncio.to_thread(partial(self._gateway.call, method, body))
 
 
+def find_program() -> str | None:
+    return shutil.which("etcd", path=SEARCH_PATH)
+
+
 def _write(path: Path, text: str) -> None:
+    new = path.with_suffix(".new")
     try:
-        with path.open("w", encoding="utf-8") as file:
+        with new.open("w", encoding="utf-8") as file:
             file.write(text)
             file.flush()
             os.fsync(file.fileno())
+        new.replace(path)
         sync_directory(path.parent)
     except OSError as error:
         raise DeviceError(f"{path}: {error.strerror}") from error
@@ -211,4 +295,24 @@ def _settings(node: NodeId, addresses: tuple[str, ...], membership: str, token: 
     }
     if token:
         values["INITIAL_CLUSTER_TOKEN"] = token
+    return _environment(values)
+
+
+def _options(addresses: tuple[str, ...], election_s: float, version: tuple[int, ...]) -> str:
+    """Returns the environment file in the runtime directory, which overrides the settings."""
+    # etcd exits if it cannot bind an address, and only loopback addresses are always present.
+    is_local = all(map(is_loopback, addresses))
+    # etcd 3.6 renamed the option, and refuses to start if both names are set.
+    prefix = "" if version >= (3, 6) else "EXPERIMENTAL_"
+    values = {
+        # The heartbeat interval stays, so that members with different timeouts work together.
+        "ELECTION_TIMEOUT": f"{election_s * 1000:.0f}",
+        "LISTEN_PEER_URLS": ",".join(urls(addresses if is_local else (_WILDCARD,))),
+        # A member connects from its route's source address, which its certificate may lack.
+        f"{prefix}PEER_SKIP_CLIENT_SAN_VERIFICATION": "true",
+    }
+    return _environment(values)
+
+
+def _environment(values: Mapping[str, str]) -> str:
     return "".join(f"ETCD_{name}={value}\n" for name, value in values.items())

@@ -160,8 +160,10 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     if cluster.new_managers and node.id in involved:
         yield Waiting("waiting for the change of managers to end")
     elif missing := _missing_managers(context, node):
+        down = [other for other in missing if context.node_status[other].is_member_down]
+        why = "whose etcd member is down" if down else "which is unreachable or in maintenance"
         yield Lack(
-            f"waiting for manager {', '.join(missing)}, which is unreachable or in maintenance:"
+            f"waiting for manager {', '.join(down or missing)}, {why}:"
             f" without {node.id} the managers would have no majority"
         )
 

@@ -124,6 +124,7 @@ class ClusterStatus(Record):
         "default_copies": 3,
         "blocking_manager": 4,
         "volumes_without_backup": 4,
+        "managers_down": 5,
     }
 
     cluster: ClusterId
@@ -202,6 +203,9 @@ class ClusterStatus(Record):
     """The only manager, if the failure of its host would lose no data but block writes."""
     volumes_without_backup: int = 0
     """The number of volumes that have no backup, except standby and deleted ones."""
+    managers_down: tuple[NodeId, ...] = ()
+    """The managers that do not count towards their majority, because they are unreachable or their
+    etcd member has failed."""
 
 
 class JobList(Record):

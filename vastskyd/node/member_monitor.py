@@ -1,0 +1,73 @@
+"""Monitors the etcd member and the state directories of a manager's host, for its reports."""
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from vastskyd.model.state.reported_state import MemberCondition, MemberReport
+from vastskyd.ports.host import Clock
+from vastskyd.ports.shared_records import ManagerMembers
+from vastskyd.ports.tasks import cancel_all
+
+log = logging.getLogger(__name__)
+
+_INTERVAL_S = 2.0
+_STARTING_INTERVAL_S = 0.5
+_SPACE_INTERVAL_S = 30.0
+# A member restarts within this time, as it does for new certificates.
+_RESTART_LEASES = 4
+_STARTING = MemberReport(condition=MemberCondition.STARTING)
+_HUNG = MemberReport(condition=MemberCondition.FAILED, message="the system disk does not respond")
+
+
+class MemberMonitor:
+    """Calls `report` with fields of NodeReportedState."""
+
+    def __init__(self, members: ManagerMembers, clock: Clock, report: Callable[..., None]) -> None:
+        self._members = members
+        self._clock = clock
+        self._report = report
+        self._last = _STARTING
+        self._worked_s = clock.monotonic_s()
+
+    async def follow_space(self) -> None:
+        while True:
+            self._report(low_space=await self._members.low_space())
+            await self._clock.sleep(_SPACE_INTERVAL_S)
+
+    async def follow_member(self) -> None:
+        self._publish(_STARTING)
+        while True:
+            check = asyncio.create_task(self._check(), name="check etcd")
+            try:
+                # A hung check is not repeated, because each would occupy a thread.
+                while not (await asyncio.wait([check], timeout=self._members.limits.lease_s))[0]:
+                    self._publish(self._last if self._last.has_failed else _HUNG)
+            finally:
+                await cancel_all(check)
+            self._publish(check.result())
+            await self._clock.sleep(
+                _STARTING_INTERVAL_S if self._last == _STARTING else _INTERVAL_S
+            )
+
+    async def _check(self) -> MemberReport:
+        found = await self._members.check()
+        if found.condition is MemberCondition.FAILED and not self._may_be_restarting():
+            return await self._members.diagnose() or found
+        return found
+
+    def _may_be_restarting(self) -> bool:
+        silent_s = self._clock.monotonic_s() - self._worked_s
+        return silent_s < _RESTART_LEASES * self._members.limits.lease_s
+
+    def _publish(self, found: MemberReport) -> None:
+        if found.condition is MemberCondition.WORKING:
+            self._worked_s = self._clock.monotonic_s()
+            if self._last.has_failed:
+                log.info("this host's etcd member works again")
+        elif self._may_be_restarting():
+            found = _STARTING
+        elif found.has_failed and found.condition is not self._last.condition:
+            log.warning("this host's etcd member does not work: %s", found.message)
+        self._last = found
+        self._report(member=found)
