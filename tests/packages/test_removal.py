@@ -37,7 +37,7 @@ class Host:
         self._script("prerm", self._here(PRERM.read_text()))
 
     def _here(self, text: str) -> str:
-        for known in ("/dev/", "/run/", "/sys/"):
+        for known in ("/dev/", "/run/", "/sys/", "/var/lib/etcd"):
             text = text.replace(f" {known}", f" {self.top}{known}")
         return text.replace("/usr/libexec/vastskyd", str(self.top))
 
@@ -206,3 +206,30 @@ def test_aborted_operations_change_nothing(host: Host, words: str) -> None:
     assert called(host, POSTINST, *words.split()) == []
     assert called(host, POSTRM, "upgrade", "0.3.0") == []
     assert called(host, POSTRM, "failed-upgrade", "0.1.0", "0.2.0") == []
+
+
+@pytest.mark.parametrize(
+    ("data", "automatic", "code"),
+    [("member", "etcd-server", 1), ("member", "", 0), ("default/member", "etcd-server", 0)],
+)
+def test_removal_refused_while_it_endangers_another_etcd(
+    host: Host, data: str, automatic: str, code: int
+) -> None:
+    (host.top / "var/lib/etcd" / data).mkdir(parents=True)
+    host._script("usr/bin/apt-mark", f"#!/bin/sh\necho {automatic}\n")
+    status, said = host.prerm("remove")
+    assert (status, said.count("next: apt-mark manual etcd-server")) == (code, code)
+    assert host.prerm("upgrade", "1.0") == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("data", "query_status", "warns"),
+    [("member", 0, True), ("member", 1, False), ("default/member", 0, False)],
+)
+def test_installation_warns_beside_another_etcd(
+    host: Host, capfd: pytest.CaptureFixture[str], data: str, query_status: int, warns: bool
+) -> None:
+    (host.top / "var/lib/etcd" / data).mkdir(parents=True)
+    host._script("usr/bin/dpkg-query", f"#!/bin/sh\nexit {query_status}\n")
+    called(host, POSTINST, "configure")
+    assert ("never purge the package etcd-server" in capfd.readouterr().err) == warns
