@@ -239,7 +239,6 @@ async def test_revoked_token_admits_no_host(start: Start, revoke: type) -> None:
 
 
 @pytest.mark.usefixtures("fake_etcd")
-@pytest.mark.long
 async def test_former_manager_gives_up_its_secrets(start: Start, root: Path) -> None:
     first, second = start("a"), start("b")
     await first.init(init())

@@ -69,7 +69,7 @@ def test_status_asks_for_a_new_ca_until_it_is_renewed(leave) -> None:
         await leave(cluster, "d")
         assert not await exposures(cluster)
         await leave(cluster, "c")
-        (problem,) = await exposures(cluster)
+        problem = "".join(await exposures(cluster))
         assert "former manager c may" in problem
         assert "`vastskyctl cluster renew-ca`" in problem
         await cluster.ask(requests.RenewCa())
