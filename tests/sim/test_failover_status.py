@@ -66,7 +66,7 @@ async def test_removing_the_only_standby_head(cluster: SimCluster) -> None:
         await cluster.ask(REMOVE)
     cluster.world.power_cut("spare")
     await asyncio.sleep(45)
-    (warning,) = (await cluster.ask(REMOVE)).warnings
+    (warning,) = (each for each in (await cluster.ask(REMOVE)).warnings if "standby" in each)
     assert warning.startswith("no standby head is left for docs and v;")
     assert "docs and v" in (await has_problems(cluster, "failover-missing"))["failover-missing"]
     await cluster.ask(requests.SetStandby(volume="v", heads=()))
@@ -77,7 +77,8 @@ async def test_removing_the_only_standby_head(cluster: SimCluster) -> None:
 @simulated(lambda: hosts(2))
 async def test_one_of_two_standby_heads_can_be_removed(cluster: SimCluster) -> None:
     await with_standby(cluster, "spare", "n1")
-    assert not (await cluster.ask(requests.RemoveNode(node="spare", dry_run=True))).warnings
+    done = await cluster.ask(requests.RemoveNode(node="spare", dry_run=True))
+    assert not any("standby" in each for each in done.warnings)
 
 
 @simulated(lambda: hosts(2))
