@@ -1,17 +1,17 @@
 """Several managers: when the leader is gone, another one decides."""
 
 import asyncio
-import contextlib
 
 import pytest
 
 from tests.sim.cluster import THREE_MANAGERS, SimCluster
-from tests.sim.fixtures.managers import have, leader, managers
+from tests.sim.fixtures.majorities import recover_on
+from tests.sim.fixtures.managers import have, leader, settle_on
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.errors import ConflictError, ExistsError, UnreachableError
+from vastskyd.model.errors import ExistsError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
@@ -142,23 +142,10 @@ async def test_lack_of_a_majority_is_reported_promptly_with_the_missing_hosts(
 async def test_last_remaining_manager_continues_alone(cluster: SimCluster) -> None:
     await attached(cluster, head="m1")
     cluster.world.power_cut("m3")
-    with pytest.raises(ConflictError, match="need no recovery"):
-        await cluster.ask(requests.BeginRecovery(), by="m1")
     cluster.world.power_cut("m2")
-
-    async def is_accepted() -> bool:
-        with contextlib.suppress(ConflictError):  # until it knows that it leads no longer
-            await cluster.ask(requests.BeginRecovery(), by="m1")
-            return True
-        return False
-
-    await cluster.until("it may go on alone", 20, is_accepted)
-    cluster.managers = ["m1"]
-    await asyncio.sleep(5)
-    await cluster.ask(requests.FinishRecovery(without_missing=True), by="m1")
+    await recover_on(cluster, "m1")
     await cluster.until("it decides", 60, lambda: cluster.find("v"))
     await cluster.create("w")
     cluster.power_on("m2", "m3")
-    await asyncio.sleep(60)
-    assert await managers(cluster) == {"m1"}
+    await settle_on(cluster, "m1", "m2", "m3")
     assert {volume.name for volume in cluster.state().volumes.values()} == {"v", "w"}

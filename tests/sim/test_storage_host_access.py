@@ -87,7 +87,8 @@ async def test_a_storage_host_acts_only_for_itself(cluster: SimCluster) -> None:
 
 def test_a_head_takes_no_manager_request_from_a_storage_host() -> None:
     # The data path checks its own grants, and the certificate service answers TellTrust.
-    others = {"Ping", "EndPaths", "FlushPaths", "OpenUse", "TellTrust"}
+    # test_lost_majority.py covers CompareHistory.
+    others = {"Ping", "EndPaths", "FlushPaths", "OpenUse", "TellTrust", "CompareHistory"}
 
     async def body(cluster: SimCluster) -> None:
         for kind in peer_requests.NODE_REQUESTS:

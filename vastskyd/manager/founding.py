@@ -4,7 +4,7 @@
 and its first node. Tokens and nodes are added to them, and the rebuild takes the rest from disks.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -108,10 +108,10 @@ class FoundingMode(RecoveryMode):
     def _problem(self) -> str:
         return f"{_WHY}: {_NEXT}"
 
-    def _rebuilt(self) -> Rebuilt:
+    def _rebuilt(self, abandon: Collection[str] = ()) -> Rebuilt:
         disks = (disk for host in self._hosts.values() for disk in host.descriptions.values())
         sealed = {extent.volume for disk in disks for extent in disk.extents if extent.sealed}
-        return _as_founded(super()._rebuilt(), self._before, sealed)
+        return _as_founded(super()._rebuilt(abandon), self._before, sealed)
 
 
 def _set_trust(context: PlanningContext, *, trusted: bool) -> None:
@@ -123,7 +123,6 @@ def _as_founded(rebuilt: Rebuilt, founding: ClusterState, sealed: set[VolumeId])
     """Sealed settings are reported as lost instead of missing: no host can supply their key, and
     --allow-missing would also accept missing hosts."""
     records = rebuilt.records
-    records.update(records.the_cluster(), auto_managers=founding.the_cluster().auto_managers)
     if len({disk.node for disk in records.disks.values()}) == 1:
         records.update(records.the_cluster(), copies_apart=FailureDomain.DISK)
     missing = [f"node {node}" for node in sorted(founding.nodes.keys() - records.nodes.keys())]

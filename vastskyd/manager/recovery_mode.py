@@ -7,24 +7,32 @@ unchanged.
 
 import asyncio
 import logging
+from collections.abc import Collection, Iterator
 
 import msgspec
 
 from vastskyd.manager.features.table import EXTENSIONS
+from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
+from vastskyd.manager.state.leg_status import was_not_found
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Encryption, Severity
-from vastskyd.model.errors import ConflictError, DeviceError, NoSpaceError, VastskyError
-from vastskyd.model.ids import DiskId, NodeId
-from vastskyd.model.ondisk.disk_metadata import DiskDescription
+from vastskyd.model.errors import (
+    ConflictError,
+    DeviceError,
+    NoSpaceError,
+    SupersededError,
+    VastskyError,
+)
+from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
-from vastskyd.model.protocol.host_inventory import HostInventory, InventoriedHost
+from vastskyd.model.protocol.host_inventory import InventoriedHost
 from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
@@ -35,8 +43,6 @@ log = logging.getLogger(__name__)
 _INTERVAL_S = 3.0
 # Hosts have this much time to connect before they count as missing.
 _CONNECT_TIME_S = 20.0
-_INTRODUCE_TIMEOUT_S = 10.0
-_DESCRIBE_TIMEOUT_S = 20.0
 
 LOST_NOTE = (
     "disks do not store policies, backup targets, backup schedules or the defaults of new volumes;"
@@ -64,10 +70,15 @@ class RecoveryMode:
         *,
         before: ClusterState | None = None,
         restored: ClusterState | None = None,
+        since_s: float | None = None,
+        managers: tuple[NodeId, ...] = (),
     ) -> None:
-        """`before` holds the old records if they are intact, in which case the hosts have already
-        had time to connect. `restored` holds the records from a backup.
+        """`before` holds the old records that can be read, and `restored` those from a backup.
+        Hosts have been able to connect since `since_s`. `managers` are those that remain, if the
+        new records are shared.
         """
+        self.managers = managers
+        self._are_recent = before is not None
         self._identity = identity
         self._database = database
         self._peers = peers
@@ -76,7 +87,7 @@ class RecoveryMode:
         self._before = before or restored or ClusterState()
         access = access_of(before) if before and before.cluster else database.access()
         self._access = access if access and access.cluster == identity.cluster else None
-        self._started_s = clock.monotonic_s() - (0.0 if before is None else _CONNECT_TIME_S)
+        self._started_s = clock.monotonic_s() if since_s is None else since_s
         self._hosts: dict[NodeId, InventoriedHost] = {}
         self._errors: dict[NodeId, str] = {}
         self._collecting = asyncio.Lock()
@@ -86,6 +97,14 @@ class RecoveryMode:
     @property
     def why(self) -> str:
         return self._why.message
+
+    @property
+    def before(self) -> ClusterState:
+        return self._before
+
+    def supersede(self, why: SupersededError) -> None:
+        """Gives the latest reason why this host's records are outdated."""
+        self._why, self.managers = why, ()
 
     @property
     def is_temporary(self) -> bool:
@@ -125,12 +144,7 @@ class RecoveryMode:
 
     async def _inventory_of(self, node: NodeId) -> InventoriedHost | None:
         try:
-            inventory = await self._peers.call(
-                node, peer_requests.Introduce(), _INTRODUCE_TIMEOUT_S
-            )
-            if not isinstance(inventory, HostInventory) or inventory.node != node:
-                raise ConflictError(f"{node} sent the inventory of another node")
-            host = await self._with_descriptions(inventory)
+            host = await read_inventory(self._peers, node, self._hosts.get(node))
         except VastskyError as error:
             if self._errors.get(node) != error.message:
                 log.warning("node %s sends no inventory: %s", node, error.message)
@@ -139,20 +153,7 @@ class RecoveryMode:
         self._errors.pop(node, None)
         return host
 
-    async def _with_descriptions(self, inventory: HostInventory) -> InventoriedHost:
-        before = self._hosts.get(inventory.node)
-        known: dict[DiskId, DiskDescription] = {}
-        for disk in inventory.disks:
-            if before is not None and disk in before.inventory.disks:
-                known[disk.id] = before.descriptions[disk.id]
-            else:
-                request = peer_requests.DescribeDisk(disk=disk.id)
-                answer = await self._peers.call(inventory.node, request, _DESCRIBE_TIMEOUT_S)
-                if isinstance(answer, peer_requests.DiskDescribed):
-                    known[disk.id] = answer.description
-        return InventoriedHost(inventory, known)
-
-    def _rebuilt(self) -> Rebuilt:
+    def _rebuilt(self, abandon: Collection[str] = ()) -> Rebuilt:
         identity = self._identity
         rebuilt = rebuild(
             RebuildInput(
@@ -166,7 +167,10 @@ class RecoveryMode:
                 before=self._before,
                 access=self._access,
                 extensions=EXTENSIONS,
-            )
+                are_recent=self._are_recent,
+                managers=self.managers,
+            ),
+            abandon.__contains__,
         )
         return msgspec.structs.replace(
             rebuilt, missing=(*rebuilt.missing, *self._not_collected(rebuilt))
@@ -208,9 +212,13 @@ class RecoveryMode:
     async def execute(self, request: Record) -> Record:
         if isinstance(request, requests.ShowStatus):
             return self._status()
+        if isinstance(self._why, SupersededError):
+            raise ConflictError(self.why, hint=self._why.hint)
         raise ConflictError(f"the manager has no records: {self.why}", hint=NEXT)
 
     def _problem(self) -> str:
+        if isinstance(self._why, SupersededError):
+            return f"{self.why}; {self._why.hint}"
         hint = f" ({self._why.hint})" if self._why.hint else ""
         return f"the manager has no records: {self.why}{hint}; {NEXT}"
 
@@ -248,6 +256,8 @@ class RecoveryMode:
         return self._view(self._rebuilt())
 
     def _view(self, rebuilt: Rebuilt) -> answers.RecoveryView:
+        records = rebuilt.records
+        lost = tuple(sorted(v.name for v in records.volumes.values() if was_not_found(records, v)))
         return answers.RecoveryView(
             recovering=True,
             why=self.why,
@@ -257,33 +267,63 @@ class RecoveryMode:
             missing=rebuilt.missing,
             blocked=rebuilt.blocked,
             listens_s=self._connect_time_left_s(),
-            notes=rebuilt.notes if self._before.cluster else (*rebuilt.notes, LOST_NOTE),
+            notes=(*rebuilt.notes, *self._notes(lost)),
+            lost=lost,
+            in_use=tuple(sorted(rebuilt.in_use.values())),
+            warnings=tuple(self._warnings()),
         )
 
-    async def finish(self, request: requests.FinishRecovery) -> answers.RecoveryView:
-        """Stores the rebuilt records. The supervisor then starts a manager with them."""
+    def _notes(self, lost: tuple[str, ...]) -> Iterator[str]:
+        for name in lost:
+            yield f"volume {name} is lost unless its disks return; restore it from a backup"
+        if self._left_behind():
+            yield f"{self._identity.node} becomes the only manager until three heads are online"
+        if not self._before.cluster:
+            yield LOST_NOTE
+
+    def _left_behind(self) -> set[NodeId]:
+        """Returns the hosts that lose the manager role."""
+        managers = {each.node for each in self._identity.managers}
+        managers.update(*(cluster.managers for cluster in self._before.cluster.values()))
+        return managers - {self._identity.node, *self.managers}
+
+    def _warnings(self) -> Iterator[str]:
+        if absent := ", ".join(sorted(self._left_behind() - self._hosts.keys())):
+            yield (
+                f"{absent} must be switched off, not just unreachable: otherwise both sides may"
+                " write to a volume (a split brain)"
+            )
+
+    def starts_history(self, records: ClusterState) -> bool:
+        """Returns whether other managers may continue without the rebuilt records, or have."""
+        if self._left_behind() or isinstance(self._why, SupersededError):
+            return True
+        known = records.the_cluster().history.number
+        if any(disk.history > known for disk in records.disks.values()):
+            return True
+        is_restored = bool(self._before.cluster) and not self._are_recent
+        return is_restored and any(node.unseen for node in records.nodes.values())
+
+    async def finish(
+        self, request: requests.FinishRecovery
+    ) -> tuple[Transaction, answers.RecoveryView]:
+        """Returns the rebuilt records, which the supervisor stores."""
         await self._collect()
-        rebuilt = self._rebuilt()
+        rebuilt = self._rebuilt(request.abandon)
+        view = self._view(rebuilt)
+        asked = msgspec.structs.replace(view, in_use=(*request.abandon, *view.in_use))
         if rebuilt.blocked:
             raise ConflictError(
                 f"the records cannot be rebuilt: {'; '.join(rebuilt.blocked)}",
-                hint="start the hosts that have these disks, then try again",
+                hint=asked.blocked_hint(),
             )
         if rebuilt.missing and not request.without_missing:
             raise ConflictError(
                 f"the rebuilt records would be incomplete; missing: {'; '.join(rebuilt.missing)}",
-                hint=(
-                    "start any missing hosts and try again, or continue without what is missing:"
-                    " `vastskyctl cluster recover --allow-missing`"
-                ),
+                hint=asked.missing_hint(),
             )
-        view = self._view(rebuilt)
-        kept_as = self._database.replace(rebuilt.records.puts(), self._clock.now_s())
-        before = f"; the old ones are kept as {kept_as}" if kept_as else ""
-        log.warning("the manager's records were rebuilt%s", before)
-        return msgspec.structs.replace(
-            view, recovering=False, why="", listens_s=0.0, kept_as=kept_as
-        )
+        done = msgspec.structs.replace(view, recovering=False, why="", listens_s=0.0)
+        return rebuilt.records, done
 
 
 def _volumes(records: Transaction) -> tuple[answers.RecoveredVolume, ...]:

@@ -21,6 +21,7 @@ from vastskyd.manager.absence_events import (
 from vastskyd.manager.change_queue import ChangeQueue, EndedError
 from vastskyd.manager.commands.dispatch import execute, without_effect
 from vastskyd.manager.commands.join import Issuer, join
+from vastskyd.manager.commands.readmission import Hosts, readmit
 from vastskyd.manager.derived import views
 from vastskyd.manager.derived.job_progress import with_obstacle, with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
@@ -32,6 +33,7 @@ from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
 from vastskyd.manager.record_store import RecordStore
+from vastskyd.manager.returning_hosts import ReturningHosts
 from vastskyd.manager.rules.hosts.managers import displace
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
 from vastskyd.manager.rules.rest import RestJudge
@@ -135,6 +137,7 @@ class Manager:
         self._networks = NetworkMonitor(
             node, peers, clock, lambda: self._state.nodes, self._due.set
         )
+        self._returning = ReturningHosts(peers, clock, self._watchdog, self._context, self._readmit)
         self._pass_done = asyncio.Condition()
         # Increases whenever a view may have changed. It starts at a new value after a restart.
         self._view_revision = int(clock.now_s() * 1000)
@@ -197,12 +200,13 @@ class Manager:
 
     async def run(self) -> None:
         networks = asyncio.create_task(self._networks.run(), name="data networks")
+        returning = asyncio.create_task(self._returning.run(), name="returning hosts")
         try:
             with self._watchdog.loop("manager"):
                 await self._loop()
         finally:
             await self._changes.end()
-            tasks = (networks, *self._sender.pushes.values())
+            tasks = (networks, returning, *self._sender.pushes.values())
             for task in tasks:
                 task.cancel()
             async with self._pass_done:  # long polls continue on the restarted manager
@@ -239,6 +243,7 @@ class Manager:
         except EndedError:
             return  # it is cancelled soon
         self._probes.probe_offline_nodes()
+        self._returning.check()
         async with self._pass_done:
             self._pass_done.notify_all()
 
@@ -389,6 +394,7 @@ class Manager:
 
     def _set_online(self, node: NodeId, up: bool) -> None:
         if up and node in self._state.nodes and not self.is_member(node):
+            self._returning.check()
             return
         node_status = self._node_status[node]
         if node_status.online != up:
@@ -406,6 +412,11 @@ class Manager:
             self._pending.add_node(self._state, node)
         self._sender.session_changed(node, up)
         self._due.set()
+
+    async def _readmit(self, hosts: Hosts) -> None:
+        await self._change(lambda context: readmit(context, hosts))
+        for node in sorted(hosts.keys() & self._peers.connected()):
+            self.session_changed(node, True)
 
     def _take_report(self, node: NodeId, request: peer_requests.SendReport, at_s: float) -> None:
         node_status = self._node_status[node]
@@ -445,8 +456,8 @@ class Manager:
         return await self._change(lambda context: join(context, self._issuer, request))
 
     def is_member(self, node: NodeId) -> bool:
-        """Returns whether the node may connect. A node that was offline during a database
-        rebuild may not: the records lack its extents, so it would delete them."""
+        """Returns whether the node gets a desired state. One that was offline during a database
+        rebuild does not: the records lack its extents, so it would delete them."""
         known = self._state.nodes.get(node)
         return known is not None and not known.unseen
 

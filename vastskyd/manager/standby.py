@@ -2,6 +2,7 @@
 
 import contextlib
 import logging
+import math
 
 from vastskyd.model.errors import NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
@@ -16,6 +17,7 @@ log = logging.getLogger(__name__)
 _INTERVAL_S = 0.3
 # After a boot, etcd or the other managers may need this long. Failures are logged only then.
 _SILENT_S = 30.0
+_RECOVER = "if most members cannot be repaired: `vastskyctl cluster recover --again`"
 
 
 class Standby:
@@ -29,7 +31,10 @@ class Standby:
         self._node = node
         self._shared = shared
         self._clock = clock
+        self.followed_s = -math.inf
+        """When another manager was last seen as the leader."""
         self._leader = ""
+        self._is_overdue = False
         self._why: VastskyError | None = None
 
     async def run(self) -> Store:
@@ -37,24 +42,25 @@ class Standby:
             with contextlib.suppress(VastskyError):  # then the lease expires
                 await self._shared.resign()
             await self._clock.sleep(2 * self._shared.limits.lease_s)
-        heard_s, is_told = self._clock.monotonic_s(), False
+        heard_s = self._clock.monotonic_s()
         while True:
             try:
                 self._leader = await self._shared.claim()
                 if self._leader == self._node:
+                    self._why = None
                     return await self._shared.open()
-                self._why, heard_s, is_told = None, self._clock.monotonic_s(), False
+                self._why, self._is_overdue = None, False
+                heard_s = self.followed_s = self._clock.monotonic_s()
             except VastskyError as error:
                 self._leader, self._why = "", error
-                if not is_told and self._clock.monotonic_s() - heard_s > _SILENT_S:
+                if not self._is_overdue and self._clock.monotonic_s() - heard_s > _SILENT_S:
                     log.warning("no manager can decide: %s", error.message)
-                    is_told = True
+                    self._is_overdue = True
             await self._clock.sleep(_INTERVAL_S)
 
-    @property
-    def lacks_majority(self) -> bool:
-        """Whether too few managers are connected to elect a leader."""
-        return self._why is not None
+    def lacks_majority(self, *, most_are_connected: bool) -> bool:
+        """Returns whether no leader can be elected. Connected managers get time to start etcd."""
+        return self._why is not None and (self._is_overdue or not most_are_connected)
 
     def session_changed(self, node: NodeId, up: bool) -> None:
         """Does nothing: a new manager is given all sessions when it starts."""
@@ -64,17 +70,18 @@ class Standby:
         return True
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
-        raise self._error()
+        raise self.refusal()
 
     async def route(self, peer: NodeId, request: Record) -> Record:
-        raise self._error()
+        raise self.refusal()
 
     async def execute(self, request: Record) -> Record:
-        raise self._error()
+        raise self.refusal()
 
-    def _error(self) -> NotLeadingError:
+    def refusal(self) -> NotLeadingError:
         if self._leader and self._leader != self._node:
             return NotLeadingError(f"{self._leader} leads the cluster, not {self._node}")
         if self._why is not None:
-            return NotLeadingError(f"on {self._node}, {self._why.message}", hint=self._why.hint)
+            hints = filter(None, (self._why.hint, _RECOVER * self._is_overdue))
+            return NotLeadingError(f"on {self._node}, {self._why.message}", hint="; ".join(hints))
         return NotLeadingError("no manager leads the cluster yet")

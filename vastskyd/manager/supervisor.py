@@ -9,17 +9,22 @@ import math
 
 import msgspec
 
+from vastskyd.manager import old_records
+from vastskyd.manager.certificates import ClusterCa
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import FoundingMode, are_founding_records
+from vastskyd.manager.lease import Lease
 from vastskyd.manager.recovery_mode import RecoveryMode
+from vastskyd.manager.rivals import Rivals
 from vastskyd.manager.service import Manager
 from vastskyd.manager.standby import Standby
 from vastskyd.manager.state.access import access_of, needs_trust
-from vastskyd.manager.state.cluster_state import ClusterState, read
+from vastskyd.manager.state.cluster_state import ClusterState, Transaction, salvage
 from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.histories import latest, next_history
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.errors import (
     ConflictError,
@@ -29,6 +34,7 @@ from vastskyd.model.errors import (
     NoSpaceError,
     NotFoundError,
     NotLeadingError,
+    UnreachableError,
     VastskyError,
 )
 from vastskyd.model.ids import NodeId
@@ -45,9 +51,9 @@ from vastskyd.ports.watchdog import Watchdog
 log = logging.getLogger(__name__)
 
 _REOPEN_INTERVAL_S = 30.0
-_CLAIM_INTERVAL_S = 1.0
 _RESIGN_TIMEOUT_S = 1.0
-_PROBE_TIMEOUT_S = 12.0
+# A new leader relies on its predecessor's search for a later history for this long.
+_SEARCHED_S = 15.0
 _RECOVERY = (requests.ShowRecovery, requests.BeginRecovery, requests.FinishRecovery)
 
 
@@ -67,6 +73,7 @@ class ManagerSupervisor:
         issuer: Issuer,
         watchdog: Watchdog | None = None,
         shared: SharedRecords | None = None,
+        ca: ClusterCa | None = None,
     ) -> None:
         """`shared` is the replicated store, which replaces `database` if there are several
         managers. It is None on a host that cannot become one of several managers.
@@ -86,12 +93,23 @@ class ManagerSupervisor:
         self._started_s = clock.monotonic_s()
         self._had_session: set[NodeId] = set()
         self._saved = database.access()
+        self._ca = ca
+        self.rivals = Rivals(identity, peers, clock)
+        self._lease = Lease(identity.node, clock)
+        self._unelected: RecoveryMode | None = None  # it runs without the lease
         self._current: Service = self._next_service()
 
     @property
     def records(self) -> ClusterState | None:
         """The manager's committed records; None in recovery mode."""
         return self._current.records if isinstance(self._current, Manager) else None
+
+    @property
+    def known_records(self) -> ClusterState | None:
+        """The records of the manager, or those that recovery mode could read."""
+        if isinstance(self._current, RecoveryMode) and self._current.before.cluster:
+            return self._current.before
+        return self.records
 
     def metrics(self) -> Steps | None:
         """Returns a generator of the manager's metrics; None in recovery mode."""
@@ -107,16 +125,27 @@ class ManagerSupervisor:
         return self._open_service()
 
     def _open_service(self) -> Manager | RecoveryMode:
-        """Returns a manager, or recovery mode if the database cannot be used.
-
-        Another cluster's database is refused, because the hosts would be told to delete their data.
-        """
+        """Returns a manager, or recovery mode if the database cannot be used."""
         try:
             store = self._database.open()
-            self._check(store)
+            old_records.check_cluster(store, self._identity.cluster)
             return self._make_manager(store)
         except (NotFoundError, DamagedError, DeviceError, NoSpaceError) as error:
-            return self._recovery_mode(error, restored=self._restored())
+            return self._recovery_mode(error)
+
+    async def _elected_service(self, store: Store) -> Manager | RecoveryMode:
+        try:
+            old_records.check_cluster(store, self._identity.cluster)
+            return self._make_manager(store)
+        except (NotFoundError, DamagedError) as error:
+            return self._rebuilding(error, await self._last_known())
+
+    async def _last_known(self) -> ClusterState:
+        return salvage(() if self._shared is None else await self._shared.last_known())
+
+    def _most_are_connected(self) -> bool:
+        managers = {each.node for each in self._identity.managers}
+        return 2 * len(managers & self._peers.connected()) > len(managers)
 
     def _make_manager(self, store: Store) -> Manager:
         return Manager(
@@ -133,40 +162,16 @@ class ManagerSupervisor:
     def _was_tracked(self, node: NodeId) -> bool:
         """Returns whether the node would be connected if it were running. Hosts keep sessions with
         all managers, but this one may have just started, or been cut off itself."""
-        managers = {each.node for each in self._identity.managers}
-        if not self._shares or 2 * len(managers & self._peers.connected()) <= len(managers):
+        if not (self._shares and self._most_are_connected()):
             return False
         running_s = self._clock.monotonic_s() - self._started_s
         return node in self._had_session or running_s >= FIRST_CONTACT_S
 
-    def _check(self, store: Store) -> None:
-        clusters = read(store.rows("cluster")).cluster
-        if not clusters:
-            raise NotFoundError("its database holds no cluster")
-        if self._identity.cluster not in clusters:
-            raise DamagedError(f"its database belongs to cluster {', '.join(clusters)}")
-
-    def _restored(self) -> ClusterState | None:
-        try:
-            found = read(self._database.restored())
-        except (DamagedError, DeviceError) as error:
-            log.error("the records of the backup cannot be used: %s", error.message)
-            return None
-        if self._identity.cluster not in found.cluster:
-            return None
-        if are_founding_records(found):
-            return found
-        # Hosts remember which certificates were replaced after the backup; do not override that.
-        for node in list(found.nodes.values()):
-            found.nodes[node.id] = msgspec.structs.replace(node, certified_from_s=0.0)
-        return found
-
-    def _recovery_mode(
-        self,
-        why: VastskyError,
-        before: ClusterState | None = None,
-        restored: ClusterState | None = None,
-    ) -> RecoveryMode:
+    def _recovery_mode(self, why: VastskyError) -> RecoveryMode:
+        """Returns recovery mode for a local database that cannot be used."""
+        cluster, is_damaged = self._identity.cluster, isinstance(why, DamagedError)
+        before = old_records.salvaged(self._database, cluster) if is_damaged else None
+        restored = old_records.restored(self._database, cluster)
         if restored is not None and are_founding_records(restored):
             return FoundingMode(
                 self._identity, self._database, self._peers, self._clock, self._issuer, restored
@@ -179,6 +184,24 @@ class ManagerSupervisor:
             why,
             before=before,
             restored=restored,
+        )
+
+    def _rebuilding(
+        self, why: VastskyError, before: ClusterState, *, alone: bool = False
+    ) -> RecoveryMode:
+        """Returns recovery mode for records that were in use until now. Unless it continues
+        `alone`, or the managers are changing, they all keep their role."""
+        cluster = before.cluster.get(self._identity.cluster)
+        managers = () if alone or not cluster or cluster.new_managers else cluster.managers
+        return RecoveryMode(
+            self._identity,
+            self._database,
+            self._peers,
+            self._clock,
+            why,
+            before=before,
+            since_s=self._started_s if self.records is None else -math.inf,
+            managers=managers if self._shares and before.nodes.keys() >= {*managers} else (),
         )
 
     @property
@@ -275,47 +298,65 @@ class ManagerSupervisor:
         self._replaced.clear()
         self._ended.clear()
         self._save_access()
-        running = asyncio.create_task(self._current.run(), name="manager's place")
+        self._report_missing_ca()
+        running = asyncio.create_task(self._run_service(self._current), name="manager's place")
         others = [
             asyncio.create_task(self._replaced.wait(), name="manager replaced"),
             asyncio.create_task(self._lead(), name="manager's lead"),
+            asyncio.create_task(self._yield_to_rivals(), name="manager's rivals"),
         ]
         reopening = asyncio.create_task(self._reopen(), name="open the database again")
         try:
             await asyncio.wait((running, *others), return_when=asyncio.FIRST_COMPLETED)
             if running.done() and (store := running.result()) is not None:
-                self._replace_current(self._make_manager(store))
+                self._current = await self._elected_service(store)
+                self._announce_sessions()
         finally:
             await cancel_all(running, *others, reopening)
             self._ended.set()
 
+    async def _run_service(self, service: Service) -> Store | None:
+        """Returns the records if a standby is elected. After a time without a leader, a manager
+        sends nothing to the hosts until it has looked for a later history."""
+        if isinstance(service, Standby):
+            store = await service.run()
+            self._lease.held_s = max(self._lease.held_s, service.followed_s)
+            return store
+        may_have_rivals = self._shares or self._identity.history.number
+        if isinstance(service, Manager) and may_have_rivals:
+            if self._clock.monotonic_s() - self._lease.held_s > _SEARCHED_S:
+                await self.rivals.search(service.records)
+            if self.rivals.superseded:
+                await asyncio.Event().wait()
+        await service.run()
+        return None
+
+    async def _yield_to_rivals(self) -> None:
+        """Returns when the manager has stopped because a later history exists. Recovery mode keeps
+        the lease, so that no other manager of this history leads."""
+        while True:
+            why, current = self.rivals.superseded, self._current
+            if why is not None and isinstance(current, Manager):
+                self._current = self._rebuilding(why, await current.end_changes(), alone=True)
+                return
+            if why is not None and isinstance(current, RecoveryMode):
+                current.supersede(why)
+            self.rivals.found.clear()
+            await self.rivals.found.wait()
+
     async def _lead(self) -> None:
-        """Returns when this manager has lost the leadership, or may lose it soon."""
-        shared = self._shared
-        if shared is None or not self._shares or not isinstance(self._current, Manager):
+        """Returns when this host has lost the leadership or may lose it soon, or when a majority
+        has returned before a recovery without it was finished."""
+        shared, current = self._shared, self._current
+        if shared is None or not self._shares or isinstance(current, Standby):
             await asyncio.Event().wait()
-        elif not await self._claim_on(shared):
+        elif current is self._unelected:
+            await self._lease.await_majority(shared)
+        else:
+            await self._lease.keep(shared)
             log.warning("this host's manager is no longer the leader")
+        if self._current is current:
             self._current = self._next_service()
-
-    async def _claim_on(self, shared: SharedRecords) -> bool:
-        """Keeps renewing the leadership.
-
-        Returns False when another manager is the leader, or when renewals have failed for so long
-        that the lease may have expired.
-        """
-        silent_from_s = math.inf
-        while (began_s := self._clock.monotonic_s()) < silent_from_s + shared.limits.lease_s:
-            try:
-                async with asyncio.timeout(shared.limits.lease_s):
-                    if await shared.claim() != self._identity.node:
-                        return False
-                silent_from_s = math.inf
-            except (VastskyError, TimeoutError) as error:
-                log.debug("renewing the manager's leadership: %s", error)
-                silent_from_s = min(silent_from_s, began_s)
-            await self._clock.sleep(_CLAIM_INTERVAL_S)
-        return False
 
     async def _reopen(self) -> None:
         """Opens the database again as soon as its file system has space or is readable."""
@@ -348,6 +389,11 @@ class ManagerSupervisor:
     def is_member(self, node: NodeId) -> bool:
         return self._current.is_member(node)
 
+    def admits(self, node: NodeId) -> bool:
+        """Returns whether the node may connect."""
+        known = None if self.records is None else self.records.nodes.get(node)
+        return self.is_member(node) or (known is not None and known.is_expected)
+
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
         joined = await self._current.admit(request)
         self._save_access()
@@ -356,6 +402,8 @@ class ManagerSupervisor:
     async def route(self, peer: NodeId, request: Record) -> Record:
         if isinstance(request, requests.ShowJob):  # a host may wait for the job that removes it
             return await self._current.execute(request)
+        if self.admits(peer) and not self.is_member(peer):
+            raise UnreachableError(f"{peer} is rejoining the cluster", hint="try again in a moment")
         is_privileged = needs_trust(peer, request)
         if not (is_privileged or isinstance(request, _RECOVERY)):
             return await self._current.route(peer, request)
@@ -379,7 +427,8 @@ class ManagerSupervisor:
             case RecoveryMode() if isinstance(request, _RECOVERY):
                 return self._current.trusts(peer)
             case Standby() if self._shared and isinstance(request, _RECOVERY):
-                return access_of(read(await self._shared.last_known())).trusts(peer)
+                known = await self._last_known()
+                return bool(known.cluster) and access_of(known).trusts(peer)
         return True
 
     def _save_access(self) -> None:
@@ -393,91 +442,130 @@ class ManagerSupervisor:
                 problem = error.message
             self._watchdog.tell("saving the access settings", problem)
 
+    def _report_missing_ca(self) -> None:
+        problem = ""
+        if self.records is not None and not self.records.authority:
+            try:
+                self._issuer.ca_pem()
+            except VastskyError as error:
+                problem = f"{error.message} ({error.hint})"
+        self._watchdog.tell("issuing certificates", problem)
+
     async def execute(self, request: Record) -> Record:
         """Answers any request of ADMIN_REQUESTS."""
         match request:
             case requests.ShowRecovery():
-                if isinstance(self._current, RecoveryMode):
-                    return await self._current.show()
-                return views.RecoveryView(recovering=False, why="")
-            case requests.BeginRecovery() if self._shares and self._shared is not None:
-                async with self._switching:
-                    return await self._continue_alone(self._shared)
+                return await self._show(request)
             case requests.BeginRecovery():
                 async with self._switching:
                     return await self._begin()
-            case requests.FinishRecovery():
+            case requests.FinishRecovery() if not isinstance(self._current, Standby):
                 async with self._switching:
                     return await self._finish(request)
         answer = await self._current.execute(request)
         self._save_access()
         return answer
 
-    async def _continue_alone(self, shared: SharedRecords) -> views.RecoveryView:
-        """Starts recovery mode on the last remaining manager, if the others are lost."""
-        if not isinstance(self._current, Standby) or not self._current.lacks_majority:
-            raise ConflictError(
-                "the managers' records need no recovery",
-                hint="replace a lost manager, or keep one: `vastskyctl cluster set --manager NODE`",
-            )
-        await self._check_others()
-        before = read(await shared.last_known())
-        why = ConflictError("too few managers are left", hint="start them if they are not lost")
-        self._shares = False
-        self._current = self._recovery_mode(why, before)
-        self._replaced.set()
-        await self._ended.wait()
-        log.warning("this host's manager continues alone; the records are being rebuilt")
-        return await self._current.show()
+    # --- recovery ---------------------------------------------------------------------------
 
-    async def _check_others(self) -> None:
-        """Raises ConflictError if any host reaches another manager: the cluster would have two."""
-        others = [each for each in self._identity.managers if each.node != self._identity.node]
-        for other in others:
-            request = peer_requests.Probe(
-                node=other.node, addresses=other.addresses, port=other.port
-            )
-            calls = (
-                self._peers.call(node, request, _PROBE_TIMEOUT_S)
-                for node in self._peers.connected()
-            )
-            answers = await asyncio.gather(*calls, return_exceptions=True)
-            if any(isinstance(a, peer_requests.ProbeResult) and a.reached for a in answers):
-                raise ConflictError(
-                    f"{other.node} is reachable, and its manager may still be running",
-                    hint=(
-                        f"on {other.node}: `systemctl status vastskyd vastsky-etcd`; or shut it "
-                        "down to abandon it"
-                    ),
-                )
+    async def _show(self, request: requests.ShowRecovery) -> views.RecoveryView:
+        current = self._current
+        if isinstance(current, RecoveryMode):
+            return await current.show()
+        if isinstance(current, Standby):
+            preview = await self._without_majority(current)
+        elif request.again:
+            preview = self._rebuilding(ConflictError("a rebuild was requested"), current.records)
+        else:
+            return views.RecoveryView(recovering=False, why="")
+        return msgspec.structs.replace(await preview.show(), recovering=False)
+
+    async def _without_majority(self, standby: Standby) -> RecoveryMode:
+        """Returns recovery mode for a remaining manager. Raises NotLeadingError if there is a
+        leader, or may be one soon."""
+        if not standby.lacks_majority(most_are_connected=self._most_are_connected()):
+            raise standby.refusal()
+        await self.rivals.check_connected()
+        why = ConflictError("too few managers are left", hint="start them if they are not lost")
+        return self._rebuilding(why, await self._last_known(), alone=True)
 
     async def _begin(self) -> views.RecoveryView:
         """Starts recovery mode. Until new records are stored, a restart returns to the old ones."""
-        if isinstance(self._current, Manager):
-            why = ConflictError(
-                "they are being rebuilt",
-                hint="`systemctl restart vastskyd` returns to the old ones",
-            )
-            self._current = self._recovery_mode(why, await self._current.end_changes())
-            self._replaced.set()
-            await self._ended.wait()
-            log.warning("the manager's records are being rebuilt")
-        if not isinstance(self._current, RecoveryMode):
-            raise TypeError(f"{type(self._current).__name__} has no records to rebuild")
-        return await self._current.show()
+        current = self._current
+        if isinstance(current, RecoveryMode):
+            return await current.show()
+        if isinstance(current, Standby):
+            mode = self._unelected = await self._without_majority(current)
+            await self._check_rivals(mode)
+        else:
+            hint = "`systemctl restart vastskyd` returns to the old ones"
+            why = ConflictError("they are being rebuilt", hint=hint)
+            mode = self._rebuilding(why, await current.end_changes())
+        self._check_unchanged(current)
+        self._current = mode
+        self._replaced.set()
+        await self._ended.wait()
+        log.warning("the manager's records are being rebuilt")
+        return await mode.show()
+
+    async def _check_rivals(self, mode: RecoveryMode) -> None:
+        """Raises ConflictError if the recovery would give the cluster two running histories."""
+        if mode is self._unelected and mode.before.cluster:
+            await asyncio.gather(self.rivals.check_disconnected(), self.rivals.search(mode.before))
+        elif mode is self._unelected:
+            await self.rivals.check_disconnected()
+        self.rivals.check_later_history()
+
+    def _check_unchanged(self, service: Service) -> None:
+        if self._current is not service:
+            raise ConflictError("the leader has changed meanwhile", hint="see `vastskyctl status`")
 
     async def _finish(self, request: requests.FinishRecovery) -> views.RecoveryView:
-        if not isinstance(self._current, RecoveryMode):
+        mode = self._current
+        if not isinstance(mode, RecoveryMode):
             raise ConflictError(
                 "the manager's records need no recovery",
-                hint=(
-                    "to add hosts that were unreachable during an earlier recovery: `vastskyctl "
-                    "cluster recover --again`"
-                ),
+                hint="to add hosts or disks that they lack: `vastskyctl cluster recover --again`",
             )
-        view = await self._current.finish(request)
+        await self._check_rivals(mode)
+        records, view = await mode.finish(request)
+        self._set_history(records, is_new=mode.starts_history(records))
+        if mode.managers and self._shared is not None:
+            await self._store_shared(mode, records, self._shared)
+            kept_as = ""
+        else:
+            kept_as = await self._store_locally(mode, records)
+        kept = f"; the old ones are kept as {kept_as}" if kept_as else ""
+        log.warning("the manager's records were rebuilt%s", kept)
+        return msgspec.structs.replace(view, kept_as=kept_as)
+
+    def _set_history(self, records: Transaction, *, is_new: bool) -> None:
+        cluster, now_s = records.the_cluster(), self._clock.now_s()
+        history = latest(cluster.history, self.rivals.latest_history)
+        if is_new:
+            history = next_history(history, self._identity.node, now_s, cluster.sealing_key)
+        records.update(cluster, history=history)
+
+    async def _store_shared(
+        self, mode: RecoveryMode, records: Transaction, shared: SharedRecords
+    ) -> None:
+        self._check_unchanged(mode)
+        store = await shared.open()
+        await store.commit_in_thread(records.puts(), tuple(row[:2] for row in store.rows()))
+        self._replace_current(self._make_manager(await shared.open()))
+
+    async def _store_locally(self, mode: RecoveryMode, records: Transaction) -> str:
+        """Makes this host the only manager. Returns where the old records are kept."""
+        kept_ca = mode.before.authority.get("ca") if self._shares else None
+        if self._ca is not None and kept_ca and kept_ca.holder != self._identity.node:
+            await self._ca.adopt(kept_ca.texts)  # a follower has no other copy
+        self._check_unchanged(mode)
+        kept_as = self._database.replace(records.puts(), self._clock.now_s())
+        shared, self._shares = self._shared if self._shares else None, False
+        self.rivals.forget()
+        self._lease.held_s = self._clock.monotonic_s()
         service = self._open_service()
         if isinstance(service, RecoveryMode):
             raise ConflictError(f"the new records cannot be used either: {service.why}")
         self._replace_current(service)
-        return view
+        return kept_as if shared is None else shared.archive(self._clock.now_s())

@@ -92,6 +92,12 @@ class DeniedError(VastskyError):
     code = "Denied"
 
 
+class SupersededError(DeniedError):
+    """The cluster was recovered without this host. Users and older releases receive DeniedError."""
+
+    peer_code: ClassVar[str] = "Superseded"
+
+
 class DeniedCanObtainError(DeniedError):
     """The caller needs an administrator's password for this, and was not asked for one."""
 
@@ -138,11 +144,12 @@ _ALL: tuple[type[VastskyError], ...] = (
     CancelledError, DeviceError, DamagedError, FailedError,
 )  # fmt: skip
 BY_CODE = {kind.code: kind for kind in _ALL}
+_BY_PEER_CODE = {RefusedError.peer_code: RefusedError, SupersededError.peer_code: SupersededError}
 
 
 def from_code(code: str, message: str, hint: str = "") -> VastskyError:
     """Returns the error with this code, or FailedError if the code is unknown."""
-    kind = RefusedError if code == RefusedError.peer_code else BY_CODE.get(code, FailedError)
+    kind = _BY_PEER_CODE.get(code) or BY_CODE.get(code, FailedError)
     return kind(message, hint=hint)
 
 

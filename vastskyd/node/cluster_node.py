@@ -12,6 +12,7 @@ from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.histories import latest
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.object_services import GatewayReport
@@ -24,6 +25,7 @@ from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
+from vastskyd.node.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import ManagerClient
 from vastskyd.node.managers import Managers, with_managers
 from vastskyd.node.member_monitor import MemberMonitor
@@ -42,6 +44,7 @@ from vastskyd.storage.service import StorageRole
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES
 
 if TYPE_CHECKING:
+    from vastskyd.manager.certificates import ClusterCa
     from vastskyd.manager.supervisor import ManagerSupervisor
 
 _Changed = Callable[[NodeId, bool], None]
@@ -70,6 +73,7 @@ class Ports(msgspec.Struct, frozen=True):
     members: ManagerMembers | None = None
     generation: GenerationMemory | None = None
     head_memory: DesiredStateMemory | None = None
+    ca: "ClusterCa | None" = None
 
 
 class Tuning(msgspec.Struct, frozen=True):
@@ -153,6 +157,12 @@ class ClusterNode:
         self.managers = Managers(identity, ports.generation)
         self._manager_client = ManagerClient(self._peers, self.managers, ports.clock)
         self.manager = self._make_manager(ports, policy)
+        self._histories = HistoryExchange(
+            identity, self.managers, self.manager, self._peers, ports.clock, self._change_identity
+        )
+        if self.manager is not None:
+            self.manager.rivals.search = self._histories.ask_absent_hosts
+        self._has_left_history = False
         self._agent = NodeAgent(
             _inventory(identity),
             self.managers,
@@ -240,6 +250,7 @@ class ClusterNode:
             ports.issuer,
             self.progress,
             ports.shared,
+            ports.ca,
         )
 
     def tell(self, changed: Callable[[], None]) -> None:
@@ -258,6 +269,7 @@ class ClusterNode:
                 if self._members is not None:
                     group.create_task(self._change_managers(self._members), name="managers")
             group.create_task(self._agent.run(), name="agent")
+            group.create_task(self._histories.run(self.progress), name="histories")
 
     async def _change_managers(self, members: ManagerMembers) -> None:
         from vastskyd.manager.manager_changes import ManagerChanges  # noqa: PLC0415 - slow to load
@@ -269,14 +281,24 @@ class ClusterNode:
 
     def _identity_told(self, leader: NodeId, desired: NodeDesiredState) -> bool:
         """A new identity restarts the services, and the manager then sends the state again."""
-        changed = managed = with_managers(self.identity, leader, desired.managers)
+        if self._has_left_history:
+            return False
+        history = latest(self.identity.history, desired.history or self.identity.history)
+        managed = with_managers(self.identity, leader, desired.managers)
+        changed = managed = msgspec.structs.replace(managed, history=history)
         if new := desired.settings:
             roles = with_manager_role(new.roles, Role.MANAGER in managed.roles)
             changed = msgspec.structs.replace(managed, rack=new.rack, roles=roles)
         if changed != self.identity:
-            self._manager_client.is_outdated = True
-            self.identity_changed(changed)
+            self._change_identity(changed)
         return changed == managed
+
+    def _change_identity(self, identity: Identity) -> None:
+        self._manager_client.is_outdated = True
+        self.identity_changed(identity)
+        if identity.history != self.identity.history:
+            self._has_left_history = True
+            self.managers.forget_generation()
 
     def retune(self, policy: Policy, tuning: Tuning) -> None:
         """Applies changed settings without interrupting anything."""
@@ -365,6 +387,8 @@ class ClusterNode:
     async def _route(self, peer: NodeId, request: Record) -> Record:
         if isinstance(request, peer_requests.StartMember):
             return await self._start_member(peer, request)
+        if isinstance(request, peer_requests.CompareHistory):
+            return self._histories.answer(peer, request)
         if isinstance(request, _StorageRequest):
             return await self._route_to_storage(peer, request)
         if isinstance(request, peer_requests.OpenUse) and self._head is not None:
@@ -407,6 +431,8 @@ class ClusterNode:
             self.manager.session_changed(node, up)
         if node in self.managers.hosts and self._changed is not None:
             self._changed()
+        if up:
+            self._histories.session_up(node)
         if up and node in self.managers.hosts:
             self._agent.session_up()
 

@@ -213,6 +213,7 @@ class Host:
             clock=self._clock,
             database=storage.database,
             issuer=storage.issuer,
+            ca=storage.issuer,
             shared=storage.shared,
             members=storage.members,
             generation=storage.generation,
@@ -264,7 +265,10 @@ class Host:
         return PeerHub(
             HubOptions(
                 identity=PeerIdentity(
-                    cluster=identity.cluster, node=identity.node, boot_id=boot_id
+                    cluster=identity.cluster,
+                    node=identity.node,
+                    boot_id=boot_id,
+                    history=identity.history.number,
                 ),
                 tls_directory=tls,
                 port=identity.port,
@@ -323,7 +327,7 @@ class Host:
 
     def _admit(self, node: str) -> bool:
         manager = None if self._member is None else self._member.manager
-        return manager is None or manager.is_member(NodeId(node))
+        return manager is None or manager.admits(NodeId(node))
 
     async def _on_join(self, request: peer_requests.Join, address: str) -> peer_requests.Joined:
         if self._certificates is None:

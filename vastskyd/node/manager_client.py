@@ -128,8 +128,9 @@ class ManagerClient:
         every, up = ", ".join(self._managers.hosts), ", ".join(self._candidates()) or "none"
         return UnreachableError(
             f"the managers have no quorum (reachable: {up}; all: {every})",
-            hint="attached volumes keep working; start the other manager hosts, or, if they are"
-            " lost, run `vastskyctl cluster recover --again` on a remaining one",
+            hint="start the other manager hosts: until then nothing fails over, and writes block on"
+            " volumes that have lost half of their copies. If those hosts are lost, run `vastskyctl"
+            " cluster recover --again` on a remaining manager",
         )
 
     def _candidates(self) -> list[NodeId]:

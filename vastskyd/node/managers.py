@@ -29,6 +29,8 @@ class Managers:
         self.leader = identity.manager
         self._memory = memory
         self._generation = 0 if memory is None or not self.are_several else memory.read()
+        if not self.are_several:  # the host may have joined another history
+            self.forget_generation()
 
     @property
     def are_several(self) -> bool:
@@ -44,6 +46,11 @@ class Managers:
             self._memory.write(generation)
         self._generation = generation
         self.leader = peer
+
+    def forget_generation(self) -> None:
+        """Accepts any leader from now on. Generations of different histories are not ordered."""
+        if self._memory is not None and self._memory.read():
+            self._memory.write(0)
 
 
 def with_managers(

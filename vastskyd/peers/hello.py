@@ -5,7 +5,13 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
-from vastskyd.model.errors import ConflictError, DeniedError, UnreachableError, VastskyError
+from vastskyd.model.errors import (
+    ConflictError,
+    DeniedError,
+    SupersededError,
+    UnreachableError,
+    VastskyError,
+)
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.protocol.levels import LEVEL, OLDEST
 from vastskyd.peers.framing import FrameError, Request, Response, decode_message
@@ -33,6 +39,7 @@ class Identity(msgspec.Struct, frozen=True):
     cluster: ClusterId
     node: NodeId
     boot_id: str
+    history: int = 0
 
 
 class Peer(msgspec.Struct, frozen=True):
@@ -59,6 +66,7 @@ async def greet(
         boot_id=me.boot_id,
         purpose=purpose,
         level=LEVEL,
+        history=me.history,
     )
     try:
         async with asyncio.timeout(limits.hello_s):
@@ -120,6 +128,27 @@ async def welcome(
     return peer, hello.purpose
 
 
+def check_admission(
+    node: NodeId, admit: Callable[[NodeId], bool], its_history: int | None, own_history: int
+) -> None:
+    """Raises DeniedError unless the node may connect. A node with an earlier history is told so,
+    because it may be leading what is left of the old cluster."""
+    try:
+        if admit(node):
+            return
+        refusal = DeniedError(
+            f"node {node} is no longer in the cluster",
+            hint="if it was removed: run `apt purge vastskyd` on it (its disks are untouched), then"
+            " reinstall and join again; if the manager's database was rebuilt while it was"
+            " offline: run `vastskyctl cluster recover --again` on the manager to readmit it",
+        )
+    except DeniedError as error:
+        refusal = error
+    if its_history is not None and its_history < own_history:
+        raise SupersededError(refusal.message, hint=refusal.hint)
+    raise refusal
+
+
 def _accept_hello(
     request: Request, me: Identity, certified: NodeId, admit: Callable[[NodeId], bool]
 ) -> tuple[Hello, int]:
@@ -130,13 +159,7 @@ def _accept_hello(
         raise DeniedError(f"the certificate is for node {certified}, not for {hello.node!r}")
     if hello.cluster != me.cluster:
         raise ConflictError(f"this node belongs to cluster {me.cluster}")
-    if not admit(certified):
-        raise DeniedError(
-            f"node {certified} is no longer in the cluster",
-            hint="if it was removed: run `apt purge vastskyd` on it (its disks are untouched), then"
-            " reinstall and join again; if the manager's database was rebuilt while it was"
-            " offline: run `vastskyctl cluster recover --again` on the manager to readmit it",
-        )
+    check_admission(certified, admit, hello.history, me.history)
     common = set(hello.versions) & set(PROTOCOL_VERSIONS)
     if not common:
         raise ConflictError(

@@ -48,6 +48,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True):
     boot_id: str
     purpose: Purpose
     level: int = OLDEST
+    history: int | None = None
 
 
 class Welcome(msgspec.Struct, frozen=True, kw_only=True):

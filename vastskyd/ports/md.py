@@ -99,6 +99,9 @@ class Md(Protocol):
         its path /dev/mdN. md leaves out legs that are out of date. The array is read-only until
         make_writable."""
 
+    async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
+        """Gives the legs of a stopped raid1 array this UUID."""
+
     async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
         """Makes the next `assemble` resync every region that is dirty on any of the legs. Returns
         the legs that have a readable superblock of the array. Does nothing if the array runs."""

@@ -54,7 +54,10 @@ class SharedRecords(Protocol):
 
     async def last_known(self) -> Iterable[tuple[str, str, bytes]]:
         """Returns this host's copy of the records. It may lack the latest commits, but needs no
-        quorum."""
+        running member. It is empty if this host has none."""
+
+    def archive(self, now_s: float) -> str:
+        """Renames this host's copy, which is no longer updated, and returns its path."""
 
     async def claim(self) -> NodeId:
         """Acquires or renews the lease, unless another manager holds it. Returns the leader."""

@@ -3,7 +3,18 @@
 from collections.abc import Iterator
 from typing import Protocol
 
+import msgspec
+
 from vastskyd.model.cluster.manager_records import Access
+from vastskyd.model.errors import DECODE_ERRORS
+
+
+def is_well_formed(content: bytes) -> bool:
+    """Returns whether a record's content is a MessagePack map."""
+    try:
+        return isinstance(msgspec.msgpack.decode(content), dict)
+    except DECODE_ERRORS:
+        return False
 
 
 class Store(Protocol):

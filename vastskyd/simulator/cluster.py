@@ -152,6 +152,10 @@ class DaemonCluster:
             identity, node_ports, self.policy, self.tuning
         )
         member.identity_changed = self._change_identity
+        ports.peers.history = identity.history.number
+        ports.peers.dials = member.managers.hosts.__contains__
+        if member.manager is not None:
+            ports.peers.admits = member.manager.admits
         return member
 
     def _change_identity(self, identity: Identity) -> None:
@@ -161,7 +165,9 @@ class DaemonCluster:
         if Role.MANAGER in identity.roles:
             self.world.connect(identity.node)
         else:  # as ManagerStorage.run does
-            self.world.shared.running.pop(identity.node, None)
+            self.world.shared.stop(identity.node)
+            if self.world.stores[identity.node].records:
+                self.world.stores[identity.node].archive()
         self.world.spawn(self._restart(identity.node))
 
     async def _restart(self, name: str) -> None:

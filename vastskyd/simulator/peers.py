@@ -23,6 +23,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.levels import error_code
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, method_of
 from vastskyd.model.record import Record
+from vastskyd.peers.hello import check_admission
 from vastskyd.ports.peers import Handler
 from vastskyd.simulator.faults import DaemonCrash, Door
 from vastskyd.simulator.loop import Signal
@@ -31,6 +32,7 @@ from vastskyd.simulator.network import FakeNetwork
 HEARTBEAT_TIMEOUT_S = 3.0
 MESSAGE_DELAY_S = (0.0005, 0.01)
 CONNECT_DELAY_S = (0.02, 0.5)
+_REDIAL_S = 2.0
 
 
 class _Message(msgspec.Struct, frozen=True):
@@ -65,6 +67,9 @@ class SimPeers:
         self.reaches: Callable[[NodeId], bool] = lambda _: False
         self.host_answers: Callable[[str], bool] = lambda _: False
         self.network_changed = Signal()
+        self.history = 0
+        self.dials: Callable[[NodeId], bool] = lambda _: True
+        self.admits: Callable[[NodeId], bool] = lambda _: True
         self.by_address: Callable[[NodeId, tuple[str, ...]], tuple[SimPeers, str] | None] = (
             lambda node, addresses: None
         )
@@ -145,6 +150,7 @@ class SimPeers:
             await self.network_changed.wait()
         await asyncio.sleep(most_s)
         other, address = found
+        check_admission(self.node, other.admits, self.history, other.history)
         answer = await other.asked(self.node, kind, msgspec.msgpack.encode(request))
         await asyncio.sleep(least_s)
         while self.by_address(node, (address,)) is None:
@@ -322,7 +328,7 @@ async def keep_session(
         if one is None or two is None or not (one.ready() and two.ready()):
             return None
         reached = network.control_ok(one.node, two.node) and one.powered() and two.powered()
-        return (one, two) if reached else None
+        return (one, two) if reached and (one.dials(two.node) or two.dials(one.node)) else None
 
     while True:
         if both() is None:
@@ -330,5 +336,9 @@ async def keep_session(
             continue
         await asyncio.sleep(rng.uniform(*CONNECT_DELAY_S))
         pair = both()
-        if pair is not None:
+        if pair is None:
+            continue
+        if any(a.dials(b.node) and b.admits(a.node) for a, b in (pair, pair[::-1])):
             await Session(network, rng, *pair).run()
+        else:
+            await asyncio.sleep(_REDIAL_S)

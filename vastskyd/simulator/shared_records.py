@@ -3,6 +3,7 @@ must be connected.
 """
 
 import asyncio
+import copy
 import math
 import random
 from collections.abc import Callable, Coroutine, Iterable, Iterator
@@ -13,6 +14,7 @@ from vastskyd.model.errors import ConflictError, NotLeadingError, UnreachableErr
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import MemberCondition, MemberReport
 from vastskyd.ports.shared_records import SharedLimits
+from vastskyd.ports.store import is_well_formed
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.network import FakeNetwork
 from vastskyd.simulator.store import MemoryStore
@@ -49,6 +51,22 @@ class SharedMembers:
         self.lost_answers = 0.01
         self.spawn = spawn
         self.network = network
+        self.former: dict[str, SharedMembers] = {}
+        """The hosts whose member belongs to an earlier etcd cluster, which may keep running."""
+
+    def of(self, host: str) -> "SharedMembers":
+        return self.former.get(host, self)
+
+    def leave_behind(self, founder: str) -> None:
+        """Gives the other members an etcd cluster of their own."""
+        self.stop(founder)
+        former = copy.copy(self)
+        former.running, former.records = dict(self.running), MemoryStore(self.records.load())
+        self.former.update(dict.fromkeys(self.running, former))
+
+    def stop(self, host: str) -> None:
+        """Removes the host's member from whichever etcd cluster it belongs to."""
+        self.former.pop(host, self).running.pop(host, None)
 
     def runs(self, at: str) -> bool:
         return at in self.running and at not in self.dead and at not in self.damaged
@@ -95,16 +113,33 @@ class FakeSharedRecords:
         """`own` is the database of this host."""
         self.limits = members.limits
         self._own = own
-        self._members = members
+        self._latest = members
+        self._copied = -1
         self._node = node
         self._door = door
         self._rng = rng
+
+    @property
+    def members(self) -> SharedMembers:
+        return self._latest.of(self._node)
+
+    def _update_copy(self) -> None:
+        """Does what store/etcd/local_copy.py does, with a similar delay."""
+        store = self.members.records
+        if self._copied == store.commits or not store.records.get("cluster"):
+            return
+        self._copied, before, self._own.copy = store.commits, self._own.copy, store.load()
+        for kind, rows in self._own.copy.items():
+            old = before.get(kind, {})
+            for key, content in rows.items() - old.items():
+                if not is_well_formed(content):
+                    rows[key] = old.get(key, content)
 
     async def ask(self) -> None:
         """Waits for one round trip, or raises UnreachableError if there is no reply."""
         self._door.check()
         await asyncio.sleep(self._rng.uniform(0.001, 0.02))
-        await self._members.ask(self._node)
+        await self.members.ask(self._node)
 
     @property
     def are_used(self) -> bool:
@@ -112,29 +147,35 @@ class FakeSharedRecords:
 
     async def fill(self, rows: Iterable[tuple[str, str, bytes]]) -> None:
         await self.ask()
-        self._members.records.records.clear()
-        self._members.records.commit(tuple(rows), ())
+        self.members.records.records.clear()
+        self.members.records.commit(tuple(rows), ())
 
     async def last_known(self) -> Iterable[tuple[str, str, bytes]]:
         self._door.check()
-        return self._members.records.rows()
+        return MemoryStore(self._own.copy).rows()
+
+    def archive(self, now_s: float) -> str:
+        self._own.kept.append(self._own.copy)
+        self._own.copy = {}
+        return f"kept-{len(self._own.kept)}"
 
     async def claim(self) -> NodeId:
         await self.ask()
-        members, now_s = self._members, asyncio.get_running_loop().time()
+        members, now_s = self.members, asyncio.get_running_loop().time()
         if members.leader == self._node or now_s >= members.leads_until_s:
             members.leader, members.leads_until_s = self._node, now_s + self.limits.lease_s
+        self._update_copy()
         return members.leader
 
     async def resign(self) -> None:
         await self.ask()
-        if self._members.leader == self._node:
-            self._members.leads_until_s = 0.0
+        if self.members.leader == self._node:
+            self.members.leads_until_s = 0.0
 
     async def open(self) -> "SharedStore":
         await self.ask()
-        self._members.opening += 1
-        return SharedStore(self, self._members, self._door, self._rng)
+        self.members.opening += 1
+        return SharedStore(self, self.members, self._door, self._rng)
 
 
 class SharedStore:
@@ -147,11 +188,14 @@ class SharedStore:
         self, port: FakeSharedRecords, members: SharedMembers, door: Door, rng: random.Random
     ) -> None:
         self._port = port
-        self._members = members
         self._door = door
         self._rng = rng
-        self._opening = members.opening
+        self._token, self._opening = members.token, members.opening
         self._is_closed = False
+
+    @property
+    def _members(self) -> SharedMembers:
+        return self._port.members
 
     def rows(self, kind: str = "") -> Iterator[tuple[str, str, bytes]]:
         return self._members.records.rows(kind)
@@ -178,16 +222,20 @@ class SharedStore:
 
     async def _commit_late(self, puts: Puts, deletes: Deletes) -> None:
         await asyncio.sleep(self._rng.uniform(0, LATE_MAX_S))
-        if self._opening == self._members.opening:
+        if (self._token, self._opening) == (self._members.token, self._members.opening):
             self.commit(puts, deletes)
 
 
 class FakeManagerMembers:
     def __init__(self, members: SharedMembers, host: str, door: Door) -> None:
         self.limits = members.limits
-        self._members = members
+        self._latest = members
         self._host = host
         self._door = door
+
+    @property
+    def _members(self) -> SharedMembers:
+        return self._latest.of(self._host)
 
     def can_start(self) -> bool:
         return True
@@ -217,6 +265,8 @@ class FakeManagerMembers:
         await self._door.point("members.found")
         members = self._members
         if members.token != token:
+            members = self._latest
+            members.leave_behind(self._host)
             members.token, members.votes, members.leads_until_s = token, {self._host: True}, 0.0
             members.running.clear()
             members.delete_data(self._host)
@@ -238,7 +288,7 @@ class FakeManagerMembers:
         if node.id not in self._members.votes and not all(self._members.votes.values()):
             raise ConflictError("etcd: too many learner members in cluster")
         self._members.votes.setdefault(node.id, False)
-        return f"member {node.id}"
+        return f"member {node.id} of {self._members.token}"
 
     async def promote(self, address: str) -> bool:
         await self._ask("members.promote")
@@ -256,7 +306,10 @@ class FakeManagerMembers:
 
     async def start(self, membership: str) -> None:
         await self._door.point("members.start")
-        assert membership == f"member {self._host}"
+        for each in (self._latest, *self._latest.former.values()):
+            if membership == f"member {self._host} of {each.token}" and each is not self._members:
+                self._latest.stop(self._host)
+                self._latest.former.update({} if each is self._latest else {self._host: each})
         if self._host in self._members.votes:
             if self._host not in self._members.running:  # a new member deletes the old data
                 self._members.delete_data(self._host)
@@ -264,7 +317,7 @@ class FakeManagerMembers:
 
     async def end(self) -> None:
         await self._door.point("members.end")
-        self._members.running.pop(self._host, None)
+        self._latest.stop(self._host)
         self._members.delete_data(self._host)
 
     def _name(self, address: str) -> str:
@@ -289,6 +342,6 @@ class FakeGenerationMemory:
         return self._kept.get(self._host, 0)
 
     def write(self, generation: int) -> None:
-        if generation <= self.read():
+        if 0 < generation <= self.read():
             self._failed(f"{self._host} goes back to generation {generation}")
         self._kept[self._host] = generation

@@ -23,6 +23,8 @@ class MemoryStore:
         self.missing = False
         self.unreadable = ""
         self.restored: dict[str, dict[str, bytes]] = {}
+        # The host's copy of the records of several managers.
+        self.copy: dict[str, dict[str, bytes]] = {}
         self.kept: list[dict[str, dict[str, bytes]]] = []
 
     def lose(self) -> None:

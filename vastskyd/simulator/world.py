@@ -521,7 +521,7 @@ class World:
         self.installations[host] += 1
         self._factories.pop(host, None)
         self.stores[host] = MemoryStore()
-        self.shared.running.pop(host, None)
+        self.shared.stop(host)
         self.hosts[host].key_ids.clear()
         self.power_on(host)
 

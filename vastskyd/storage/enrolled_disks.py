@@ -9,6 +9,7 @@ import msgspec
 
 from vastskyd.model.changes import by_id
 from vastskyd.model.cluster.flushes import FlushProfile, classify
+from vastskyd.model.cluster.histories import has_diverged
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.disk_selection import FROM_DISKS, match
 from vastskyd.model.errors import (
@@ -32,7 +33,7 @@ from vastskyd.model.ondisk.disk_metadata_slots import (
     next_slot,
 )
 from vastskyd.model.protocol.host_inventory import DiskInventory
-from vastskyd.model.state.desired_state import DiskSpec
+from vastskyd.model.state.desired_state import DiskSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import (
     CandidateStatus,
     DiskClaim,
@@ -388,7 +389,7 @@ class EnrolledDisks:
             enrolled.unstored = unstored_settings(description)
 
     async def update(self, spec: DiskSpec) -> None:
-        """Writes the disk's class, for a database rebuild, and any added space to its metadata."""
+        """Writes what a database rebuild needs, and any added space, to the disk's metadata."""
         if (enrolled := self.get(spec.id)) is None:
             return
 
@@ -396,6 +397,8 @@ class EnrolledDisks:
             return msgspec.structs.replace(
                 now,
                 disk_class=spec.disk_class or now.disk_class,
+                history=spec.histories[-1] if spec.histories else now.history,
+                deleted=tuple(each for each in now.deleted if each not in spec.undeleted),
                 area_end_bytes=max(now.area_end_bytes, _area_end_bytes(enrolled.block)),
             )
 
@@ -423,6 +426,22 @@ class EnrolledDisks:
             f"{' and others' * (len(each.unstored) > 5)}, so keep a recent cluster backup"
             for each in self._present.values()
             if each.unstored
+        )
+
+    def without_diverged(self, desired: StorageDesiredState) -> StorageDesiredState:
+        """Omits the disks that another history has used, until the manager has examined them."""
+        diverged = {
+            spec.id
+            for spec in desired.disks
+            if spec.id in self._present
+            and has_diverged(self._present[spec.id].description.history, spec.histories)
+        }
+        if not diverged:
+            return desired
+        return msgspec.structs.replace(
+            desired,
+            disks=tuple(each for each in desired.disks if each.id not in diverged),
+            extents=tuple(each for each in desired.extents if each.disk not in diverged),
         )
 
     def retire_unknown(self, specs: tuple[DiskSpec, ...]) -> None:
@@ -487,6 +506,7 @@ class EnrolledDisks:
             disk_class=enrolled.description.disk_class or _proposed_class(block),
             integrity=block.integrity,
             flush=enrolled.flush,
+            history=enrolled.description.history,
         )
 
     def candidates(self) -> tuple[CandidateStatus, ...]:

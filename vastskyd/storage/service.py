@@ -191,6 +191,7 @@ class StorageRole:
         self._start_test_reads()
         if desired is None:
             return StorageReportedState(candidates=self._enrolled.candidates())
+        desired = self._enrolled.without_diverged(desired)
         self._enrolled.retire_unknown(desired.disks)
         enrolling = [disk.id for disk in desired.disks if disk.enrol]
         self._smart.update(self._enrolled.smart_paths(desired.disks), enrolling)

@@ -146,6 +146,15 @@ class CreateArray(DeviceAction, frozen=True):
         await kernel.md.create(uuid, name, self.legs, self.copies, self.size_bytes)
 
 
+class SetArrayUuid(DeviceAction, frozen=True):
+    volume: VolumeId
+    segment: int
+    legs: tuple[str, ...]
+
+    async def run(self, kernel: Kernel) -> None:
+        await kernel.md.set_uuid(array_uuid(self.volume, self.segment), self.legs)
+
+
 class AssembleArray(DeviceAction, frozen=True):
     """`cached`: any of the legs may have lost unflushed writes."""
 

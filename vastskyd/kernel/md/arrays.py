@@ -26,6 +26,7 @@ from vastskyd.kernel.md import (
     bitmap,
     busy,
     fail_leg,
+    identity,
     lost_writes,
     mdadm,
     parity,
@@ -137,6 +138,9 @@ class LinuxMd:
         await self._rewrite(portable.clear_block_size, whole)
         how = ["--assemble", f"--uuid={mdadm.uuid(uuid)}", "--readonly", "--run", "--quiet"]
         return await self._make([*how, _NO_LOG] if all_are else how, list(whole))
+
+    async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
+        await self._rewrite(partial(identity.set_uuid, uuid), legs)
 
     async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
         if await self._with_uuid(uuid) is not None:

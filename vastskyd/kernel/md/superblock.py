@@ -250,6 +250,12 @@ def with_number(old: bytes, number: int) -> bytes:
     return _sealed(block)
 
 
+def with_uuid(old: bytes, uuid: str) -> bytes:
+    block = bytearray(old)
+    block[_SET_UUID] = bytes.fromhex(uuid)
+    return _sealed(block)
+
+
 def with_state(old: bytes, state: ArrayState) -> bytes:
     block = bytearray(old)
     _EVENTS.pack_into(block, _EVENTS_AT, state.events)

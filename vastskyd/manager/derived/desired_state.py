@@ -103,6 +103,8 @@ def disk_spec(context: PlanningContext, disk: Disk, names: VolumeNames) -> DiskS
         automatic=disk.automatic,
         info=manager_disk_info(context, disk, names),
         disk_class=disk.disk_class,
+        histories=(disk.history, context.records.the_cluster().history.number),
+        undeleted=tuple(each for each in disk.undeleted if each in context.records.volumes),
     )
 
 
@@ -324,6 +326,7 @@ def volume_spec(
         for_guest=volume.for_guest,
         crypt=crypt_spec(volume),
         shared=volume.shared,
+        split=bool(volume.split_from),
         users=user_specs(context, volume, head.id) if volume.uses else (),
     )
     for extension in context.extensions:

@@ -158,6 +158,7 @@ class DesiredStateBuilder:
         sent.revision, sent.disks = context.node_status[node.id].sent_revision, _digest(storage)
         sent.changed_extents, sent.changed_volumes = {extent.id for _, extent in in_pools}, set()
         runs = [t.run for t in records.backup_tasks.values() if t.run and t.head == node.id]
+        history = records.the_cluster().history
         return NodeDesiredState(
             revision=sent.revision,
             storage=msgspec.structs.replace(storage, extents=extents, servers=servers),
@@ -170,6 +171,7 @@ class DesiredStateBuilder:
             backups=BackupsDesiredState(runs=tuple(sorted(runs, key=lambda run: run.id))),
             managers=managers,
             settings=NodeSettings(rack=node.rack, roles=node.roles) if node.edited else None,
+            history=history if history.number else None,
         )
 
     def _storage_without_extents(self, context: PlanningContext, node: Node) -> StorageDesiredState:

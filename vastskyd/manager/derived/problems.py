@@ -42,6 +42,7 @@ from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.manager.state.space.racks import in_too_few_racks
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.keys import load_hint
@@ -203,6 +204,13 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         return msgspec.structs.replace(about(kind, severity, message), **more)
 
     node_status = context.node_status[node.id]
+    if node.is_expected:
+        hint = (
+            "it rejoins automatically when it starts; if it does not, run `vastskyctl join TOKEN`"
+            f" on it; if it is lost permanently: `vastskyctl node remove {node.id}`"
+        )
+        yield problem("node-unseen", " was offline when the manager's database was rebuilt", hint)
+        return
     if node.unseen:
         yield problem(
             "node-unseen",
@@ -333,6 +341,8 @@ def volume_problems(
         grow = f"enlarge it with `vastskyctl volume grow {volume.name} SIZE`"
         message = f"the file system of volume {volume.name} is over 90% full; {grow}"
         yield problem("service-lacks-space", Severity.WARNING, message)
+    if split := split_brain(context.records, volume):
+        yield split
     if said_of_copies := undecided(volume):
         message = f"volume {volume.name}: {said_of_copies}"
         yield problem("copies-differ", Severity.ERROR, message)

@@ -9,13 +9,20 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
 from vastskyd.manager.state.former_managers import former_managers
-from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.manager_records import Access, Generation
 from vastskyd.model.cluster.network import free_export_port
-from vastskyd.model.cluster.records import Cluster, Encryption, FailureDomain, Node, Role
-from vastskyd.model.ids import ClusterId, NodeId
+from vastskyd.model.cluster.records import (
+    Cluster,
+    Encryption,
+    FailureDomain,
+    Node,
+    Role,
+    with_manager_role,
+)
+from vastskyd.model.ids import ClusterId, DiskId, NodeId
 from vastskyd.model.protocol.host_inventory import InventoriedHost
-from vastskyd.model.revisions import generation_after_rebuild
+from vastskyd.model.revisions import first_revision, generation_after_rebuild
 from vastskyd.model.state.desired_state import LegLocation
 
 NOT_SEEN = "not seen since the manager's database was rebuilt"
@@ -24,8 +31,9 @@ NOT_SEEN = "not seen since the manager's database was rebuilt"
 class RebuildInput(msgspec.Struct, frozen=True):
     """The input of a rebuild: the cluster's identity and the hosts' inventories.
 
-    `before` holds the old records if they are intact; they supply only the values that no disk
-    stores. Unlike a backup's records, `access` is up to date.
+    `before` holds the old records that can be read; they supply only the values that no disk
+    stores. If they `are_recent`, unlike a backup's, they also name what is missing. `access` is up
+    to date. `managers` lists the managers if several remain.
     """
 
     cluster: ClusterId
@@ -38,6 +46,8 @@ class RebuildInput(msgspec.Struct, frozen=True):
     before: ClusterState = msgspec.field(default_factory=ClusterState)
     access: Access | None = None
     extensions: tuple[Extension[PlanningContext], ...] = ()
+    are_recent: bool = False
+    managers: tuple[NodeId, ...] = ()
 
 
 class HostRecords:
@@ -57,6 +67,8 @@ class HostRecords:
         self._put_cluster()
         self._put_nodes()
         self._put_disks()
+        if self._source.are_recent:
+            self._put_absent_nodes()
         return [
             f"{name}: {what}"
             for name, host in sorted(self._source.hosts.items())
@@ -70,6 +82,7 @@ class HostRecords:
             *source.before.secrets.values(),
             *source.before.retired.values(),
             *source.before.backup_targets.values(),
+            *(source.before.authority.values() if source.managers else ()),
         ):
             self._transaction.put(record)
         encryptions = [found.record.encryption for found in self._inventories.extents.values()]
@@ -80,6 +93,7 @@ class HostRecords:
             created_s=source.now_s,
             encryption=encryptions[0] if encryptions else source.encryption,
             copies_apart=self._copies_apart(),
+            auto_managers=source.access is not None and source.access.auto_managers,
         )
         before = source.before.cluster.get(source.cluster)
         if before is not None:
@@ -87,15 +101,20 @@ class HostRecords:
                 before,
                 name=found.name,
                 manager=found.manager,
-                former_managers=former_managers(before, source.before.nodes, (source.manager,)),
-                managers=(),
+                former_managers=former_managers(
+                    before, source.before.nodes, (source.manager, *source.managers)
+                ),
+                managers=source.managers,
                 new_managers=(),
                 abandoned_managers=(),
-                auto_managers=False,  # `recover --again` needs a single manager
+                auto_managers=before.auto_managers or before.managers != source.managers,
+                managers_error="",
                 encryption=found.encryption,
             )
         self._transaction.put(found)
         newest = max((w.inventory.revision for w in source.hosts.values()), default=0)
+        for last in source.before.generation.values():  # hosts forget it when they restart
+            newest = max(newest, first_revision(last.number))
         self._transaction.put(Generation(number=generation_after_rebuild(newest)))
 
     def _copies_apart(self) -> FailureDomain:
@@ -112,7 +131,7 @@ class HostRecords:
             self._transaction.put(
                 Node(
                     id=name,
-                    roles=inventory.roles,
+                    roles=self._roles(name, inventory.roles),
                     addresses=inventory.addresses,
                     port=inventory.port,
                     export_port=self._export_port(name),
@@ -124,6 +143,26 @@ class HostRecords:
                     host="" if before is None else before.host,
                 )
             )
+
+    def _roles(self, node: NodeId, roles: tuple[Role, ...]) -> tuple[Role, ...]:
+        is_manager = node in (self._source.manager, *self._source.managers)
+        return with_manager_role(roles, is_manager)
+
+    def _put_absent_nodes(self) -> None:
+        before = self._source.before
+        for name in sorted(before.nodes.keys() - self._source.hosts.keys()):
+            node = before.nodes[name]
+            self._transaction.update(
+                node,
+                roles=self._roles(name, node.roles),
+                export_port=self._export_port(name),
+                unseen=True,
+                lost=False,
+                maintenance=None,
+            )
+            for disk in before.disks_of(name):
+                if disk.state not in (DiskState.FAILED, DiskState.ENROLLING):
+                    self._put_absent_disk(disk.id, name)
 
     def _put_disks(self) -> None:
         for disk, located in sorted(self._inventories.disks.items()):
@@ -144,6 +183,7 @@ class HostRecords:
                     smart=None if before is None else before.smart,
                     smart_ignored=before is not None and before.smart_ignored,
                     disk_class=located.description.disk_class or former_class,
+                    history=located.description.history,
                 )
             )
 
@@ -154,7 +194,10 @@ class HostRecords:
             return server.port
         taken = {server.port for server in self._inventories.servers.values()}
         taken |= {host.inventory.port for host in self._source.hosts.values()}
-        return free_export_port(self._transaction.nodes.values(), taken)
+        former = {node.id: node.export_port for node in self._source.before.nodes.values()}
+        if self._source.are_recent and head in former and former[head] not in taken:
+            return former[head]
+        return free_export_port(self._transaction.nodes.values(), taken.union(former.values()))
 
     def put_unseen_disk(self, location: LegLocation) -> None:
         """Adds a disk that was not found, but holds a leg according to other disks."""
@@ -162,16 +205,29 @@ class HostRecords:
             return
         node = location.node or self._inventories.host_of(location.disk)
         self.put_unseen(node, Role.STORAGE)
+        self._put_absent_disk(location.disk, node)
+
+    def _put_absent_disk(self, disk_id: DiskId, node: NodeId) -> None:
+        if disk_id in self._transaction.disks:
+            return
+        before = self._source.before
+        known = before.disks.get(disk_id)
+        if known is not None and known.state is DiskState.UNSEEN:
+            self._transaction.update(known, node=node)
+            return
+        extents = before.extents_on(disk_id)
         disk = Disk(
-            id=location.disk,
+            id=disk_id,
             node=node,
-            path=location.disk,
+            path=disk_id if known is None else known.path,
             serial="",
             size_bytes=0,
             area_start_bytes=0,
             area_end_bytes=0,
             state=DiskState.UNSEEN,
             reason=NOT_SEEN,
+            history=0 if known is None else self._transaction.the_cluster().history.number,
+            obsolete=tuple(each.id for each in extents if each.state is ExtentState.RELEASED),
         )
         self._transaction.put(disk)
 
@@ -179,7 +235,7 @@ class HostRecords:
         """Adds a node that was not found, or adds the role to it."""
         known = self._transaction.nodes.get(name)
         if known is not None:
-            if known.unseen and role not in known.roles:
+            if known.unseen and not known.is_expected and role not in known.roles:
                 self._transaction.put(msgspec.structs.replace(known, roles=(*known.roles, role)))
             return
         server = self._inventories.servers.get(name)

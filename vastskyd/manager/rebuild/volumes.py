@@ -21,6 +21,8 @@ that has recorded the loss of any other. Its journal is rebuilt like any mirrore
 that no segment names belonged to an unfinished layout change, and is released with its legs.
 """
 
+from collections.abc import Callable, Mapping
+
 import msgspec
 
 from vastskyd.manager.rebuild import access
@@ -32,8 +34,10 @@ from vastskyd.manager.rebuild.attached_segments import (
     reported_segment,
 )
 from vastskyd.manager.rebuild.growth import without_unfinished_growth
+from vastskyd.manager.rebuild.histories import separate_histories
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
+from vastskyd.manager.rebuild.lost_volumes import vanished_volumes, without_attachments
 from vastskyd.manager.rebuild.parity import (
     as_journal,
     journal_indexes,
@@ -47,6 +51,7 @@ from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
 from vastskyd.manager.state.space.geometry import with_own_layout
+from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -78,18 +83,35 @@ class Rebuilt(msgspec.Struct, frozen=True):
     """The result of a rebuild.
 
     `missing` lists the hosts, disks and legs that are referenced but were not found. `blocked`
-    lists reasons why the new records must not be used. `notes` are shown to the user.
+    lists reasons why the new records must not be used, and `in_use` names the volumes whose use is
+    such a reason. `notes` are shown to the user.
     """
 
     records: Transaction
     missing: tuple[str, ...]
     blocked: tuple[str, ...]
     notes: tuple[str, ...]
+    in_use: Mapping[VolumeId, str]
 
 
-def rebuild(source: RebuildInput) -> Rebuilt:
-    """Returns the records for these inventories. Equal input gives equal records."""
-    return _Rebuilding(access.without_false_heads(source)).run()
+def rebuild(source: RebuildInput, abandon: Callable[[str], bool] = lambda _: False) -> Rebuilt:
+    """Returns the records for these inventories. Equal input gives equal records. `abandon`
+    selects, by name, the volumes that are detached if their use would block the rebuild."""
+    separated = separate_histories(access.without_false_heads(source))
+    rebuilt = _Rebuilding(separated).run()
+    if abandoned := {volume for volume, name in rebuilt.in_use.items() if abandon(name)}:
+        rebuilt = _Rebuilding(without_attachments(separated, abandoned)).run()
+    records = rebuilt.records
+    for disk, found in InventoryIndex.of(source.hosts).disks.items():
+        wiped = (each.volume for each in found.description.extents if each.deleted)
+        undeleted = records.volumes.keys() & {*found.description.deleted, *wiped}
+        records.update(records.disks[disk], undeleted=tuple(sorted(undeleted)))
+    return rebuilt
+
+
+def free_name(records: ClusterState, name: str, volume: VolumeId) -> str:
+    is_free = records.volume_named(name) is None
+    return name if is_free else f"{name[: 63 - _SHORT_ID]}-{volume[:_SHORT_ID]}"
 
 
 class _Rebuilding:
@@ -102,12 +124,15 @@ class _Rebuilding:
         self._blocked: list[str] = []
         self._notes: list[str] = []
         self._new_legs: set[ExtentId] = set()
+        self._in_use: dict[VolumeId, str] = {}
 
     def run(self) -> Rebuilt:
         self._notes += self._hosts.put()
         self._notes += access.restore_trust(self._source, self._inventories, self._transaction)
         for volume, found in sorted(self._inventories.volumes.items()):
             self._put_volume(volume, found)
+        self._check_attached()
+        self._put_vanished()
         self._notes += settle_services(self._transaction)
         for extension in self._source.extensions:
             self._notes += extension.finish_recovery(self._transaction)
@@ -115,10 +140,16 @@ class _Rebuilding:
         self._notes += keep_unproven(self._transaction, self._inventories)
         self._notes += access.restore_key(self._source, self._transaction)
         self._release_unused()
-        self._check_attached()
         self._list_missing()
+        for each in self._transaction.volumes.values():
+            if problem := split_brain(self._transaction, each):
+                self._notes.append(problem.message)
         return Rebuilt(
-            self._transaction, tuple(self._missing), tuple(self._blocked), tuple(self._notes)
+            self._transaction,
+            tuple(self._missing),
+            tuple(self._blocked),
+            tuple(self._notes),
+            self._in_use,
         )
 
     # --- volumes ----------------------------------------------------------------------------
@@ -169,6 +200,12 @@ class _Rebuilding:
             last_journal=max((*journal_indexes(found), *journals), default=0),
         )
         self._put_with_settings(_with_own_layouts(rebuilt), found, stack)
+
+    def _put_vanished(self) -> None:
+        if self._source.are_recent:
+            for volume in vanished_volumes(self._source.before, self._inventories):
+                name = self._free_name(volume.name, volume.id)
+                self._put_with_settings(msgspec.structs.replace(volume, name=name), (), None)
 
     def _geometry(
         self,
@@ -283,10 +320,9 @@ class _Rebuilding:
         )
 
     def _free_name(self, name: str, volume: VolumeId) -> str:
-        if not any(other.name == name for other in self._transaction.volumes.values()):
-            return name
-        other = f"{name[: 63 - _SHORT_ID]}-{volume[:_SHORT_ID]}"
-        self._notes.append(f"two volumes are named {name}: one of them was renamed to {other}")
+        other = free_name(self._transaction, name, volume)
+        if other != name:
+            self._notes.append(f"two volumes are named {name}: one of them was renamed to {other}")
         return other
 
     def _volume_state(self, segments: tuple[Segment, ...]) -> VolumeState:
@@ -360,22 +396,23 @@ class _Rebuilding:
         if not reported.in_sync:
             self._block_unseen(volume, reported.index)
         for extent in legs.unexplained:
-            self._blocked.append(
-                f"volume {self._name(volume)} is in use, but no disk records the location of its "
-                f"leg {extent}"
-            )
+            self._block(volume, f", but no disk records the location of its leg {extent}")
         return legs.locations
 
     def _block_unseen(self, volume: VolumeId, index: int) -> None:
-        self._blocked.append(
-            f"volume {self._name(volume)} is in use, and no disk describes its segment {index}"
-        )
+        self._block(volume, f", and no disk describes its segment {index}")
+
+    def _block(self, volume: VolumeId, reason: str) -> None:
+        name = self._in_use[volume] = self._name(volume)
+        self._blocked.append(f"volume {name} is in use{reason}")
 
     def _name(self, volume: VolumeId) -> str:
         """Prefers the name that was written together with the newest settings."""
         records = [f.record for f in self._inventories.volumes.get(volume, ())]
         records.sort(key=lambda each: (not each.segment, each.set_revision, each.id), reverse=True)
-        return next((each.volume_name for each in records if each.volume_name), volume)
+        before = self._source.before.volumes.get(volume)
+        names = (each.volume_name for each in records if each.volume_name)
+        return next(names, volume if before is None else before.name)
 
     # --- extents ----------------------------------------------------------------------------
 
@@ -477,9 +514,7 @@ class _Rebuilding:
         for volume, stacks in sorted(self._inventories.stacks.items()):
             for head, stack in stacks:
                 if stack.exposed and volume not in self._transaction.volumes:
-                    self._blocked.append(
-                        f"a volume ({volume}) is in use on {head}, but none of its disks was found"
-                    )
+                    self._block(volume, f" on {head}, but none of its disks was found")
                 elif stack.exposed and not self._is_attached_on(volume, head):
                     self._notes.append(
                         f"volume {self._name(volume)} was being moved away from {head} and is"
@@ -504,9 +539,8 @@ class _Rebuilding:
                     for extent in self._transaction.extents.values()
                     if extent.disk == disk.id and extent.volume in self._transaction.volumes
                 }
-                self._missing.append(
-                    f"disk {disk.id} of node {disk.node}, with legs of {', '.join(sorted(names))}"
-                )
+                legs = f", with legs of {', '.join(sorted(names))}" if names else ""
+                self._missing.append(f"disk {disk.id} of node {disk.node}{legs}")
         for volume, segment, leg in self._transaction.legs():
             known = leg.extent in self._transaction.extents or leg.extent in self._new_legs
             if not known and leg.state in CURRENT:

@@ -12,6 +12,7 @@ from vastskyd.manager.state.node_status import is_in_full_use
 from vastskyd.manager.state.pools import is_settled
 from vastskyd.manager.state.space.disk_classes import is_outside_class
 from vastskyd.manager.state.space.racks import crowded_racks, has_racks
+from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.manager.state.uses import is_working
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS, has_unsafe_transport
@@ -67,6 +68,7 @@ class RestJudge:
             volume.state is not _AVAILABLE
             or volume.scrub is not None
             or volume.unclean
+            or (volume.split_from and split_brain(self._context.records, volume))
             or volume.growing
             or volume.queued_bytes
             or (volume.pool is not None and volume.pool.group)

@@ -43,9 +43,10 @@ def access_of(records: ClusterState) -> Access:
     cluster = records.the_cluster()
     return Access(
         cluster=cluster.id,
-        roles={node.id: node.roles for node in records.nodes.values() if not node.unseen},
+        roles={n.id: n.roles for n in records.nodes.values() if n.is_expected or not n.unseen},
         sealing_key=cluster.sealing_key,
         key_id=cluster.key_id,
+        auto_managers=cluster.auto_managers,
     )
 
 

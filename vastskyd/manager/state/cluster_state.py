@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from functools import cached_property
 from itertools import groupby
@@ -30,7 +31,7 @@ from vastskyd.model.cluster.records import AttachmentState, Cluster, Leg, Node, 
 from vastskyd.model.cluster.transitions import check_transition
 from vastskyd.model.cluster.volume_settings import with_settings_revision
 from vastskyd.model.device_names import volume_device
-from vastskyd.model.errors import DamagedError, NotFoundError
+from vastskyd.model.errors import DECODE_ERRORS, DamagedError, NotFoundError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.record import Record
 
@@ -367,6 +368,17 @@ def read(rows: Iterable[tuple[str, str, bytes]]) -> ClusterState:
             shared.use_in(records)
             table.update(zip(map(key, records), records, strict=True))
     _read_enrol_jobs(state)
+    return state
+
+
+def salvage(rows: Iterable[tuple[str, str, bytes]]) -> ClusterState:
+    """Decodes the records that can be read. They need not be consistent with each other."""
+    state = ClusterState()
+    for kind, _, content in rows:
+        with suppress(KeyError, *DECODE_ERRORS):
+            record_type, key = _BY_KIND[kind]
+            record = msgspec.msgpack.decode(content, type=record_type)
+            getattr(state, kind)[key(record)] = record
     return state
 
 

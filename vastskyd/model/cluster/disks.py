@@ -38,6 +38,9 @@ class Disk(SparseRecord):
         "disk_class": 2,
         "integrity": 3,
         "flush": 3,
+        "history": 5,
+        "obsolete": 5,
+        "undeleted": 5,
     }
 
     id: DiskId
@@ -76,6 +79,12 @@ class Disk(SparseRecord):
     integrity: bool = False
     """Its sectors carry protection information or other metadata."""
     flush: FlushProfile = FlushProfile()
+    history: int = 0
+    """The history that it named at the last rebuild, or was last given if it is unseen."""
+    obsolete: tuple[ExtentId, ...] = ()
+    """While it is unseen: the extents that had been released before the rebuild."""
+    undeleted: tuple[VolumeId, ...] = ()
+    """The volumes that it lists as deleted, although only another history has deleted them."""
 
 
 class ExtentState(StrEnum):

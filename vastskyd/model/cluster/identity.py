@@ -1,5 +1,6 @@
 """Defines what a host stores about itself and its cluster (node.json)."""
 
+from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.record import Record
@@ -26,3 +27,4 @@ class Identity(Record):
     manager_addresses: tuple[str, ...]
     manager_port: int
     managers: tuple[ManagerHost, ...] = ()
+    history: History = History()

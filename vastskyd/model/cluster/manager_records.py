@@ -76,10 +76,13 @@ class Generation(SparseRecord):
 class Access(SparseRecord):
     """A copy of what a rebuild must not take from other hosts. It is stored beside the database."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"auto_managers": 5}
+
     cluster: ClusterId
     roles: Mapping[NodeId, tuple[Role, ...]]
     sealing_key: str = ""
     key_id: str = ""
+    auto_managers: bool = False
 
     def trusts(self, node: NodeId) -> bool:
         return not self.sealing_key or {*self.roles.get(node, STORAGE_ONLY)} != STORAGE_ONLY

@@ -10,6 +10,7 @@ from typing import ClassVar, Final, NamedTuple
 import msgspec
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
+from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
@@ -133,6 +134,7 @@ class Cluster(SparseRecord):
         "managers_error": 4,
         "former_managers": 5,
         "departed_managers": 5,
+        "history": 5,
     }
 
     id: ClusterId
@@ -171,6 +173,7 @@ class Cluster(SparseRecord):
     """The number of copies of new volumes."""
     policies: tuple[VolumePolicy, ...] = ()
     """In order of precedence."""
+    history: History = History()
 
 
 class Node(SparseRecord):
@@ -194,8 +197,8 @@ class Node(SparseRecord):
     rack: str = ""
     joined_s: PointInTime = 0.0
     unseen: bool = False
-    """The node was unreachable when the manager's database was rebuilt, and is known only from
-    other hosts' disks. It receives no desired state.
+    """The node was unreachable when the manager's database was rebuilt. It receives no desired
+    state until its disks and volumes have been added to the records.
     """
     certified_from_s: PointInTime = 0.0
     """Certificates issued before this time are rejected; 0 accepts all."""
@@ -211,6 +214,12 @@ class Node(SparseRecord):
     maintenance: Maintenance | None = None
     edited: bool = False
     """The roles or the rack were changed after the join, so the desired state carries them."""
+
+    @property
+    def is_expected(self) -> bool:
+        """Whether it is unseen, and is readmitted automatically. A node without a port is known
+        only from other hosts' disks, which prove neither its membership nor its roles."""
+        return self.unseen and self.port > 0
 
 
 COPIES_MAX = 5
@@ -428,6 +437,7 @@ VOLUME_FIELDS: Final = {
     "lost_standby": VolumeField(4, Kept.ALWAYS),
     "protected": VolumeField(4, Kept.COMPACTED, stored=True, shown=True),
     "applied": VolumeField(4, Kept.ALWAYS),
+    "split_from": VolumeField(5, Kept.NEVER, stored=True),
 }
 
 
@@ -536,6 +546,8 @@ class Volume(SparseRecord):
     protected: bool = False
     applied: tuple[tuple[PolicySetting, int], ...] = ()
     """The settings from policies, each with a checksum that shows whether it was changed since."""
+    split_from: VolumeId = VolumeId("")
+    """After a split brain: the volume of which this one holds the other history."""
 
     @property
     def repository(self) -> VolumeId:

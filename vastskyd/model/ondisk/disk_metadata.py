@@ -52,6 +52,7 @@ class DiskDescription(SparseRecord):
         "zeroed": 2,
         "disk_class": 2,
         "flush": 3,
+        "history": 5,
     }
 
     cluster: ClusterId
@@ -82,6 +83,8 @@ class DiskDescription(SparseRecord):
     """A copy of the class in the manager's record. An older release drops it."""
     flush: FlushProfile = FlushProfile()
     """As measured. An older release drops it."""
+    history: int = 0
+    """The history that has last used it (model/cluster/histories.py). An older release drops it."""
 
     @property
     def area(self) -> tuple[int, int]:

@@ -10,6 +10,8 @@ from vastskyd.model.api.requests import Done, UserRequest
 from vastskyd.model.api.statistics import VolumeStatistics
 from vastskyd.model.api.views import ClusterLoad
 from vastskyd.model.cluster.backups import Work
+from vastskyd.model.cluster.histories import History
+from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
@@ -52,6 +54,15 @@ class ProbeResult(Record):
 
 class Ping(Record):
     """Checks whether the other side answers. Answer: Done."""
+
+
+class CompareHistory(Record):
+    """Any host to another: the sender's history, its managers, and whether it has a session with
+    one of them or is one. Answer: the same about the receiver."""
+
+    history: History
+    managers: tuple[ManagerHost, ...]
+    reaches_manager: bool
 
 
 class EndPaths(Record):
@@ -280,6 +291,7 @@ _NODE_METHODS: Methods = {
     "patch_document": (PatchDesiredState, Done),
     "probe": (Probe, ProbeResult),
     "ping": (Ping, Done),
+    "compare_history": (CompareHistory, CompareHistory),
     "end_paths": (EndPaths, Done),
     "flush_paths": (FlushPaths, Flushed),
     "open_use": (OpenUse, UseOpened),

@@ -294,6 +294,12 @@ class Capability(Enum):
         roles=(Role.MANAGER,),
         volumes=lambda volume: volume.pool and volume.pool.group,
     )
+    SPLIT_BRAINS = Row(
+        "the second volume of a split brain",
+        "0.7.0",
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: volume.split_from,
+    )
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

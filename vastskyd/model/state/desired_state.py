@@ -10,6 +10,7 @@ from typing import ClassVar
 import msgspec
 
 from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.parity import Parity
@@ -172,7 +173,7 @@ class CandidateMessage(SparseRecord):
 
 
 class DiskSpec(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 2, "histories": 5, "undeleted": 5}
 
     id: DiskId
     path: str
@@ -188,6 +189,10 @@ class DiskSpec(SparseRecord):
     info: ManagerDiskInfo = msgspec.field(default=ManagerDiskInfo(), name="words")
     disk_class: str = ""
     """The class to store in the disk's metadata; empty leaves it unchanged."""
+    histories: tuple[int, ...] = ()
+    """The histories that the disk may name (model/cluster/histories.py). It stores the last."""
+    undeleted: tuple[VolumeId, ...] = ()
+    """The volumes to remove from its list of deleted ones."""
 
 
 class StorageDesiredState(SparseRecord):
@@ -410,6 +415,7 @@ class VolumeSpec(SparseRecord):
         "journals": 2,
         "shared": 2,
         "users": 2,
+        "split": 5,
     }
 
     id: VolumeId
@@ -436,6 +442,8 @@ class VolumeSpec(SparseRecord):
     shared: bool = False
     """Its device is hidden, and is reached through uses."""
     users: tuple[UserSpec, ...] = ()
+    split: bool = False
+    """It results from a split brain, so its legs may carry the UUIDs of another volume."""
 
     def active_segments(self) -> tuple[SegmentSpec, ...]:
         """Returns the data segments, and then the journals."""
@@ -468,7 +476,7 @@ class NodeSettings(SparseRecord):
 
 
 class NodeDesiredState(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"managers": 1, "backups": 2, "settings": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"managers": 1, "backups": 2, "settings": 3, "history": 5}
 
     revision: int
     """Increases with each desired state that the manager produces."""
@@ -478,3 +486,4 @@ class NodeDesiredState(SparseRecord):
     """All managers, if there are several."""
     backups: BackupsDesiredState = BackupsDesiredState()
     settings: NodeSettings | None = None
+    history: History | None = None

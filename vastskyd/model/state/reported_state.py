@@ -51,6 +51,7 @@ class DiskStatus(SparseRecord):
         "disk_class": 2,
         "integrity": 3,
         "flush": 3,
+        "history": 5,
     }
 
     id: DiskId
@@ -87,6 +88,8 @@ class DiskStatus(SparseRecord):
     integrity: bool = False
     """Its sectors carry protection information or other metadata."""
     flush: FlushProfile = FlushProfile()
+    history: int = 0
+    """The history in the disk's metadata."""
 
 
 class DiskClaim(SparseRecord):

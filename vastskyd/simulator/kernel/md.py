@@ -140,6 +140,11 @@ class FakeMd:
             work = self._assemble(uuid, name, blocks)
             return await self._make(f"assemble {name}", work)
 
+    async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
+        async with self._door.step("md.set_uuid"):
+            work = _set_uuid(uuid, [self._kernel.find(leg) for leg in legs])
+            await self._kernel.call("set the UUID", work, CALL_TIMEOUT_S, exclusive_key=uuid)
+
     async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
         async with self._door.step("md.merge_bitmaps"):
             if self._by_uuid(uuid) is not None:
@@ -449,6 +454,13 @@ class FakeMd:
         await array.stop()
         self._kernel.blocks.pop(array.name, None)
         self._kernel.notify()
+
+
+async def _set_uuid(uuid: str, blocks: list[Block]) -> None:
+    for block in blocks:
+        found = await _read_super_or_fail(block)
+        if found is not None and found.array_uuid != uuid:
+            await block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, replace(found, array_uuid=uuid)))
 
 
 async def _merge_bitmaps(uuid: str, blocks: list[Block]) -> tuple[str, ...]:

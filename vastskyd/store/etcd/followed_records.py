@@ -8,6 +8,7 @@ from typing import Final
 
 from vastskyd.model.errors import VastskyError
 from vastskyd.store.etcd.gateway import Gateway, Json, decoded, encoded
+from vastskyd.store.etcd.local_copy import LocalCopy
 
 log = logging.getLogger(__name__)
 
@@ -56,7 +57,8 @@ def _named(key: bytes) -> tuple[str, str]:
 class FollowedRecords:
     """A thread follows the changes from `start` to `stop`."""
 
-    def __init__(self, gateway: Gateway) -> None:
+    def __init__(self, gateway: Gateway, copy: LocalCopy) -> None:
+        self._copy = copy
         self._gateway = gateway
         self._records: dict[tuple[str, str], bytes] = {}
         self._revision = 0
@@ -113,6 +115,7 @@ class FollowedRecords:
             if not stopped.is_set():
                 self._records, self._revision = found, int(revision)
                 self._cluster = header["cluster_id"]
+                self._copy.replace((*name, content) for name, content in found.items())
 
     def _follow(self, stopped: threading.Event) -> bool:
         """Applies changes until the watch is idle. Returns False if all records must be read again,
@@ -143,4 +146,5 @@ class FollowedRecords:
                 self._records.pop(_named(key), None)
             else:
                 self._records[_named(key)] = decoded(event["kv"].get("value", ""))
+            self._copy.change({_named(key): self._records.get(_named(key))})
         self._revision = int(event["kv"]["mod_revision"])

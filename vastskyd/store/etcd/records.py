@@ -6,6 +6,7 @@ network delays.
 """
 
 import asyncio
+import contextlib
 import secrets
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -15,7 +16,13 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, TypeVar
 
-from vastskyd.model.errors import ConflictError, NoSpaceError, NotLeadingError, UnreachableError
+from vastskyd.model.errors import (
+    ConflictError,
+    NoSpaceError,
+    NotLeadingError,
+    UnreachableError,
+    VastskyError,
+)
 from vastskyd.model.ids import NodeId
 from vastskyd.store.etcd.followed_records import (
     HEAD,
@@ -26,6 +33,7 @@ from vastskyd.store.etcd.followed_records import (
 )
 from vastskyd.store.etcd.gateway import Gateway, Json, decoded, encoded
 from vastskyd.store.etcd.lead import Lead
+from vastskyd.store.etcd.local_copy import SUFFIX, LocalCopy
 
 T = TypeVar("T")
 
@@ -46,7 +54,8 @@ class EtcdRecords:
         self._gateway = gateway
         self._node = node
         self._lead = Lead(node, gateway)
-        self._followed = FollowedRecords(gateway)
+        self._copy = LocalCopy(database.with_name(database.name + SUFFIX))
+        self._followed = FollowedRecords(gateway, self._copy)
         # Separate threads, so that a large commit does not delay the renewal of the leadership.
         self._claims = ThreadPoolExecutor(1, "lead")
         self._commits = ThreadPoolExecutor(1, "records")
@@ -59,7 +68,10 @@ class EtcdRecords:
         await _run(self._commits, partial(self._fill, rows))
 
     async def last_known(self) -> list[tuple[str, str, bytes]]:
-        return await _run(self._commits, lambda: list(read_records(self._gateway, is_local=True)))
+        return await _run(self._commits, self._last_known)
+
+    def archive(self, now_s: float) -> str:
+        return self._copy.archive(now_s)
 
     async def claim(self) -> NodeId:
         leader = await _run(self._claims, self._lead.claim)
@@ -75,10 +87,21 @@ class EtcdRecords:
 
     def close(self) -> None:
         self._followed.stop()
+        self._copy.close()
         for threads in (self._claims, self._commits):
             threads.shutdown(wait=False, cancel_futures=True)
 
     # --- in threads ---------------------------------------------------------------------------
+
+    def _last_known(self) -> list[tuple[str, str, bytes]]:
+        with contextlib.suppress(VastskyError, OSError):
+            if rows := self._copy.rows():
+                return rows
+        with contextlib.suppress(VastskyError):
+            # Fails promptly if the member has not had a majority since its start.
+            self._gateway.call("kv/range", {"key": encoded(HEAD), "serializable": True})
+            return list(read_records(self._gateway, is_local=True))
+        return []
 
     def _fill(self, rows: Iterable[tuple[str, str, bytes]]) -> None:
         everything = {"key": encoded(RECORDS), "range_end": encoded(RECORDS_END)}
@@ -99,7 +122,8 @@ class EtcdRecords:
         self._followed.stop()
         if rows is None:
             rows = list(read_records(self._gateway, head))
-        return EtcdStore(self._gateway, self._commits, head, rows)
+        self._copy.replace(rows)
+        return EtcdStore(self._gateway, self._commits, head, rows, self._copy)
 
 
 class EtcdStore:
@@ -111,9 +135,11 @@ class EtcdStore:
         thread: ThreadPoolExecutor,
         head: str,
         rows: list[tuple[str, str, bytes]],
+        copy: LocalCopy,
     ) -> None:
         self._gateway = gateway
         self._thread = thread
+        self._copy = copy
         self._head = head
         self._rows: list[tuple[str, str, bytes]] | None = rows
         self._is_closed = False
@@ -139,6 +165,7 @@ class EtcdStore:
         except UnreachableError:
             self._is_closed = True
             raise
+        self._copy.change(dict.fromkeys(deletes) | {(kind, key): new for kind, key, new in puts})
 
     def _send(self, request: Json, mark: bytes) -> str:
         """Returns the head's new revision. If no answer comes, the commit is sent again.

@@ -1,6 +1,7 @@
 """Defines `vastskyctl cluster recover`."""
 
 import time
+from contextlib import suppress
 
 import click
 
@@ -16,49 +17,54 @@ from vastskyd.model.units import format_size
 REPORTS_WITHIN_S = 20.0  # all connected hosts have sent their inventories by then
 POLL_S = 2.0
 _INTACT = "the manager's database is intact: there is nothing to recover"
+_INTACT_HINT = (
+    "to add hosts that were missing in the last recovery: `vastskyctl cluster recover --again`; for"
+    " the disks of an earlier cluster: `vastskyctl cluster init --from-disks`"
+)
+_ALONE_HINT = "start the others, or continue without them: `vastskyctl cluster recover --again`"
 
 
 @click.command()
 @option("--dry-run", is_flag=True, help="Show what would be recovered.")
 @option("--again", is_flag=True,
-        help="Rebuild an intact database, to add hosts that the last recovery missed.")  # fmt: skip
+        help="Rebuild an intact database, after losing most managers or to add disks.")  # fmt: skip
 @option("--allow-missing", "without_missing", old_name="--without-missing",
         field=requests.FinishRecovery.without_missing, is_flag=True)  # fmt: skip
+@option("--abandon", metavar="VOLUME", multiple=True, field=requests.FinishRecovery.abandon)
 @yes_option
 @json_option
-def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool) -> None:
-    """Rebuild the manager's lost database from the hosts and their disks.
+def recover(
+    dry_run: bool, again: bool, without_missing: bool, abandon: tuple[str, ...], yes: bool
+) -> None:
+    """Rebuild the manager's database from the hosts and their disks.
 
-    Start all hosts first. Attached volumes stay online, and the old database file is kept. Jobs,
-    events, join tokens, policies and backup targets are lost, because the disks do not store them.
+    Start all hosts first. Attached volumes stay online, and running jobs end. If nothing of the old
+    database can be read, events, join tokens, policies and backup targets are lost, because the
+    disks do not store them.
 
-    Missing hosts can be added later with --again, which keeps all but the jobs. Until then,
-    volumes with missing legs need `volume attach --force`.
+    If most managers are lost, make sure that they are switched off, and use --again and
+    --allow-missing. Hosts that return later rejoin automatically. Until then, detached volumes with
+    missing legs need `volume attach --force`.
 
     \b
     Examples:
       vastskyctl cluster recover --dry-run
       vastskyctl cluster recover
+      vastskyctl cluster recover --again --allow-missing
 
     With --json: RecoveryView.
     """
     with connect() as client:
         view = client.ask(requests.ShowRecovery(), views.RecoveryView)
         if not dry_run:
-            if not view.recovering:
-                view = _begin(client, again=again, yes=yes)
-            elif view.missing and view.listens_s:
-                say(f"waiting up to {view.listens_s:.0f} s for missing hosts", err=True)
-                view = _await_hosts(client, view, view.listens_s)
-            if not wants_json():
-                _show(view)
-            _check(view, without_missing=without_missing)
-            confirm("Use this as the manager's database?", yes=yes)
-            request = requests.FinishRecovery(without_missing=without_missing)
-            view = client.ask(request, views.RecoveryView)
+            request = requests.FinishRecovery(without_missing=without_missing, abandon=abandon)
+            view = _rebuild(client, view, request, again=again, yes=yes)
+        elif again and not view.why:
+            with suppress(ConflictError):  # an older manager has no such preview
+                view = client.ask(requests.ShowRecovery(again=True), views.RecoveryView)
     if wants_json():
-        print_json(view, changed=view.recovering or not dry_run)
-    elif dry_run and not view.recovering:
+        print_json(view, changed=bool(view.why) or not dry_run)
+    elif dry_run and not view.why:
         say(_INTACT)
     elif dry_run:
         _show(view)
@@ -67,17 +73,33 @@ def recover(dry_run: bool, again: bool, without_missing: bool, yes: bool) -> Non
         say(f"the manager's database was rebuilt{kept}")
 
 
-def _begin(client: Client, *, again: bool, yes: bool) -> views.RecoveryView:
-    if not again:
-        raise ConflictError(
-            _INTACT,
-            hint="to add hosts that were missing in the last recovery: `vastskyctl cluster recover"
-            " --again`; for the disks of an earlier cluster:"
-            " `vastskyctl cluster init --from-disks`",
-        )
-    confirm("Discard the manager's database and rebuild it from the disks?", yes=yes)
-    view = client.ask(requests.BeginRecovery(), views.RecoveryView)
-    return _await_hosts(client, view, REPORTS_WITHIN_S)
+def _rebuild(
+    client: Client,
+    view: views.RecoveryView,
+    request: requests.FinishRecovery,
+    *,
+    again: bool,
+    yes: bool,
+) -> views.RecoveryView:
+    """`view` has a reason without `recovering` if the managers have lost their majority."""
+    if not (view.recovering or again):
+        raise ConflictError(view.why or _INTACT, hint=_ALONE_HINT if view.why else _INTACT_HINT)
+    if not (view.recovering or view.why):
+        confirm("Discard the manager's database and rebuild it from the disks?", yes=yes)
+        view = client.ask(requests.BeginRecovery(), views.RecoveryView)
+        view = _await_hosts(client, view, REPORTS_WITHIN_S)
+    elif view.missing and view.listens_s:
+        say(f"waiting up to {view.listens_s:.0f} s for missing hosts", err=True)
+        view = _await_hosts(client, view, view.listens_s)
+    if not (view.recovering or view.why):
+        raise ConflictError(_INTACT, hint="the managers have returned; see `vastskyctl status`")
+    if not wants_json():
+        _show(view)
+    _check(view, request)
+    confirm("Use this as the manager's database?", yes=yes)
+    if not view.recovering:
+        client.ask(requests.BeginRecovery(), views.RecoveryView)
+    return client.ask(request, views.RecoveryView)
 
 
 def _await_hosts(client: Client, view: views.RecoveryView, within_s: float) -> views.RecoveryView:
@@ -89,19 +111,12 @@ def _await_hosts(client: Client, view: views.RecoveryView, within_s: float) -> v
     return view
 
 
-def _check(view: views.RecoveryView, *, without_missing: bool) -> None:
+def _check(view: views.RecoveryView, request: requests.FinishRecovery) -> None:
     """Raises the error that vastskyd would return, before the user is asked to confirm."""
-    if view.blocked:
-        raise ConflictError(
-            "the database cannot be rebuilt yet",
-            hint="start the hosts that have these disks, then try again",
-        )
-    if view.missing and not without_missing:
-        raise ConflictError(
-            "hosts or disks are missing",
-            hint="start any missing hosts and try again, or continue without what is missing:"
-            " `vastskyctl cluster recover --allow-missing`",
-        )
+    if view.blocked and not (view.in_use and set(view.in_use) <= set(request.abandon)):
+        raise ConflictError("the database cannot be rebuilt yet", hint=view.blocked_hint())
+    if view.missing and not request.without_missing:
+        raise ConflictError("hosts or disks are missing", hint=view.missing_hint())
 
 
 _COLUMNS = (
@@ -135,3 +150,4 @@ def _show(view: views.RecoveryView) -> None:
     print_list("Missing", view.missing)
     print_list("Cannot continue without", view.blocked)
     print_list("Notes", view.notes)
+    print_list("Before you continue", view.warnings)

@@ -6,6 +6,7 @@ from vastskyd.head.planning.actions import (
     FindArray,
     RenewBitmap,
     ResizeArray,
+    SetArrayUuid,
     SetWriteMostly,
 )
 from vastskyd.head.planning.layouts.array_legs import (
@@ -33,6 +34,8 @@ class Raid1(MdLayout):
         if there is None:
             return
         legs = tuple(leg.device for leg in there)
+        if spec.split and segment.spec.in_doubt:
+            draft.actions.append(SetArrayUuid(spec.id, index, legs))
         if segment.spec.initialised:
             draft.actions.append(AssembleArray(spec.id, index, legs, segment.spec.cached))
             return

@@ -269,11 +269,15 @@ class ShowRecovery(UserRequest):
     """Previews a rebuild of the manager's database from the connected hosts."""
 
     ANSWER = views.RecoveryView
+    ADDED: ClassVar[Mapping[str, int]] = {"again": 5}
+
+    again: bool = False
+    """Preview the rebuild even if the database is intact."""
 
 
 class BeginRecovery(UserRequest):
-    """Enters recovery mode although the database is intact, to add hosts that the last recovery
-    missed. The manager makes no decisions until FinishRecovery; attached volumes keep working."""
+    """Enters recovery mode although the database is intact, because the other managers are lost,
+    or to add disks that it lacks. The manager makes no decisions until FinishRecovery."""
 
     ANSWER = views.RecoveryView
 
@@ -282,9 +286,12 @@ class FinishRecovery(UserRequest):
     """Rebuilds the manager's database from the connected hosts."""
 
     ANSWER = views.RecoveryView
+    ADDED: ClassVar[Mapping[str, int]] = {"abandon": 5}
 
     without_missing: bool = False
     """Continue even if some hosts or disks are missing."""
+    abandon: tuple[str, ...] = ()
+    """Detach this volume, which is in use although its disks are missing. Its pending I/O fails."""
 
 
 class SetKey(ChangeRequest):

@@ -30,6 +30,8 @@ class RecoveredVolume(Record):
 class RecoveryView(Record):
     """What a rebuild of the manager's lost database would find, or has found."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"lost": 5, "in_use": 5, "warnings": 5}
+
     recovering: bool
     """Whether the manager still has no database."""
     why: str
@@ -50,3 +52,26 @@ class RecoveryView(Record):
     """Further remarks, as sentences."""
     kept_as: str = ""
     """The name under which the previous database was kept; empty if there was none."""
+    lost: tuple[str, ...] = ()
+    """The volumes that cannot be used unless missing disks return."""
+    in_use: tuple[str, ...] = ()
+    """The volumes that block the rebuild unless they are abandoned."""
+    warnings: tuple[str, ...] = ()
+    """What must be true before the rebuild, as sentences."""
+
+    def command(self) -> str:
+        """Returns the command that continues without what is missing."""
+        abandon = "".join(f" --abandon {name}" for name in self.in_use)
+        again = "" if self.recovering else " --again"
+        return f"`vastskyctl cluster recover{again} --allow-missing{abandon}`"
+
+    def blocked_hint(self) -> str:
+        hint = "start the hosts that have these disks, then try again"
+        give_up = f"; if they are lost, fail the I/O of {', '.join(self.in_use)}: {self.command()}"
+        return hint + give_up * bool(self.in_use)
+
+    def missing_hint(self) -> str:
+        return (
+            "start any missing hosts and try again, or continue without what is missing:"
+            f" {self.command()}"
+        )

@@ -1,0 +1,166 @@
+"""Both sides of a recovery have written to a volume, and both histories are kept."""
+
+import pytest
+
+from tests.sim.fixtures.majorities import (
+    become_whole,
+    heads_of,
+    power_cut,
+    read,
+    recover_on,
+    three_hosts,
+    write,
+    written,
+)
+from tests.sim.shapes import simulated
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.units import MIB
+
+
+async def diverge(cluster, **options):
+    """Writes 2 on n1, which recovers behind a partition, and 3 on n2."""
+    await written(cluster, "n1", standby=("n2",), **options)
+    cluster.world.partition("n1")
+    await cluster.until("v fails over", 120, lambda: cluster.attached_on("v") == "n2")
+    await write(cluster, "n2", 3)
+    await recover_on(cluster, "n1")
+    await write(cluster, "n1", 2)
+
+
+async def second_volume(cluster, holds=3):
+    await become_whole(cluster, "split-brain")
+    (problem,) = (await cluster.status()).worst_problems
+    await cluster.attach(problem.about, "n1")
+    assert await read(cluster, "n1", problem.about) == {holds}
+    await cluster.detach(problem.about)
+    return problem.about
+
+
+async def rebuild_again(cluster):
+    await cluster.ask(requests.BeginRecovery())
+    await cluster.ask(requests.FinishRecovery())
+
+
+VOLUMES = {
+    "two": {"without": "n3"},
+    "three": {"copies": 3, "size_bytes": 32 * MIB},
+    "thin": {"without": "n3", "thin": True},
+    "mirror": {"without": "n3", "layout": Layout.MIRROR},
+}
+
+
+@pytest.mark.default_cases("three")
+@pytest.mark.parametrize("kind", VOLUMES)
+@simulated(three_hosts)
+async def test_both_histories_are_kept(cluster, kind):
+    await diverge(cluster, **VOLUMES[kind])
+    cluster.world.heal()
+    other = await second_volume(cluster)
+    assert "split-brain" in await cluster.events()
+    await rebuild_again(cluster)
+    assert await second_volume(cluster) == other
+    assert heads_of(cluster) == ["n1"]
+    assert await read(cluster, "n1") == {2}
+
+
+@pytest.mark.default_cases("replace")
+@pytest.mark.parametrize("choice", ["delete", "rename", "replace"])
+@simulated(three_hosts)
+async def test_administrator_chooses_a_history(cluster, choice):
+    await diverge(cluster, without="n3")
+    cluster.world.heal()
+    other = await second_volume(cluster)
+    await cluster.detach()
+    choices = {
+        "delete": requests.DeleteVolume(volume=other),
+        "rename": requests.RenameVolume(volume=other, name="w"),
+        "replace": requests.ReplaceVolume(volume="v", replacement=other),
+    }
+    await cluster.ask(choices[choice])
+    await become_whole(cluster)
+    await cluster.attach(head="n3")
+    assert await read(cluster, "n3") == {3 if choice == "replace" else 2}
+
+
+@simulated(three_hosts)
+async def test_other_history_returns_host_by_host(cluster):
+    await diverge(cluster, copies=3)
+    power_cut(cluster, "n2", "n3")
+    cluster.world.heal()
+    cluster.power_on("n3")
+    await cluster.until("n3 has rejoined", 60, lambda: not cluster.state().node("n3").unseen)
+    cluster.power_on("n2")
+    await second_volume(cluster)
+    assert await read(cluster, "n1") == {2}
+
+
+@simulated(three_hosts)
+async def test_rebuild_that_finds_two_histories_keeps_both(cluster):
+    await diverge(cluster, copies=3)
+    await cluster.ask(requests.BeginRecovery())
+    cluster.world.heal()
+
+    async def all_follow():
+        follow = all(each.identity.history.number for each in cluster.members.values())
+        return follow and not (await cluster.ask(requests.ShowRecovery())).missing
+
+    await cluster.until("all hosts have sent their inventories", 60, all_follow)
+    assert "has a split brain" in (await cluster.ask(requests.FinishRecovery())).notes[0]
+    await second_volume(cluster)
+    assert await read(cluster, "n1") == {2}
+
+
+@simulated(three_hosts)
+async def test_later_of_two_recoveries_prevails(cluster):
+    await written(cluster, "n1", copies=3)
+    power_cut(cluster, "n2", "n3")
+    await recover_on(cluster, "n1")
+    await write(cluster, "n1", 2)
+    power_cut(cluster, "n1")
+    cluster.power_on("n2")
+    await recover_on(cluster, "n2")
+    await cluster.attach(head="n2", force=True)
+    await write(cluster, "n2", 3)
+    cluster.power_on("n1", "n3")
+    await second_volume(cluster, holds=2)
+    assert await read(cluster, "n2") == {3}
+
+
+@simulated(three_hosts)
+async def test_volume_that_only_the_old_side_has_used_stays_attached_there(cluster):
+    await written(cluster, "n2", copies=3)
+    epoch = cluster.state_of("v").epoch
+    cluster.world.partition("n1")
+    await recover_on(cluster, "n1")
+    await write(cluster, "n2", 3)
+    cluster.world.heal()
+    await become_whole(cluster)
+    assert (await read(cluster, "n2"), cluster.state_of("v").epoch) == ({3}, epoch)
+
+
+@simulated(three_hosts)
+async def test_deletion_on_the_old_side_never_deletes_the_recovered_volume(cluster):
+    await diverge(cluster, copies=3)
+    cluster.manager = "n2"
+    await cluster.detach()
+    await cluster.delete()
+    cluster.manager = "n1"
+    cluster.world.heal()
+    await become_whole(cluster)
+    await rebuild_again(cluster)
+    await become_whole(cluster)
+    assert await read(cluster, "n1") == {2}
+
+
+@simulated(three_hosts)
+async def test_disk_of_a_later_history_is_not_overwritten_by_the_old_cluster(cluster):
+    await diverge(cluster, without="n3")
+    power_cut(cluster, "n1")
+    cluster.world.stores["n1"].lose()
+    cluster.manager = "n2"
+    cluster.world.move_disk(cluster.world.hosts["n1"].media.pop(), "n3")
+    await cluster.until("it is a second volume", 60, lambda: len(cluster.state().volumes) == 2)
+    (other,) = (each.name for each in cluster.state().volumes.values() if each.split_from)
+    await cluster.attach(other, "n3")
+    assert (await read(cluster, "n3", other), await read(cluster, "n2")) == ({2}, {3})

@@ -1,0 +1,335 @@
+"""Adds hosts and disks that a recovery has missed to the records of a running manager.
+
+Their metadata and the manager's own records go through a rebuild. Its result is used only for the
+volumes that were waiting for these disks. Volumes that have continued without them keep their
+records and stay online, and their stale legs are resynchronized or replaced.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from msgspec.structs import asdict, replace
+
+from vastskyd.manager.derived.desired_state import extent_spec
+from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
+from vastskyd.manager.rebuild.histories import vacancy
+from vastskyd.manager.rebuild.hosts import RebuildInput
+from vastskyd.manager.rebuild.inventory_index import InventoryIndex
+from vastskyd.manager.rebuild.settings import settle_services
+from vastskyd.manager.rebuild.volumes import free_name, rebuild
+from vastskyd.manager.rules.attachment.attach import begin_attachment
+from vastskyd.manager.state.access import access_of
+from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.leg_status import may_be_outdated, volume_status
+from vastskyd.manager.state.split_brains import split_brain
+from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
+from vastskyd.model.cluster.histories import has_diverged
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.network import free_export_port
+from vastskyd.model.cluster.records import (
+    AttachmentState,
+    Leg,
+    LegState,
+    Segment,
+    Severity,
+    Volume,
+)
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import DiskId, NodeId, VolumeId
+from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord, ExtentRecordState
+from vastskyd.model.protocol.host_inventory import DiskInventory, HostInventory, InventoriedHost
+
+# The running cluster prevails over every other history.
+_RUNNING = 1 << 64
+_RECORD_STATES = {
+    ExtentState.PREPARING: ExtentRecordState.PREPARING,
+    ExtentState.READY: ExtentRecordState.READY,
+    ExtentState.RELEASED: ExtentRecordState.WIPING,
+}
+
+Hosts = Mapping[NodeId, InventoriedHost]
+
+
+def hosts_with_returned_disks(context: PlanningContext) -> Iterator[NodeId]:
+    for node, status in context.node_status.items():
+        for each in status.report.storage.candidates if status.report and status.online else ():
+            disk = each.claim and status.disks.get(each.claim.disk)
+            if disk and _has_returned(context.records, disk.id, disk.history):
+                yield node
+
+
+def _has_returned(records: ClusterState, disk: DiskId, history: int) -> bool:
+    known = records.disks.get(disk)
+    if known is None or known.state is DiskState.FAILED:
+        return False
+    expected = (known.history, records.the_cluster().history.number)
+    return known.state is DiskState.UNSEEN or has_diverged(history, expected)
+
+
+def readmit(context: PlanningContext, hosts: Hosts) -> None:
+    records = context.records
+    hosts = {n: _returned_part(records, each) for n, each in hosts.items() if n in records.nodes}
+    _Readmission(context, hosts).run()
+
+
+def _returned_part(records: ClusterState, host: InventoriedHost) -> InventoriedHost:
+    """Returns the part of a host's inventory that the records do not describe."""
+    is_unseen = records.nodes[host.inventory.node].unseen
+    disks = {
+        disk: each
+        for disk, each in host.descriptions.items()
+        if _has_returned(records, disk, each.history)
+        or (is_unseen and disk not in records.disks and disk not in records.retired)
+    }
+    inventory = host.inventory if is_unseen else replace(host.inventory, stacks=(), exports=())
+    return InventoriedHost(inventory, disks)
+
+
+class _Readmission:
+    def __init__(self, context: PlanningContext, hosts: Hosts) -> None:
+        self._context, self._records, self._hosts = context, context.records, hosts
+        self._found = InventoryIndex.of(hosts)
+        self._expected = [e for disk in self._found.disks for e in self._records.extents_on(disk)]
+        self._affected = {*self._found.volumes, *(each.volume for each in self._expected)}
+        self._rebuilt = rebuild(self._input(), abandon=lambda _: True).records
+        self._affected |= {v.id for v in self._rebuilt.volumes.values() if self._has_leg_here(v)}
+
+    def run(self) -> None:
+        records = self._records
+        rebuilt = filter(None, map(self._rebuilt.volumes.get, sorted(self._affected)))
+        taken = {volume.id: volume for volume in rebuilt if self._takes_rebuilt(volume)}
+        self._put_hardware()
+        for volume in taken.values():
+            self._take(volume)
+        for each in sorted(self._affected.difference(taken) & records.volumes.keys()):
+            for segment in records.volumes[each].active_segments():
+                self._check_legs(records.volumes[each], segment)
+        self._release_unused()
+        for note in settle_services(records):
+            self._context.event(Severity.WARNING, "volume-recovered", "", note)
+
+    # --- the rebuild's input ----------------------------------------------------------------
+
+    def _input(self) -> RebuildInput:
+        cluster = self._records.the_cluster()
+        return RebuildInput(
+            cluster=cluster.id,
+            cluster_name=cluster.name,
+            manager=cluster.manager,
+            encryption=cluster.encryption,
+            hosts=dict(self._inventories()),
+            now_s=self._context.wall_s,
+            new_token=self._context.new_token,
+            before=self._records,
+            access=access_of(self._records),
+            extensions=self._context.extensions,
+        )
+
+    def _inventories(self) -> Iterator[tuple[NodeId, InventoriedHost]]:
+        """Yields the returned hosts' inventories, and derives the others from the records."""
+        history, volumes = self._records.the_cluster().history.number, self._related_volumes()
+        for node in self._records.nodes.values():
+            if node.unseen and node.id not in self._hosts:
+                continue
+            bare = HostInventory(
+                node=node.id, roles=node.roles, addresses=(), port=0, rack=node.rack, revision=0
+            )
+            host = self._hosts.get(node.id, InventoriedHost(bare))
+            disks = [each for each in host.inventory.disks if each.id in host.descriptions]
+            described = {
+                disk: replace(each, history=_RUNNING) if each.history == history else each
+                for disk, each in host.descriptions.items()
+            }
+            for disk in self._records.disks_of(node.id):
+                if disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks:
+                    disks.append(
+                        DiskInventory(id=disk.id, path="", serial="", size_bytes=0, generation=0)
+                    )
+                    described[disk.id] = self._description(disk, volumes)
+            yield node.id, InventoriedHost(replace(host.inventory, disks=tuple(disks)), described)
+
+    def _related_volumes(self) -> set[VolumeId]:
+        """Returns the affected volumes, and those that a rebuild may need to judge them."""
+        related = set(self._affected)
+        for volume in self._records.volumes.values():
+            clones = [each.clone for each in volume.pool.clones] if volume.pool else []
+            if clones or volume.store or volume.identity or volume.replaces or volume.split_from:
+                related |= {volume.id, *clones}
+            if volume.replaces:
+                related.add(volume.replaces.source)
+        return related
+
+    def _description(self, disk: Disk, volumes: set[VolumeId]) -> DiskDescription:
+        extents = (each for each in self._records.extents_on(disk.id) if each.volume in volumes)
+        return DiskDescription(
+            cluster=self._records.the_cluster().id,
+            disk=disk.id,
+            area_start_bytes=0,
+            area_end_bytes=0,  # keeps the rebuild from allocating here
+            extents=tuple(self._extent_record(disk, each) for each in extents),
+            history=_RUNNING,
+        )
+
+    def _extent_record(self, disk: Disk, extent: Extent) -> ExtentRecord:
+        spec = extent_spec(self._context, disk, extent)
+        return ExtentRecord(
+            id=extent.id,
+            offset_bytes=extent.offset_bytes,
+            length_bytes=extent.length_bytes,
+            volume=extent.volume,
+            segment=extent.segment,
+            state=_RECORD_STATES[extent.state],
+            epoch=spec.epoch,
+            **asdict(spec.recovery),
+        )
+
+    # --- choosing each volume's record ------------------------------------------------------
+
+    def _has_leg_here(self, volume: Volume) -> bool:
+        return any(leg.extent in self._found.extents for leg in _legs(volume))
+
+    def _takes_rebuilt(self, rebuilt: Volume) -> bool:
+        records = self._records
+        owners = (records.extents.get(leg.extent) for leg in _legs(rebuilt))
+        if any(each and each.volume not in (rebuilt.id, rebuilt.split_from) for each in owners):
+            return False  # a host must not claim the extents of an unrelated volume
+        volume = records.volumes.get(rebuilt.id)
+        if volume is None:  # unless it was deleted meanwhile
+            return all(each.volume != rebuilt.id for each in self._expected)
+        status = volume_status(self._context, volume)
+        if may_be_outdated(records, volume) and not (status and status.exposed):
+            return True
+        return any(
+            self._is_ahead(volume, segment, leg)
+            for segment in volume.active_segments()
+            for leg in segment.legs
+            if leg.state in CURRENT
+        )
+
+    def _is_unseen(self, node: NodeId) -> bool:
+        return node not in self._records.nodes or self._records.nodes[node].unseen
+
+    def _is_ahead(self, volume: Volume, segment: Segment, leg: Leg) -> bool:
+        """Returns whether another manager has changed a returned leg."""
+        known, found = self._records.extents.get(leg.extent), self._found.extents.get(leg.extent)
+        if known is None or known.disk not in self._found.disks:
+            return False
+        if found is None or is_wiping(found):
+            return True
+        return found.record.epoch > volume.epoch or found.record.set_revision > segment.revision
+
+    # --- changing the records ---------------------------------------------------------------
+
+    def _put_hardware(self) -> None:
+        context, records = self._context, self._records
+        for node in filter(self._is_unseen, sorted(self._hosts)):
+            records.update(records.nodes[node], unseen=False)
+            context.event(Severity.INFO, "node-joined", node, f"node {node} has rejoined")
+        for each, found in sorted(self._found.disks.items()):
+            deleted = {*found.description.deleted, *self._found.deleted}
+            disk = replace(
+                self._rebuilt.disks[each],
+                history=found.description.history,
+                undeleted=tuple(sorted(deleted & records.volumes.keys())),
+            )
+            self._overwrite(disk)
+            context.event(Severity.INFO, "disk-returned", each, f"{disk_name(disk)} is back")
+
+    def _overwrite(self, record: Disk | Extent | Volume) -> None:
+        """Stores a record whose state need not follow from its previous one."""
+        self._records.delete(record)
+        self._records.put(record)
+
+    def _take(self, rebuilt: Volume) -> None:
+        context, records = self._context, self._records
+        old = records.volumes.get(rebuilt.id)
+        legs = {leg.extent for leg in _legs(rebuilt)}
+        for leg in _legs(old) if old else ():
+            extent = records.extents.get(leg.extent)
+            if extent and extent.volume == rebuilt.id and extent.id not in legs:
+                context.release_extent(extent.id)
+        for extent in filter(None, map(self._rebuilt.extents.get, sorted(legs))):
+            self._put_extent(extent)
+        name = old.name if old else free_name(records, rebuilt.name, rebuilt.id)
+        uses = tuple(use for use in rebuilt.uses if use.node in records.nodes)
+        self._attach(replace(rebuilt, name=name, uses=uses), old)
+        if old is None and (problem := split_brain(records, records.volumes[rebuilt.id])):
+            context.event(Severity.ERROR, "split-brain", rebuilt.split_from, problem.message)
+        else:
+            message = f"volume {name} is updated from the disks that have returned"
+            context.event(Severity.INFO, "volume-recovered", rebuilt.id, message)
+
+    def _put_extent(self, extent: Extent) -> None:
+        """Stores the extent, and its disk and host if only the other history knew them."""
+        records, disk = self._records, self._rebuilt.disks.get(extent.disk)
+        if extent.disk in records.retired:
+            return
+        if disk is not None and disk.id not in records.disks:
+            if disk.node not in records.nodes:
+                port = free_export_port(records.nodes.values(), ())
+                records.update(self._rebuilt.nodes[disk.node], export_port=port)
+            records.put(disk)
+        self._overwrite(extent)
+
+    def _attach(self, volume: Volume, old: Volume | None) -> None:
+        """Stores the volume. It stays on a head that may be running it. Any other attachment starts
+        again, with an epoch that neither history has used."""
+        found, wanted = volume.attachment, old.user_attachment() if old else None
+        if found and found.state is AttachmentState.ATTACHED and found.head in self._records.nodes:
+            error = ConflictError(f"volume {volume.name} is attached on {found.head}")
+            self._context.fail_jobs(volume.id, error, JobKind.ATTACH, JobKind.DETACH)
+            self._overwrite(volume)
+            return
+        is_latest = wanted and wanted.epoch >= self._found.epoch(volume.id)
+        if wanted and is_latest and self._is_unseen(wanted.head):
+            self._overwrite(replace(volume, epoch=wanted.epoch, attachment=wanted))
+            return
+        volume = replace(volume, attachment=None, epoch=max(volume.epoch, old.epoch if old else 0))
+        self._overwrite(volume)
+        for job in self._context.running_jobs(JobKind.DETACH, subject=volume.id):
+            self._context.end_job(job, f"volume {volume.name} is not attached")
+        ending = (AttachmentState.DETACHING, AttachmentState.UNFENCED)
+        heads = [head for head, each in self._found.stacks.get(volume.id, ()) if each.exposed]
+        heads += [wanted.head] if wanted and wanted.state not in ending else []
+        if heads:
+            begin_attachment(self._context, volume, heads[0])
+
+    def _check_legs(self, volume: Volume, segment: Segment) -> None:
+        """Fails the returned legs that md's bitmap cannot bring up to date."""
+        legs = []
+        for leg in segment.legs:
+            extent = self._records.extents.get(leg.extent)
+            if extent is not None and extent.volume != volume.id:
+                legs.append(replace(leg, extent=vacancy(leg.extent), state=LegState.FAILED))
+            elif self._is_ahead(volume, segment, leg) or self._has_left(segment, leg):
+                legs.append(replace(leg, state=LegState.FAILED))
+            else:
+                legs.append(leg)
+        self._context.put_segment(volume, replace(segment, legs=tuple(legs)))
+
+    def _has_left(self, segment: Segment, leg: Leg) -> bool:
+        """Returns whether a stale leg was last in an array without any of the in-sync legs."""
+        found = self._found.extents.get(leg.extent)
+        if found is None or leg.state in CURRENT:
+            return False
+        members = {each.extent for each in found.record.legs if each.state in CURRENT}
+        return members.isdisjoint(segment.in_sync())
+
+    def _release_unused(self) -> None:
+        """Makes the records list exactly the extents that are on the returned disks."""
+        records = self._records
+        for extent in self._expected:
+            known = records.extents.get(extent.id)
+            is_created = known is not None and known == self._rebuilt.extents.get(extent.id)
+            if extent.id not in self._found.extents and not is_created:
+                records.delete(extent)
+        for each, found in sorted(self._found.extents.items()):
+            known, actual = records.extents.get(each), self._rebuilt.extents.get(each)
+            if known is not None and known.disk != found.disk:
+                continue
+            if actual and (known is None or is_wiping(found) or not records.leg_of(known)):
+                self._overwrite(replace(actual, state=ExtentState.RELEASED, wipe_first=True))
+
+
+def _legs(volume: Volume) -> Iterator[Leg]:
+    return (leg for segment in volume.stored_segments() for leg in segment.all_legs())

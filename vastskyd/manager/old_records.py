@@ -1,0 +1,48 @@
+"""Checks the stored records, and reads what a recovery can use of them or of a backup."""
+
+import contextlib
+import logging
+
+import msgspec
+
+from vastskyd.manager.founding import are_founding_records
+from vastskyd.manager.state.cluster_state import ClusterState, read, salvage
+from vastskyd.model.errors import DamagedError, DeviceError, NotFoundError, VastskyError
+from vastskyd.model.ids import ClusterId
+from vastskyd.ports.store import DatabaseFile, Store
+
+log = logging.getLogger(__name__)
+
+
+def check_cluster(store: Store, cluster: ClusterId) -> None:
+    """Refuses another cluster's records, because the hosts would be told to delete their data."""
+    clusters = read(store.rows("cluster")).cluster
+    if not clusters:
+        raise NotFoundError("its database holds no cluster")
+    if cluster not in clusters:
+        raise DamagedError(f"its database belongs to cluster {', '.join(clusters)}")
+
+
+def salvaged(database: DatabaseFile, cluster: ClusterId) -> ClusterState | None:
+    """Returns the other records of a database that has a damaged one."""
+    with contextlib.suppress(VastskyError):
+        found = salvage(database.open().rows())
+        if cluster in found.cluster:
+            return found
+    return None
+
+
+def restored(database: DatabaseFile, cluster: ClusterId) -> ClusterState | None:
+    try:
+        found = read(database.restored())
+    except (DamagedError, DeviceError) as error:
+        log.error("the records of the backup cannot be used: %s", error.message)
+        return None
+    if cluster not in found.cluster:
+        return None
+    if are_founding_records(found):
+        return found
+    # Hosts remember which certificates were replaced after the backup; do not override that.
+    for node in list(found.nodes.values()):
+        found.nodes[node.id] = msgspec.structs.replace(node, certified_from_s=0.0)
+    return found

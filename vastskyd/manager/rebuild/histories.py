@@ -1,0 +1,180 @@
+"""Separates the histories in the inventories, so that a rebuild never chooses between two.
+
+Revisions and epochs order the records of one history only. Each disk names the history that has
+last used it, so the disks of each earlier history ("theirs") are compared with those of all later
+ones ("ours"). A side can have acknowledged writes alone only if its in-sync set has no leg on the
+other side's disks. If that is true of both, the volume has a split brain, and their extents become
+a second volume.
+"""
+
+import hashlib
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
+from vastskyd.manager.rebuild.hosts import RebuildInput
+from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
+from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.histories import split_id, split_suffix
+from vastskyd.model.cluster.records import LegState
+from vastskyd.model.cluster.volume_settings import VolumeSettings
+from vastskyd.model.ids import DiskId, ExtentId, VolumeId
+from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord
+from vastskyd.model.protocol.host_inventory import InventoriedHost, StackInventory
+from vastskyd.model.state.desired_state import LegLocation
+
+_NAME_LENGTH_MAX = 64
+
+_Legs = dict[ExtentId, DiskId]
+
+
+def separate_histories(source: RebuildInput) -> RebuildInput:
+    """Returns the inventories with at most one history of each volume."""
+    disks = (disk for host in source.hosts.values() for disk in host.descriptions.values())
+    for history in sorted({disk.history for disk in disks}, reverse=True)[1:]:
+        source = _Comparison(source, history).run()
+    return source
+
+
+def vacancy(extent: ExtentId) -> ExtentId:
+    """Returns an id for the failed leg that remains when another volume takes the extent."""
+    return ExtentId(hashlib.sha256(extent.encode()).hexdigest()[: len(extent)])
+
+
+class _Comparison:
+    def __init__(self, source: RebuildInput, history: int) -> None:
+        self._source = source
+        self._history = history
+        self._found = InventoryIndex.of(source.hosts)
+        unseen = [each for each in source.before.disks.values() if each.state is DiskState.UNSEEN]
+        histories = {disk.id: disk.history for disk in unseen}
+        histories |= {disk: each.description.history for disk, each in self._found.disks.items()}
+        self._our_disks = {disk for disk, each in histories.items() if each > history}
+        self._their_disks = {disk for disk in self._found.disks if histories[disk] == history}
+        self._obsolete = {e for disk in unseen if disk.history == history for e in disk.obsolete}
+        self._records = {extent: each.record for extent, each in self._found.extents.items()}
+        # The volume that owns each leg of a volume with a split brain.
+        self._owners: dict[ExtentId, VolumeId] = {}
+        self._split: set[VolumeId] = set()
+        self._kept: set[VolumeId] = set()
+
+    def run(self) -> RebuildInput:
+        for volume, found in sorted(self._found.volumes.items()):
+            self._compare(volume, found)
+        hosts = {node: self._host(host) for node, host in self._source.hosts.items()}
+        return replace(self._source, hosts=hosts)
+
+    def _compare(self, volume: VolumeId, found: tuple[LocatedExtent, ...]) -> None:
+        usable = [f for f in found if not is_wiping(f) and f.record.id not in self._obsolete]
+        ours = [f.record for f in usable if f.disk in self._our_disks]
+        theirs = [f.record for f in usable if f.disk in self._their_disks]
+        if ours:
+            self._kept.add(volume)
+        our_sets, their_sets = _in_sync_sets(ours), self._their_sets(volume, theirs)
+        without_us = {
+            each.segment
+            for each in theirs
+            if each.initialised
+            and each.segment in our_sets
+            and each.id in their_sets[each.segment]
+            and self._our_disks.isdisjoint(their_sets[each.segment].values())
+        }
+        has_split_brain = any(
+            our_sets[index].keys().isdisjoint(their_sets[index])
+            and self._their_disks.isdisjoint(our_sets[index].values())
+            for index in without_us
+        )
+        other = split_id(volume, self._history)
+        if theirs and (has_split_brain or other in self._found.volumes):
+            self._split_off(volume, theirs, their_sets.values())
+        elif without_us and _epoch(theirs) > _epoch(ours):
+            # Our recovery raised the revisions of a volume that was still waiting for their legs.
+            for each in (each for each in ours if each.segment in without_us):
+                self._records[each.id] = replace(each, set_revision=0, settings=None, sealed=b"")
+
+    def _their_sets(self, volume: VolumeId, theirs: list[ExtentRecord]) -> dict[int, _Legs]:
+        """Returns their in-sync sets, without legs that a head has dropped without a manager."""
+        sets = _in_sync_sets(theirs)
+        stacks = (stack for _, stack in self._found.stacks.get(volume, ()) if stack.exposed)
+        for segment in (each for stack in stacks for each in stack.segments):
+            legs = sets.get(segment.index, {})
+            used = {extent: legs[extent] for extent in segment.in_sync if extent in legs}
+            if used and self._our_disks.isdisjoint(used.values()):
+                sets[segment.index] = used
+        return sets
+
+    def _split_off(
+        self, volume: VolumeId, theirs: list[ExtentRecord], sets: Iterable[_Legs]
+    ) -> None:
+        other = split_id(volume, self._history)
+        self._split.add(volume)
+        self._owners |= {leg.extent: volume for each in theirs for leg in each.legs}
+        for legs in sets:
+            self._owners |= {
+                leg: other for leg, disk in legs.items() if disk not in self._our_disks
+            }
+        for each in theirs:
+            self._owners[each.id] = other
+            self._records[each.id] = _as_split(each, other)
+
+    # --- rewriting the inventories ----------------------------------------------------------
+
+    def _host(self, host: InventoriedHost) -> InventoriedHost:
+        """Omits their attachments of split volumes, so that those heads are fenced."""
+        moved = {extent for extent, owner in self._owners.items() if owner not in self._split}
+
+        def is_ours(stack: StackInventory) -> bool:
+            legs = {extent for segment in stack.segments for extent in segment.in_sync}
+            return stack.volume not in self._split or (bool(legs) and moved.isdisjoint(legs))
+
+        inventory = replace(
+            host.inventory,
+            exports=tuple(each for each in host.inventory.exports if each.extent not in moved),
+            stacks=tuple(filter(is_ours, host.inventory.stacks)),
+        )
+        disks = {disk: self._disk(each) for disk, each in host.descriptions.items()}
+        return InventoriedHost(inventory, disks)
+
+    def _disk(self, disk: DiskDescription) -> DiskDescription:
+        """Omits their deletions of volumes that we still have."""
+        kept = self._kept if disk.disk in self._their_disks else ()
+        extents = []
+        for each in (self._records.get(each.id, each) for each in disk.extents):
+            legs = tuple(self._leg(each.volume, leg) for leg in each.legs)
+            is_deleted = each.deleted and each.volume not in kept
+            extents.append(replace(each, legs=legs, deleted=is_deleted))
+        deleted = tuple(volume for volume in disk.deleted if volume not in kept)
+        return replace(disk, extents=tuple(extents), deleted=deleted)
+
+    def _leg(self, volume: VolumeId, leg: LegLocation) -> LegLocation:
+        record = self._records.get(leg.extent)
+        if (record.volume if record else self._owners.get(leg.extent, volume)) == volume:
+            return leg
+        return replace(leg, extent=vacancy(leg.extent), disk=DiskId(""), state=LegState.FAILED)
+
+
+def _in_sync_sets(records: list[ExtentRecord]) -> dict[int, _Legs]:
+    """Returns the legs that the newest record of each segment calls in sync or joining."""
+    return {
+        each.segment: {leg.extent: leg.disk for leg in each.legs if leg.state in CURRENT}
+        for each in sorted(records, key=lambda each: each.set_revision)
+    }
+
+
+def _epoch(records: list[ExtentRecord]) -> int:
+    return max(each.epoch for each in records)
+
+
+def _as_split(record: ExtentRecord, other: VolumeId) -> ExtentRecord:
+    """Returns the record for the second volume, which has no services, schedules or clones."""
+    suffix, old = split_suffix(other), record.settings or VolumeSettings()
+    settings = VolumeSettings(split_from=record.volume, for_guest=old.for_guest, cached=old.cached)
+    return replace(
+        record,
+        volume=other,
+        volume_name=record.volume_name[: _NAME_LENGTH_MAX - len(suffix)] + suffix,
+        settings=settings,
+        sealed=b"",
+        pool=record.pool and replace(record.pool, clones=(), thin_clones=(), group=()),
+    )
