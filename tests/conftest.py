@@ -18,7 +18,7 @@ from xdist.workermanage import WorkerController
 
 from tests.rewriting import fixture_modules
 from tests.tiers import mark_further_cases
-from tools.slow_tests import SLOW_TESTS, SLOWEST_TESTS
+from tools.slow_tests import SLOW_TESTS
 
 ROOT = Path(__file__).resolve().parent.parent
 VAGRANT = ROOT / "tests/vagrant"
@@ -158,12 +158,9 @@ def _fail_if_skipped_in_ci(report: pytest.TestReport | pytest.CollectReport) -> 
 @pytest.hookimpl(tryfirst=True)  # before -m selects by marker
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     slow = set(SLOW_TESTS.read_text().splitlines())
-    slowest = set(SLOWEST_TESTS.read_text().splitlines())
     for item in items:
         if item.nodeid in slow:
             item.add_marker(pytest.mark.slow)
-        if item.nodeid in slowest:
-            item.add_marker(pytest.mark.slowest)
         if {"debs", "rpms"} & set(getattr(item, "fixturenames", ())):
             item.add_marker(pytest.mark.packages)
         if not isinstance(item, pytest.Function) or item.get_closest_marker("lab"):

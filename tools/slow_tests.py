@@ -8,7 +8,6 @@ from xml.etree import ElementTree
 
 ROOT = Path(__file__).resolve().parent.parent
 SLOW_TESTS = ROOT / "tests/slow.txt"
-SLOWEST_TESTS = ROOT / "tests/slowest.txt"  # not generated
 REPORTS = [ROOT / "build/test-fast.xml", ROOT / "build/test-slow.xml"]
 SLOW_S = 0.6
 ALWAYS_FIRST = ("tests/test_house.py",)  # lint and types

@@ -7,7 +7,6 @@ from tests.sim.__main__ import STORMS
 from tests.tiers import long_except
 
 
-@pytest.mark.default_cases("2")
 @pytest.mark.parametrize("seed", long_except(range(1, 21), 1, 2))
 def test_random_faults_converge_without_data_loss(seed: int) -> None:
     try:
@@ -43,7 +42,7 @@ def test_services_follow_their_volumes(seed: int) -> None:
         raise AssertionError(said) from error
 
 
-@pytest.mark.long
+@pytest.mark.default_cases("1-parity-storm", "1-parity-power")
 @pytest.mark.parametrize("mode", [mode for mode in STORMS if mode.startswith("parity-")])
 @pytest.mark.parametrize("seed", range(1, 7))
 def test_random_faults_with_parity(mode: str, seed: int) -> None:

@@ -1,8 +1,6 @@
-"""The lists of the slow and the slowest tests."""
+"""The list of the slow tests."""
 
-import pytest
-
-from tools.slow_tests import ROOT, SLOW_TESTS, SLOWEST_TESTS, slow_tests
+from tools.slow_tests import ROOT, SLOW_TESTS, slow_tests
 
 
 def test_each_file_keeps_its_fastest_test_in_the_first_stage():
@@ -10,7 +8,6 @@ def test_each_file_keeps_its_fastest_test_in_the_first_stage():
     assert slow_tests(seconds) == ["a.py::x", "b.py::z[1]"]
 
 
-@pytest.mark.parametrize("file", [SLOW_TESTS, SLOWEST_TESTS], ids=["slow", "slowest"])
-def test_listed_tests_exist(file):
-    listed = {tuple(t.partition("[")[0].split("::")) for t in file.read_text().splitlines()}
+def test_listed_tests_exist():
+    listed = {tuple(t.partition("[")[0].split("::")) for t in SLOW_TESTS.read_text().splitlines()}
     assert [each for each in listed if each[1] not in (ROOT / each[0]).read_text()] == []
