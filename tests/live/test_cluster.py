@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from vastskyd.cli.main import main
 from vastskyd.cli.simulation import VARIABLE
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, InvalidError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
@@ -36,6 +37,19 @@ def problems(host: SimulatedHost) -> str:
     host.do(lambda _: fast_forward(20))
     status = host.do(lambda cluster: cluster.ask(requests.ShowStatus(), views.ClusterStatus))
     return "\n".join(status.problems)
+
+
+def test_a_command_outlasts_the_change_of_managers_that_it_causes(host: SimulatedHost) -> None:
+    host.do(lambda cluster: cluster.run_job(requests.SetNode(node="host3", roles=(Role.STORAGE,))))
+    assert host.do(lambda cluster: cluster.state().node("host3").roles) == (Role.STORAGE,)
+
+
+def test_a_dead_manager_can_be_removed(host: SimulatedHost) -> None:
+    sim(host, "poweroff host3")
+    host.do(lambda _: fast_forward(45))
+    request = requests.RemoveNode(node="host3")
+    (warning,) = host.do(lambda cluster: cluster.ask(request, requests.Done)).warnings
+    assert "host1 as the only manager" in warning
 
 
 @pytest.mark.parametrize(
@@ -68,8 +82,7 @@ def test_added_disks_are_distinct_and_bounded(host: SimulatedHost) -> None:
 def test_clients_move_to_a_host_with_power(host: SimulatedHost) -> None:
     assert "connected to host2" in sim(host, "poweroff host1")
     assert host.local().node == "host2"
-    with pytest.raises(UnreachableError):
-        problems(host)
+    assert "host1 is unreachable" in problems(host)
     sim(host, "poweroff host2")
     sim(host, "poweroff host3")
     with pytest.raises(UnreachableError, match="host1 is down"):

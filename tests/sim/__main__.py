@@ -104,7 +104,8 @@ def main() -> int:
 
 
 def _mode_of(seed: int, modes: tuple[str, ...]) -> str:
-    return modes[seed % len(modes)]
+    """Gives each mode two seeds in turn, since only the odd one has the defaults."""
+    return modes[seed // 2 % len(modes)]
 
 
 def _all(cases: Iterator[tuple[int, str, float]], jobs: int) -> Iterator[Outcome]:

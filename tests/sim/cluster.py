@@ -16,6 +16,7 @@ import msgspec
 
 from tests.sim.refusals import is_documented
 from tests.sim.snapshots import Snapshots
+from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS
 from vastskyd.manager.state.access import needs_trust
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
@@ -42,7 +43,13 @@ from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.units import GRAIN_BYTES, MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.node.cluster_node import Tuning
 from vastskyd.simulator.cluster import CLUSTER as CLUSTER  # noqa: PLC0414
-from vastskyd.simulator.cluster import PORT, DaemonCluster, Shape
+from vastskyd.simulator.cluster import (
+    PORT,
+    DaemonCluster,
+    Shape,
+    manager_candidates,
+    with_default_managers,
+)
 from vastskyd.simulator.cluster import OpenIssuer as OpenIssuer  # noqa: PLC0414
 from vastskyd.simulator.faults import FaultPlan
 from vastskyd.simulator.kernel.array import FakeArray
@@ -112,12 +119,32 @@ UNEVEN: Shape = ALONE | {"n2": ((Role.STORAGE, Role.HEAD), 2)}
 
 def kept_apart(seed: int, shape: Shape) -> tuple[Shape, FailureDomain]:
     """Of some seeds the cluster is one that began with a single host."""
-    began_alone = random.Random(f"{seed}:apart").random() < 0.3
+    began_alone = not has_defaults(seed) and random.Random(f"{seed}:apart").random() < 0.4
     return (UNEVEN, FailureDomain.DISK) if began_alone else (shape, FailureDomain.HOST)
 
 
+def has_defaults(seed: int) -> bool:
+    return seed % 2 == 1
+
+
+def encryption_of(seed: int) -> Encryption:
+    """Most other seeds omit TLS, because only NBD supports it."""
+    has_tls = has_defaults(seed) or random.Random(f"{seed}:encryption").random() < 0.2
+    return Encryption.TLS if has_tls else Encryption.NONE
+
+
+def with_three_heads(shape: Shape) -> Shape:
+    if len(shape) < AUTO_MANAGERS:
+        return TOGETHER
+    heads = manager_candidates(shape)
+    added = [name for name in shape if name not in heads][: max(0, AUTO_MANAGERS - len(heads))]
+    return shape | {name: ((Role.STORAGE, Role.HEAD), shape[name][1]) for name in added}
+
+
 def with_managers(seed: int, shape: Shape) -> Shape:
-    """Of some seeds three hosts have a manager."""
+    """Seeds with the defaults have three automatic managers, and some others three chosen ones."""
+    if has_defaults(seed):
+        return with_default_managers(with_three_heads(shape))
     names = list(shape)
     if random.Random(f"{seed}:managers").random() > 0.3 or len(names) < 3:
         return shape
@@ -134,7 +161,8 @@ class SimCluster(DaemonCluster):
     more than one copy get the `layout`. `changes`: how often the administrator of a random run asks
     for another layout or number of copies, and `with_parity`: whether mostly for raid5 or raid6.
     With `write_back`, that is the default of volumes, and programs flush each write.
-    With `encrypted`, all heads have the key, and all new volumes and shares use it."""
+    With `encrypted`, all heads have the key, and all new volumes and shares use it.
+    Unless `auto_managers` is given, the managers of three or more heads count as chosen."""
 
     layout = Layout.RAID1
     changes = 0.15
@@ -157,11 +185,16 @@ class SimCluster(DaemonCluster):
         encryption: Encryption = Encryption.TLS,
         hardware: Hardware = PLAIN_HARDWARE,
         tuning: Tuning = TUNING,
+        auto_managers: bool | None = None,
     ) -> None:
+        shape = APART if shape is None else shape
+        if auto_managers is None:
+            auto_managers = len(manager_candidates(shape)) < AUTO_MANAGERS
         self.checker = Checker(self)
         super().__init__(
             World(seed, plan, restart_s=restart_s, reboot_s=reboot_s, hardware=hardware),
-            APART if shape is None else shape,
+            shape,
+            auto_managers=auto_managers,
             policy=policy,
             tuning=tuning,
             disk_bytes=disk_bytes,

@@ -19,6 +19,8 @@ from tests.sim.cluster import (
     RACKS,
     TOGETHER,
     SimCluster,
+    encryption_of,
+    has_defaults,
     kept_apart,
     with_managers,
 )
@@ -30,7 +32,7 @@ from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Disk, DiskState
-from vastskyd.model.cluster.records import Encryption, FailureDomain, Layout, Volume
+from vastskyd.model.cluster.records import FailureDomain, Layout, Volume
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
@@ -73,7 +75,8 @@ class Season:
             disk_bytes=ParityStorm.disk_bytes if with_parity else DISK_BYTES,
             racks=RACKS if shape is RACKED else None,
             copies_apart=copies_apart,
-            encryption=random.Random(f"{seed}:encryption").choice(list(Encryption)),
+            encryption=encryption_of(seed),
+            auto_managers=has_defaults(seed),
             hardware=hardware,
         )
         self.cluster.with_parity = with_parity

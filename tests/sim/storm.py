@@ -9,7 +9,15 @@ import random
 from functools import partial
 
 from tests.sim import runs
-from tests.sim.cluster import APART, TOGETHER, SimCluster, kept_apart, with_managers
+from tests.sim.cluster import (
+    APART,
+    TOGETHER,
+    SimCluster,
+    encryption_of,
+    has_defaults,
+    kept_apart,
+    with_managers,
+)
 from tests.sim.fixtures.fault_plans import RandomFaults
 from tests.sim.invariants import Invariants
 from tests.sim.shapes import mix_flush_speeds, varied, varied_for_parity, varied_tuning
@@ -18,7 +26,6 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import (
     CacheMode,
-    Encryption,
     FailureDomain,
     Layout,
     Role,
@@ -82,7 +89,8 @@ class Storm:
             reboot_s=rng.choice((8.0, 60.0)),
             disk_bytes=self.disk_bytes,
             copies_apart=self.copies_apart,
-            encryption=random.Random(f"{seed}:encryption").choice(list(Encryption)),
+            encryption=encryption_of(seed),
+            auto_managers=has_defaults(seed) and self.several_managers,
             hardware=hardware,
             tuning=varied_tuning(seed),
         )

@@ -109,7 +109,7 @@ def test_the_only_manager_stays(why: str, monkeypatch: pytest.MonkeyPatch) -> No
 
     def build() -> SimCluster:
         if why == "upgraded":
-            return SimCluster(0, all_roles(2, disks=1))
+            return SimCluster(0, all_roles(2, disks=1), auto_managers=False)
         return new_cluster(APART if why == "storage hosts" else None)
 
     simulate(body, build)

@@ -7,6 +7,7 @@ import pytest
 from tests.sim import shares
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import maintain
+from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.protection import has_problems, hosts
 from tests.sim.served import problem_kinds
 from tests.sim.shapes import simulate, simulated
@@ -22,6 +23,7 @@ REMOVE = requests.RemoveNode(node="spare")
 
 async def with_standby(cluster: SimCluster, *heads: str) -> None:
     await cluster.join("spare", Role.HEAD, disk_bytes=0)
+    await settle_on(cluster, "n1", "n2", "spare")
     await cluster.create("v", 16 * MIB)
     await cluster.ask(requests.SetStandby(volume="v", heads=heads))
     await cluster.attach(head="n2")
@@ -38,7 +40,7 @@ def test_standby_head_is_away(examined_max: int, monkeypatch: pytest.MonkeyPatch
                 assert "failover-missing" not in await problem_kinds(cluster)
                 await asyncio.sleep(0.2)
         cluster.world.power_cut("spare")
-        found = await has_problems(cluster, "node-unreachable", "failover-missing")
+        found = await has_problems(cluster, "node-unreachable", "manager-away", "failover-missing")
         assert found["failover-missing"] == "no usable standby head for v"
         cluster.power_on("spare")
         await has_problems(cluster)

@@ -14,9 +14,11 @@ from tests.sim.cluster import (
     SimCluster,
 )
 from tests.sim.fixtures.disks import SPREAD, is_ok, media_of, says
+from tests.sim.fixtures.managers import default_cluster
 from tests.sim.fixtures.volumes import at_the_end, attached, legs_on
 from tests.sim.shapes import simulate
 from tests.sim.survey import Watch
+from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
@@ -254,9 +256,6 @@ CASES = {
     ),
     "network: flaps": Case(flapping, "", heals()),
     "manager: killed": Case(manager_killed),
-    "manager: disk full while a host dies": Case(
-        manager_full, "m cannot write its records", heals(), copies=3
-    ),
     "manager: clock jumps back while a host dies": Case(clock_back, AWAY, heals()),
     "manager: clock jumps ahead while a host dies": Case(clock_ahead, AWAY, heals()),
     "two: storage hosts, of three copies": Case(
@@ -264,12 +263,33 @@ CASES = {
     ),
     "two: storage hosts, of two copies": Case(both_of_a_segment, "is stalled", heals(), waits=True),
 }
+LEADER_CASES = {
+    "leader: power cut together with a storage host": Case(
+        with_leg(lambda c, s: cut(c, s, "m")), "node m is unreachable", heals()
+    ),
+    "leader: hangs": Case(with_leg(lambda c, _: hangs(c, "m")), "node m is unreachable", heals()),
+}
+# Only a single manager has a database of its own.
+SINGLE_CASES = {
+    "manager: disk full while a host dies": Case(
+        manager_full, "m cannot write its records", heals(), copies=3
+    ),
+}
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize("name", CASES | LEADER_CASES)
 def test_fault(name: str) -> None:
-    case = CASES[name]
+    run((CASES | LEADER_CASES)[name], lambda: default_cluster(SPREAD, 60))
 
+
+@pytest.mark.parametrize(
+    "name", long_except(CASES | SINGLE_CASES, "manager: killed", *SINGLE_CASES)
+)
+def test_fault_with_one_manager(name: str) -> None:
+    run((CASES | SINGLE_CASES)[name], lambda: SimCluster(60, SPREAD))
+
+
+def run(case: Case, build: Callable[[], SimCluster]) -> None:
     async def body(cluster: SimCluster) -> None:
         await attached(cluster, case.copies, HEAD)
         assert await legs_on(cluster, "s1")
@@ -290,4 +310,4 @@ def test_fault(name: str) -> None:
         watch.cancel()
         await at_the_end(cluster, HEAD)
 
-    simulate(body, lambda: SimCluster(60, SPREAD))
+    simulate(body, build)

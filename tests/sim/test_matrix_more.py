@@ -7,8 +7,9 @@ import pytest
 
 from tests.sim.accidents import Plots
 from tests.sim.cluster import LEG_TIMEOUT_S, RACKED, RACKS, REBUILD_DELAY_S, SimCluster
-from tests.sim.fixtures.disks import spread
+from tests.sim.fixtures.disks import SPREAD
 from tests.sim.fixtures.fault_plans import ScriptedFaults
+from tests.sim.fixtures.managers import default_cluster
 from tests.sim.fixtures.volumes import (
     SMALL,
     Recorder,
@@ -30,6 +31,11 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 from vastskyd.simulator.kernel.disks import FakeMedia
+
+
+def spread() -> SimCluster:
+    return default_cluster(SPREAD, 61)
+
 
 # --- heads --------------------------------------------------------------------------------------
 
@@ -131,7 +137,7 @@ async def _with_plan(plan: ScriptedFaults, cluster: SimCluster) -> None:
 
 
 @pytest.mark.parametrize("copies", long_except([2, 3], 2))
-@simulated(spread)
+@simulated(lambda: SimCluster(61, SPREAD))  # with one manager, which has no successor
 async def test_manager_is_down_for_ten_minutes_while_a_leg_dies(
     cluster: SimCluster, copies: int
 ) -> None:
@@ -222,7 +228,7 @@ async def test_two_of_three_legs_while_the_superblock_of_one_is_waited_for(
     await at_the_end(cluster, "h1")
 
 
-@simulated(lambda: SimCluster(62, RACKED, racks=RACKS))
+@simulated(lambda: default_cluster(RACKED, 62, racks=RACKS))
 async def test_a_rack_is_lost(cluster: SimCluster) -> None:
     """The legs of a segment are in different ones."""
     await attached(cluster, 3, "h1")

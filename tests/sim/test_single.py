@@ -11,6 +11,7 @@ from tests.sim.cluster import ALONE, POLICY, REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.caches import GRAINS, Program, with_caches
 from tests.sim.fixtures.disks import Redundancy, is_of_one_size, media_of, says
 from tests.sim.fixtures.fault_plans import ScriptedFaults
+from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.volumes import SMALL, Recorder
 from tests.sim.shapes import simulate, simulated
@@ -272,13 +273,14 @@ async def test_adding_hosts_separates_the_copies_so_that_one_may_fail(
     look.cancel()
     watch.cancel()
     assert (min(counts), max(counts)) == (copies, copies + 1)
+    await settle_on(cluster, ME, "n2", "n3")
     assert "leg-lost" not in await cluster.events()
     hint = "`vastskyctl cluster set --failure-domain host`"
     assert hint in await notes(cluster)
     await cluster.ask(requests.SetCopiesApart(copies_apart=FailureDomain.HOST))
     status = await cluster.status()
     assert status.health == "ok"
-    assert all("rebalance" in note or "three managers" in note for note in status.notes)
+    assert all("rebalance" in note for note in status.notes)
     before = cluster.checker.acknowledged
     cluster.world.power_cut("n2")
     await asyncio.sleep(20)

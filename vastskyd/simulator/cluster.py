@@ -1,7 +1,10 @@
 """Runs a cluster of real daemons on the hosts of a simulated world."""
 
+import math
+
 import msgspec
 
+from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, load
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.cluster.identity import Identity, ManagerHost
@@ -21,6 +24,22 @@ SEALING_KEY = "5e" * 32
 
 # Host name → roles and number of disks.
 Shape = dict[str, tuple[tuple[Role, ...], int]]
+
+
+def manager_candidates(shape: Shape) -> list[str]:
+    """Returns the managers, and then the other heads."""
+    trusted = (name for name, (roles, _) in shape.items() if roles != (Role.STORAGE,))
+    return sorted(trusted, key=lambda name: Role.MANAGER not in shape[name][0])
+
+
+def with_default_managers(shape: Shape) -> Shape:
+    """Returns the shape after its first manager has added two others, if there are enough heads."""
+    chosen = manager_candidates(shape)[:AUTO_MANAGERS]
+    if len(chosen) < AUTO_MANAGERS:
+        return shape
+    roles = {name: tuple(dict.fromkeys((Role.MANAGER, *shape[name][0]))) for name in chosen}
+    managers: Shape = {name: (roles[name], shape[name][1]) for name in chosen}
+    return managers | {name: host for name, host in shape.items() if name not in managers}
 
 
 class OpenIssuer:
@@ -50,7 +69,9 @@ class OpenIssuer:
 
 class DaemonCluster:
     """Adds the hosts of `shape` to the world as members of one cluster, and starts their daemons.
-    No disk is enrolled. Create it inside a running SimLoop."""
+    No disk is enrolled. Create it inside a running SimLoop.
+
+    With `auto_managers`, the cluster chooses its managers from now on, as after `cluster init`."""
 
     def __init__(
         self,
@@ -60,6 +81,7 @@ class DaemonCluster:
         policy: Policy,
         tuning: Tuning,
         disk_bytes: int,
+        auto_managers: bool,
         name: str = "sim",
         racks: dict[str, str] | None = None,
         copies_apart: FailureDomain = FailureDomain.HOST,
@@ -70,6 +92,7 @@ class DaemonCluster:
         self.policy = policy
         self.tuning = tuning
         self.disk_bytes = disk_bytes
+        self.auto_managers = auto_managers
         self.racks = racks or {}
         self.members: dict[str, ClusterNode] = {}
         self.identities: dict[str, Identity] = {}
@@ -88,12 +111,19 @@ class DaemonCluster:
         transaction = Transaction(load(store.load()))
         manager = NodeId(self.manager)
         cluster = Cluster(
-            id=CLUSTER, name=self.name, manager=manager, created_s=EPOCH_S, sealing_key=SEALING_KEY
+            id=CLUSTER,
+            name=self.name,
+            manager=manager,
+            created_s=EPOCH_S,
+            sealing_key=SEALING_KEY,
+            auto_managers=self.auto_managers,
         )
         if len(self.managers) > 1:
             cluster = msgspec.structs.replace(cluster, managers=tuple(map(NodeId, self.managers)))
             self.world.shared.votes = dict.fromkeys(self.managers, True)
             self.world.shared.running = dict.fromkeys(self.managers)
+            if self.auto_managers:  # the first host has added the others, and still leads
+                self.world.shared.leader, self.world.shared.leads_until_s = manager, math.inf
         transaction.put(
             msgspec.structs.replace(cluster, copies_apart=copies_apart, encryption=encryption)
         )
@@ -106,6 +136,7 @@ class DaemonCluster:
                     port=PORT,
                     export_port=EXPORT_PORT_FIRST + number,
                     rack=self.racks.get(host.name, ""),
+                    joined_s=float(self.auto_managers and host.name != self.manager),
                 )
             )
         transaction.put(Generation(number=0))

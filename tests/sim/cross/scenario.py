@@ -73,6 +73,7 @@ class Setup:
             self.hosts,
             disks=self.disks,
             managers=self.managers,
+            auto_managers=self.managers > 1,
             disk_bytes=5 * self.size_bytes if self.is_large else 768 * MIB,
             hardware=INSTANT if self.is_large else ROTATING,
             encryption=Encryption.NONE,  # the other transports need that

@@ -6,11 +6,11 @@ import math
 import random
 import time
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from vastskyd.manager.rules.hosts.managers import AUTO_MANAGERS
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobState
@@ -20,7 +20,8 @@ from vastskyd.model.ids import node_id
 from vastskyd.model.record import Record
 from vastskyd.model.units import GIB
 from vastskyd.node.cluster_node import ClusterNode, Tuning
-from vastskyd.simulator.cluster import DaemonCluster, Shape
+from vastskyd.node.manager_client import across_restarts, with_key
+from vastskyd.simulator.cluster import DaemonCluster, Shape, with_default_managers
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
 from vastskyd.simulator.loop import EPOCH_S, SimClock
 from vastskyd.simulator.world import DaemonPorts, World
@@ -32,27 +33,22 @@ ALL_ROLES = (Role.MANAGER, Role.STORAGE, Role.HEAD)
 _HOSTS_MAX = 16
 DISK_BYTES = 128 * GIB
 POLICY = Policy(rebuild_delay_s=30.0)
-_TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0, allowed_units=("my-db.service",))
+TUNING = Tuning(leg_timeout_s=3.0, smart_interval_s=10.0, allowed_units=("my-db.service",))
 _START_TIMEOUT_S = 60.0
 _POLL_S = 0.02
 
 
 def shape_of(hosts: str) -> Shape:
-    """Parses a number of hosts, or their names. Of three or more, the first three are managers."""
+    """Parses a number of hosts, or their names. The first one founds the cluster."""
     names = hosts.split(",")
     if hosts.isdecimal():
         names = [f"host{number + 1}" for number in range(int(hosts[:3]))]
     if not 0 < len(names) == len(set(names)) <= _HOSTS_MAX:
         raise InvalidError(f"--hosts takes 1 to {_HOSTS_MAX} different hosts")
-    managers = names[: 1 if len(names) < AUTO_MANAGERS else AUTO_MANAGERS]
-    return {node_id(name): (ALL_ROLES if name in managers else JOINING_ROLES, 2) for name in names}
+    return {node_id(name): (ALL_ROLES if name == names[0] else JOINING_ROLES, 2) for name in names}
 
 
-def with_one_manager(shape: Shape) -> Shape:
-    return shape | {name: (JOINING_ROLES, shape[name][1]) for name in list(shape)[1:]}
-
-
-THREE_HOSTS = with_one_manager(shape_of("3"))
+THREE_HOSTS = shape_of("3")
 
 
 class _FastDisks(FakeDisks):
@@ -78,29 +74,38 @@ class LiveCluster(DaemonCluster):
         copies_apart: FailureDomain,
         changed: Callable[[], None],
         disk_bytes: int = DISK_BYTES,
+        *,
+        one_manager: bool = False,
     ) -> None:
         world = World(seed=1, restart_s=1.0)
         world.tracing = False
         world.slow_commits = world.shared.lost_answers = 0.0
-        world.shared.leader, world.shared.leads_until_s = node_id(next(iter(shape))), math.inf
+        shape = shape if one_manager else with_default_managers(shape)
         self.changed = changed
+        self._clocks: dict[str, SimClock] = {}
+        self._restarted_s = -math.inf
         self.pulled: dict[str, tuple[str, FakeMedia]] = {}
         faster = max(1, disk_bytes // DISK_BYTES) ** 2  # terabytes must not take hours
         policy = replace(POLICY, sync_rate_max_kib_s=POLICY.sync_rate_max_kib_s * faster)
-        tuning = replace(_TUNING, wipe_chunk_bytes=_TUNING.wipe_chunk_bytes * faster)
+        tuning = replace(TUNING, wipe_chunk_bytes=TUNING.wipe_chunk_bytes * faster)
         super().__init__(
             world, shape, policy=policy, tuning=tuning, disk_bytes=disk_bytes, name=name,
-            copies_apart=copies_apart,
+            copies_apart=copies_apart, auto_managers=not one_manager,
         )  # fmt: skip
 
     def member(self, ports: DaemonPorts) -> ClusterNode:
         loop = asyncio.get_running_loop()
         rng = random.Random(ports.clock.new_token(16))
         clock = SimClock(rng, lambda: time.time() - EPOCH_S - loop.time())
+        self._clocks[ports.node] = clock
         disks = _FastDisks(self.world.hosts[ports.node].kernel, ports.peers.door)
         member = super().member(dataclasses.replace(ports, clock=clock, disks=disks))
         member.tell(self.changed)
         return member
+
+    async def _restart(self, name: str) -> None:
+        self._restarted_s = asyncio.get_running_loop().time()
+        await super()._restart(name)
 
     @property
     def local_host(self) -> str:
@@ -123,7 +128,11 @@ class LiveCluster(DaemonCluster):
         raise UnreachableError(f"{name} is down", hint=f"`sim poweron {name}`" if off else "")
 
     async def ask(self, request: Record, answer_type: type[R]) -> R:
-        answer = await self.in_daemon(lambda member: member.forward(request))
+        """Repeats the request across the restarts of a change of managers, like node.daemon."""
+        clock = self._clocks.get(self.local_host)
+        keyed = with_key(request, clock) if clock else request
+        attempt = partial(self.in_daemon, lambda member: member.forward(keyed))
+        answer = await across_restarts(attempt, lambda: self._restarted_s)
         assert isinstance(answer, answer_type)
         return answer
 

@@ -13,7 +13,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
 from vastskyd.simulator.cluster import CLUSTER, Shape
 from vastskyd.simulator.faults import DaemonCrash
-from vastskyd.simulator.live.cluster import DISK_BYTES, THREE_HOSTS, LiveCluster, with_one_manager
+from vastskyd.simulator.live.cluster import DISK_BYTES, THREE_HOSTS, LiveCluster
 from vastskyd.simulator.live.loop import PacedLoop, in_thread
 
 T = TypeVar("T")
@@ -32,11 +32,13 @@ class SimulatedHost:
         shape: Shape = THREE_HOSTS,
         *,
         founded: bool = True,
+        one_manager: bool = False,
         speed: float = 1.0,
         disk_bytes: int = DISK_BYTES,
     ) -> None:
         self._disk_bytes = disk_bytes
         self._shape = shape
+        self._founding = requests.InitCluster(name="demo", one_manager=one_manager)
         self._founded = founded
         self._cluster: LiveCluster | None = None
         self._loop = PacedLoop(speed)
@@ -49,7 +51,7 @@ class SimulatedHost:
     def running(self) -> Iterator[Self]:
         with in_thread(self._loop, "simulated cluster"):
             if self._founded:
-                self._call(self._init(requests.InitCluster(name="demo")))
+                self._call(self._init(self._founding))
                 self.do(LiveCluster.enrol_all)
             yield self
 
@@ -77,9 +79,13 @@ class SimulatedHost:
             raise ConflictError("the simulated disks are empty", hint=_REAL_CLUSTER)
         if not request.dry_run:
             apart = FailureDomain.DISK if request.single else FailureDomain.HOST
-            shape = with_one_manager(self._shape) if request.one_manager else self._shape
             self._cluster = LiveCluster(
-                shape, request.name, apart, self._refresh_view, self._disk_bytes
+                self._shape,
+                request.name,
+                apart,
+                self._refresh_view,
+                self._disk_bytes,
+                one_manager=request.one_manager,
             )
             await self._cluster.wait_for_disks()
         return views.Initialised(
