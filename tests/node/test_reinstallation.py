@@ -25,6 +25,7 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Role
 from vastskyd.node import daemon
 from vastskyd.node.export_certificates import ServerCertificates
+from vastskyd.peers.authorities import read_files, write_files
 from vastskyd.peers.hub import HubOptions
 from vastskyd.peers.limits import WireLimits
 from vastskyd.ports.tasks import cancel_all
@@ -272,3 +273,14 @@ async def test_disks_of_two_clusters_need_a_choice(site: Site) -> None:
     await site.run("host1", "cluster recover --yes")
     status = await site.status("host1")
     assert (status.cluster, status.disks, status.volumes) == (second, 1, 1)
+
+
+async def test_the_new_ca_replaces_an_unfinished_rotation(site: Site) -> None:
+    """Earlier releases leave the CA's files on a former manager."""
+    await site.create("host1")
+    directory = site.root / "host1/state/ca"
+    old = {f"next/{name}": text for name, text in read_files(directory).items()}
+    await site.reinstall("host1")
+    write_files(directory, old)
+    await site.found("host1")
+    assert old.keys().isdisjoint(read_files(directory))

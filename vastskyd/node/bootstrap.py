@@ -31,8 +31,10 @@ from vastskyd.node.credentials import Credentials
 from vastskyd.node.joining.from_disks import FoundCluster, leave_command
 from vastskyd.node.manager_client import across_restarts
 from vastskyd.peers import private_files
+from vastskyd.peers.authorities import write_files
 from vastskyd.peers.ca import (
     CA_CERT,
+    CA_KEY,
     NODE_CERT,
     NODE_KEY,
     CertificateAuthority,
@@ -283,7 +285,9 @@ def _create_ca(
 ) -> None:
     """Creates the cluster's CA, and the certificate of its first host."""
     authority = CertificateAuthority.create(cluster, now_s)
-    authority.save(ca_directory(config))
+    # Also removes what a former manager has kept of a CA rotation, which hosts would trust.
+    texts = {CA_KEY: key_pem(authority.key), CA_CERT: authority.certificate_pem}
+    write_files(ca_directory(config), texts)
     issued = authority.issue(key.csr_pem(), member.id, member.addresses, now_s, is_manager=True)
     key.save(
         tls_directory(config),
