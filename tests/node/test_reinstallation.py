@@ -197,8 +197,7 @@ async def test_survivors_get_new_certificates(site: Site, monkeypatch: pytest.Mo
     assert "node host3" in await site.run("host2", "cluster recover --yes", fails=True)
     assert not restarted
     await site.run("host2", "cluster recover --yes --allow-missing")
-    assert "cluster recover --again" in await site.join("host3", "host1")
-    await site.run("host1", "cluster recover --again --yes")
+    assert "warning" not in await site.join("host3", "host1")
     await site.until("host1", lambda now: now.nodes_online == len(restarted) == 3)
     assert [each.name for each in site.hosts["host2"].local().volumes] == ["data"]
 

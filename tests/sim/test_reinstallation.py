@@ -13,7 +13,7 @@ from tests.sim.shapes import all_roles, converged, simulated
 from vastskyd.manager.recovery_mode import LOST_NOTE
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import JOINING_ROLES, FailureDomain, Role
-from vastskyd.model.errors import ConflictError, DeniedError, ExistsError
+from vastskyd.model.errors import ConflictError, DeniedError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.reinstallation import init_from_disks, join, reinstall
@@ -21,6 +21,10 @@ from vastskyd.simulator.reinstallation import init_from_disks, join, reinstall
 
 def three(managers: int = 3) -> SimCluster:
     return SimCluster(1, all_roles(3, 1, managers))
+
+
+def has_three_managers(cluster: SimCluster) -> bool:
+    return len(cluster.state().the_cluster().managers) == 3
 
 
 async def token(cluster: SimCluster) -> str:
@@ -69,7 +73,7 @@ async def test_all_hosts_are_reinstalled(cluster: SimCluster) -> None:
     assert [host.media[0].slots for host in cluster.world.hosts.values()] == slots
     assert not (await recover(cluster)).missing
     await intact(cluster, "v", "n3")
-    await cluster.until("three managers", 200, lambda: cluster.state().the_cluster().managers[2:])
+    await cluster.until("three managers", 200, lambda: has_three_managers(cluster))
     await at_the_end(cluster, "n3")
 
 
@@ -130,17 +134,29 @@ async def test_a_late_host_brings_its_volumes(cluster: SimCluster) -> None:
     await lose_all(cluster)
     await found(cluster, "n1", "n2")
     assert "node n3" in (await recover(cluster, without=("n3",))).missing
-    await cluster.do(requests.SetManagers(managers=(NodeId("n1"),)))
     await join(cluster, "n3", await token(cluster), replace=True)
+    await cluster.until("its volume is back", 60, lambda: cluster.available(own))
+    await intact(cluster, own, "n1")
+    await intact(cluster, "v", "n1")
+    await cluster.until("three managers", 200, lambda: has_three_managers(cluster))
+
+
+@simulated(three)
+async def test_status_reports_late_disks_that_no_other_disk_names(cluster: SimCluster) -> None:
+    own = await only_on(cluster, "n3")
+    await lose_all(cluster)
+    await found(cluster, "n1", "n2")
+    await recover(cluster, without=("n3",))
+    await join(cluster, "n3", await token(cluster))
+    await cluster.until("three managers", 200, lambda: has_three_managers(cluster))
     await asyncio.sleep(2 * cluster.policy.rebuild_delay_s)
     assert "disks-unknown" in await problems(cluster)
-    with pytest.raises(ExistsError) as refused:
+    with pytest.raises(ConflictError) as refused:
         await cluster.ask(requests.EnrolDisk(node=NodeId("n3"), path="/dev/disk/by-id/n3-0"))
     assert refused.value.hint.startswith("to keep its volumes: `vastskyctl cluster recover --again")
     await cluster.ask(requests.BeginRecovery())
     await recover(cluster)
     await intact(cluster, own, "n1")
-    await intact(cluster, "v", "n1")
     assert "disks-unknown" not in await problems(cluster)
 
 
@@ -153,9 +169,6 @@ async def test_a_late_survivor_keeps_its_volume_attached(cluster: SimCluster) ->
     await join(cluster, "n3", await token(cluster))
     await asyncio.sleep(60)
     assert await cluster.checker.write("n3", own, 1)
-    assert "node-unseen" in await problems(cluster)
-    await cluster.ask(requests.BeginRecovery())
-    await recover(cluster)
     assert cluster.attached_on(own) == "n3"
     await cluster.checker.read_all("n3", own)
 
@@ -221,3 +234,16 @@ async def test_a_host_does_not_leave_a_working_cluster(cluster: SimCluster) -> N
     cluster.world.heal()
     with pytest.raises(ConflictError, match="manager n1 answers"):
         await join(cluster, "n2", await token(cluster))
+
+
+@simulated(three)
+async def test_a_cluster_is_founded_again_twice(cluster: SimCluster) -> None:
+    await attached(cluster, 3, "n1")
+    for hosts in (("n2", "n1", "n3"), ("n3", "n2", "n1")):
+        await lose_all(cluster)
+        await found(cluster, *hosts)
+        await recover(cluster)
+        await intact(cluster, "v", hosts[0])
+        assert await cluster.checker.write(hosts[0], "v", 0)
+        await cluster.until("three managers", 200, lambda: has_three_managers(cluster))
+    assert len(cluster.state().volumes) == 1

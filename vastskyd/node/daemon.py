@@ -99,7 +99,6 @@ class Host:
         self._member: ClusterNode | None = None
         self._preflight: Preflight | None = None
         self._is_running = False
-        self._is_survivor = False
         self._certificates: Certificates | None = None
         self._ca_keeper: NodeId | None = None
         self._has_identity = asyncio.Event()
@@ -433,8 +432,6 @@ class Host:
                             break
                     elif await self._awaits_recovery():
                         break
-                    elif self._is_refused():
-                        return (*missing, from_disks.LATE_JOIN)
                     await asyncio.sleep(_READY_PAUSE_S)
         except TimeoutError:
             late = "this node has not reported to the manager yet; see `vastskyctl status --local`"
@@ -446,12 +443,6 @@ class Host:
         if node is None or self._identity_changed.is_set() or not node.connected:
             return False
         return await from_disks.awaits_recovery(node)
-
-    def _is_refused(self) -> bool:
-        """Returns whether the manager refuses this host, as it does if a recovery has missed it."""
-        if self._hub is None or self._identity is None or self._identity_changed.is_set():
-            return False
-        return self._is_survivor and self._hub.refusal(self._identity.manager) is not None
 
     def _has_reported(self, problems: tuple[str, ...]) -> bool:
         node = self._member
@@ -480,8 +471,8 @@ class Host:
     ) -> Identity:
         """Gets a new certificate for this host, which keeps its name, roles and disks."""
         async with self._changing:
-            self._is_survivor = bootstrap.is_survivor(self._config, parse_token(request.token))
-            if self._is_survivor and self._member is not None:
+            is_survivor = bootstrap.is_survivor(self._config, parse_token(request.token))
+            if is_survivor and self._member is not None:
                 await from_disks.refuse_if_managed(self._member)
             wanted = msgspec.structs.replace(
                 request,
@@ -494,7 +485,7 @@ class Host:
             )
             self._identity = await self._join(wanted, warn)
             self._reread_certificates()
-            if self._identity != before or self._is_survivor:
+            if self._identity != before or is_survivor:
                 self._identity_changed.set()
             self._view_changed.set()
         return self._identity

@@ -25,10 +25,6 @@ from vastskyd.ports.disks import BlockDevice, Disks
 log = logging.getLogger(__name__)
 
 _ANSWER_S = 5.0
-LATE_JOIN = (
-    "the cluster was recovered without this host's volumes; add them with"
-    " `vastskyctl cluster recover --again` on a manager"
-)
 
 
 class FoundCluster(msgspec.Struct, frozen=True):

@@ -85,11 +85,11 @@ def _report_recognised(
 
 
 def was_missed(context: PlanningContext, candidate: CandidateStatus) -> bool:
-    """Returns whether this is a disk of the cluster that was absent during a recovery."""
+    """Returns whether this is a disk of the cluster of which a recovery found no trace."""
     claim, records = candidate.claim, context.records
     if claim is None or claim.cluster not in records.cluster or claim.disk in records.retired:
         return False
-    return claim.disk not in records.disks or records.disks[claim.disk].state is DiskState.UNSEEN
+    return claim.disk not in records.disks
 
 
 def what_is_on(context: PlanningContext, candidate: CandidateStatus) -> str:
