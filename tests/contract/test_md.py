@@ -733,3 +733,17 @@ async def test_a_resync_copies_from_the_first_leg_that_is_not_write_mostly(
     await md.make_writable(stack.array)
     await stack.whole()
     assert await world.read(stack.array, 0, len(BLOCK)) == (OTHER if cleared else BLOCK)
+
+
+async def test_legs_form_another_array_after_an_interrupted_change_of_uuid(stack: Stack) -> None:
+    md, other = stack.world.kernel.md, UUID[::-1]
+    await stack.create(2, 2)
+    await md.make_writable(stack.array)
+    await stack.world.write(stack.array, MIB, BLOCK)
+    await md.stop(stack.array)
+    await md.set_uuid(other, (stack.legs[0],))
+    await md.set_uuid(other, tuple(stack.legs))
+    stack.array = await md.assemble(other, NAME, tuple(stack.legs))
+    await md.make_writable(stack.array)
+    assert await stack.states() == [MemberState.IN_SYNC] * 2
+    assert await stack.world.read(stack.array, MIB, len(BLOCK)) == BLOCK

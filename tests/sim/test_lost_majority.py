@@ -2,9 +2,11 @@
 
 import pytest
 
+from tests.sim.backups import add_target
 from tests.sim.fixtures.majorities import (
     HOSTS,
     become_whole,
+    copied,
     heads_of,
     power_cut,
     preview,
@@ -15,7 +17,7 @@ from tests.sim.fixtures.majorities import (
     written,
 )
 from tests.sim.fixtures.managers import leader, new_cluster
-from tests.sim.shapes import all_roles, simulated
+from tests.sim.shapes import INSTANT, all_roles, converged, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.histories import History, next_history
 from vastskyd.model.cluster.identity import ManagerHost
@@ -23,7 +25,7 @@ from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.protocol.peer_requests import CompareHistory
-from vastskyd.model.units import MIB
+from vastskyd.model.units import MIB, TIB
 
 
 @pytest.mark.default_cases("n1-running-2", "n2-rebooted-3")
@@ -139,7 +141,8 @@ async def remove(cluster, *nodes):
         try:
             await cluster.ask(requests.RemoveNode(node=node))
         except ConflictError as error:
-            assert "can be removed" in error.hint, error  # noqa: PT017
+            if "can be removed" not in error.hint:
+                raise
             return False
         return True
 
@@ -163,6 +166,8 @@ async def test_removed_managers_stop_leading(cluster):
     await written(cluster, "n2", copies=3)
     power_cut(cluster, "n2", "n3")
     await recover_on(cluster, "n1")
+    with pytest.raises(ConflictError, match="only copy of v that is known to be current"):
+        await remove(cluster, "n2")
     await cluster.attach(head="n1", force=True)
     await remove(cluster, "n2", "n3")
     cluster.power_on("n2", "n3")
@@ -194,8 +199,8 @@ async def test_restricted_host_cannot_invent_a_history(cluster):
     before = dict(cluster.identities)
     for host in HOSTS:
         await cluster.members[host]._route("s", claim)
-    await cluster.create("w")
     assert cluster.identities == before
+    await cluster.create("w")
 
 
 @simulated(three_hosts)
@@ -234,3 +239,58 @@ async def test_damaged_record_is_rebuilt_and_the_managers_stay(cluster, kind):
     await become_whole(cluster)
     assert cluster.state().the_cluster().policies == before.the_cluster().policies
     assert await read(cluster, "n1") == {1}
+
+
+@simulated(three_hosts)
+async def test_host_that_failed_long_before_brings_back_nothing_obsolete(cluster):
+    await written(cluster, "n1", "deleted", without="n1")
+    await cluster.detach("deleted")
+    await written(cluster, "n1", without="n1")
+    power_cut(cluster, "n2")
+    await cluster.delete("deleted")
+    await write(cluster, "n1", 2)
+    await cluster.until("v is rebuilt on n1", 200, cluster.redundant)
+    await copied(cluster, "n1")
+    power_cut(cluster, "n3")
+    await recover_on(cluster, "n1")
+    await write(cluster, "n1", 3)
+    cluster.power_on("n2")
+    await cluster.until("n2 has rejoined", 60, lambda: not cluster.state().node("n2").unseen)
+    assert [each.name for each in cluster.state().volumes.values()] == ["v"]
+
+
+@simulated(three_hosts)
+async def test_schedules_survive_also_for_a_lost_volume(cluster):
+    await written(cluster, "n2", without="n3")
+    await add_target(cluster)
+    await cluster.ask(requests.SetBackupSchedule(volume="v", target="nas", every_s=86400.0))
+    await written(cluster, "n3", "w", copies=3)
+    power_cut(cluster, *HOSTS)
+    cluster.power_on("n3")
+    await recover_on(cluster, "n3")
+    cluster.power_on("n1", "n2")
+    await become_whole(cluster)
+    assert [(each.target, each.schedule.every_s) for each in cluster.state_of("v").backups] == [
+        ("nas", 86400.0)
+    ]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("count", "size_bytes"), [(100, 8 * MIB), (1, 16 * TIB)], ids=["many", "large"]
+)
+@simulated(
+    lambda: converged(1, 3, disks=1, disk_bytes=20 * TIB, hardware=INSTANT, auto_managers=True)
+)
+async def test_large_cluster_becomes_whole(cluster, count, size_bytes):
+    names = [f"v{number}" for number in range(count)]
+    for name in names:
+        await written(cluster, "n1", name, size_bytes=size_bytes, copies=3)
+    power_cut(cluster, "n2", "n3")
+    await recover_on(cluster, "n1")
+    for name in names:
+        await write(cluster, "n1", 2, name)
+    cluster.power_on("n2", "n3")
+    await become_whole(cluster)
+    for name in names:
+        assert await read(cluster, "n1", name) == {2}

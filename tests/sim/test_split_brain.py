@@ -148,8 +148,10 @@ async def test_deletion_on_the_old_side_never_deletes_the_recovered_volume(clust
     cluster.manager = "n1"
     cluster.world.heal()
     await become_whole(cluster)
+    await cluster.detach()
     await rebuild_again(cluster)
-    await become_whole(cluster)
+    assert await cluster.find("v")
+    await cluster.attach(head="n1")
     assert await read(cluster, "n1") == {2}
 
 

@@ -549,3 +549,28 @@ async def test_leader_with_a_hung_disk_loses_its_lease(hosts: list[ManagerHost])
     first.etcd.gateway.call = hung
     async with asyncio.timeout(4 * first.records.limits.lease_s):
         await is_led(second, second.id)
+
+
+async def test_each_manager_knows_the_records_after_a_reboot_without_a_majority(
+    hosts: list[ManagerHost],
+) -> None:
+    leader, follower = hosts[:2]
+    cluster, old, new = (("cluster", "c", b"\x80"), *(("volumes", k, b"\x80") for k in "ab"))
+    await found(leader)
+    await add(leader, follower)
+    await leader.records.fill([cluster, old])
+    await is_led(follower, leader.id)
+    await (await leader.records.open()).commit_in_thread((new,), (old[:2],))
+    for host in (leader, follower):
+        copy = host.etcd.folder / "manager.db.copy"
+        async with asyncio.timeout(LIMIT_S):
+            while not copy.exists() or await host.records.last_known() != [cluster, new]:  # noqa: ASYNC110
+                await asyncio.sleep(0.1)
+    for host in (leader, follower):
+        host.etcd.kill()
+        host.records.close()
+        host.records = EtcdRecords(host.id, host.etcd.gateway, host.etcd.folder / "manager.db")
+    follower.etcd.start()
+    assert (
+        await leader.records.last_known() == await follower.records.last_known() == [cluster, new]
+    )

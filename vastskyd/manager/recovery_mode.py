@@ -17,7 +17,7 @@ from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.leg_status import was_not_found
+from vastskyd.manager.state.lost_legs import was_not_found
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.cluster.identity import Identity
@@ -49,8 +49,8 @@ LOST_NOTE = (
     " set them again afterwards"
 )
 NEXT = (
-    "`vastskyctl cluster recover` on this host rebuilds them from what the other hosts and"
-    " their disks report; attached volumes keep working meanwhile"
+    "`vastskyctl cluster recover` rebuilds them from what the hosts and their disks report;"
+    " until then, volumes stay attached, but nothing fails over"
 )
 
 
@@ -242,6 +242,8 @@ class RecoveryMode:
             capacity_bytes=sum(disk.area_end_bytes - disk.area_start_bytes for disk in disks),
             free_bytes=0,
             jobs_running=0,
+            managers=self.managers,
+            trust_storage_hosts=not rebuilt.the_cluster().sealing_key,
             problem_count=1,
             worst_problems=(
                 answers.Problem(kind="database", severity=Severity.ERROR, message=problem),

@@ -190,12 +190,11 @@ class _Readmission:
 
     def _takes_rebuilt(self, rebuilt: Volume) -> bool:
         records = self._records
-        owners = (records.extents.get(leg.extent) for leg in _legs(rebuilt))
-        if any(each and each.volume not in (rebuilt.id, rebuilt.split_from) for each in owners):
-            return False  # a host must not claim the extents of an unrelated volume
+        if any(self._is_foreign(rebuilt, leg) for leg in _legs(rebuilt)):
+            return False
         volume = records.volumes.get(rebuilt.id)
-        if volume is None:  # unless it was deleted meanwhile
-            return all(each.volume != rebuilt.id for each in self._expected)
+        if volume is None:
+            return not self._was_deleted(rebuilt.id)
         status = volume_status(self._context, volume)
         if may_be_outdated(records, volume) and not (status and status.exposed):
             return True
@@ -205,6 +204,24 @@ class _Readmission:
             for leg in segment.legs
             if leg.state in CURRENT
         )
+
+    def _is_foreign(self, volume: Volume, leg: Leg) -> bool:
+        """Returns whether a host claims another volume's extent on a disk that was not missing."""
+        extent, disk = self._records.extents.get(leg.extent), self._records.disk_of(leg.extent)
+        if extent is None or disk is None or extent.volume == volume.id:
+            return False
+        return disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks
+
+    def _was_deleted(self, volume: VolumeId) -> bool:
+        """Returns whether the running cluster has released the extents of an unknown volume."""
+        if any(each.volume == volume for each in self._expected):
+            return True
+        for each in self._found.volumes.get(volume, ()):
+            known, found = self._records.disks.get(each.disk), self._found.disks[each.disk]
+            is_same = known is not None and known.history == found.description.history
+            if not (known and is_same and each.record.id in known.obsolete):
+                return False
+        return volume in self._found.volumes
 
     def _is_unseen(self, node: NodeId) -> bool:
         return node not in self._records.nodes or self._records.nodes[node].unseen

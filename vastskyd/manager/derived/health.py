@@ -12,25 +12,24 @@ from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import (
-    found_legs,
     leg_statuses,
     reachable,
     required_segments,
     suspect_legs,
     volume_status,
-    was_not_found,
 )
-from vastskyd.manager.state.lost_legs import lost_legs_hint
+from vastskyd.manager.state.lost_legs import lost_legs_hint, unseen_disks_advice
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.leg_placement import replacement_shortage
 from vastskyd.manager.state.space.pool_growth import stall_note
 from vastskyd.manager.state.uses import stalled_users
+from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import AttachmentState, FailureDomain, LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId, VolumeId
-from vastskyd.model.state.quorum import has_all_writes, recovery_set, stale_leg_advice
+from vastskyd.model.state.quorum import has_all_writes, stale_leg_advice
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, VolumeCondition
 from vastskyd.model.times import format_duration
 
@@ -54,11 +53,8 @@ GOOD = (LegState.IN_SYNC, LegState.JOINING)
 def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
     """Returns the volume's health, and a sentence about what is wrong or unfinished."""
     attachment = volume.user_attachment()
-    if was_not_found(context.records, volume) and volume_status(context, volume) is None:
-        return Health.UNAVAILABLE, (
-            "its data is on disks that the recovery did not find. Start their hosts, or, if they"
-            f" are lost, run `vastskyctl volume delete {volume.name}` and restore it from a backup"
-        )
+    if advice := unseen_disks_advice(context, volume):
+        return Health.UNAVAILABLE, advice
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         why = f"its last head {attachment.head} is not fenced and may still write to it"
         return Health.UNKNOWN, why
@@ -166,8 +162,6 @@ def _segment_health(
             return Health.DEGRADED, f"{where}: {why}"
     good = _good_legs(context, segment, statuses)
     missing = [extent for extent in of_segment if extent not in good]
-    if advice := _awaits_unseen_disks(context, volume, segment, len(good)):
-        return Health.UNAVAILABLE, f"{where}: {advice}"
     if not good:
         return Health.UNAVAILABLE, f"{where}: no in-sync leg is reachable"
     if len(good) < (needed := needed_legs(segment)):
@@ -200,23 +194,6 @@ def _segment_health(
         Health.DEGRADED,
         f"{where}: {len(good)} of {len(of_segment)} legs;"
         f" without {_names(context, missing)}{spare}",
-    )
-
-
-def _awaits_unseen_disks(
-    context: PlanningContext, volume: Volume, segment: Segment, good: int
-) -> str:
-    """Explains why the segment cannot start without disks that a recovery has missed."""
-    on = volume.user_attachment()
-    if not segment.in_doubt or (on and on.state is not AttachmentState.FENCING):
-        return ""
-    found = found_legs(context.records, segment)
-    if found == len(recovery_set(segment)) or good < found or segment.parity or (on and on.forced):
-        return ""
-    return (
-        "disks that the recovery did not find may have later writes. Start their hosts, or accept"
-        f" the loss of those writes: `vastskyctl volume attach {volume.name}"
-        f" {on.head if on else 'HEAD'} --force`"
     )
 
 
@@ -320,10 +297,12 @@ def smart_warnings(context: PlanningContext, disk: Disk) -> list[str]:
     return messages
 
 
-def cluster_health(healths: Healths, *, has_problems: bool) -> str:
+def cluster_health(healths: Healths, problems: list[Problem]) -> str:
     if {health for health, _ in healths.values()} & CRITICAL:
         return "critical"
-    return "degraded" if has_problems else "ok"
+    if any(each.kind == "split-brain" for each in problems):
+        return "critical"
+    return "degraded" if problems else "ok"
 
 
 def unreached_notes(context: PlanningContext) -> tuple[str, ...]:

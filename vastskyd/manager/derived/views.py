@@ -102,7 +102,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         name=cluster.name,
         manager=cluster.manager,
         encryption=cluster.encryption,
-        health=cluster_health(health, has_problems=bool(problems)),
+        health=cluster_health(health, problems),
         problems=() if request.brief else tuple(map(as_sentence, problems)),
         nodes=len(state.nodes),
         nodes_online=sum(node_status[node].online for node in state.nodes),

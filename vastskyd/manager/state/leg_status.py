@@ -121,18 +121,6 @@ def may_be_outdated(records: ClusterState, volume: Volume) -> bool:
     return is_unseen or not all(segment.legs for segment in doubtful)
 
 
-def found_legs(records: ClusterState, segment: Segment) -> int:
-    """Returns how many legs of the recovery set are on disks that the manager has seen."""
-    disks = map(records.disk_of, recovery_set(segment))
-    return sum(disk is not None and disk.state is not DiskState.UNSEEN for disk in disks)
-
-
-def was_not_found(records: ClusterState, volume: Volume) -> bool:
-    """Returns whether a database rebuild has found too few legs even for a forced attach."""
-    doubtful = (segment for segment in volume.segments if segment.in_doubt)
-    return any(spare_legs(each, found_legs(records, each)) < 0 for each in doubtful)
-
-
 def lacks_legs(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the head has not started a segment that has an unreachable in-sync leg,
     or has refused the legs or the journal of a parity segment."""

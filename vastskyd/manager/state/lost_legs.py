@@ -1,7 +1,9 @@
 """Says how to continue with a volume that cannot be assembled from its reachable legs."""
 
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import reachable, required_segments
+from vastskyd.manager.state.leg_status import reachable, required_segments, volume_status
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
 from vastskyd.model.state.quorum import (
@@ -42,3 +44,44 @@ def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> 
     if any(is_journal(each.index) for each in short):
         risk = "that data which was being written may be damaged"
     return f"{_RESTORE} accept {risk}: `vastskyctl volume attach {volume.name} {head} --force`"
+
+
+def _found_legs(records: ClusterState, segment: Segment) -> int:
+    """Returns how many legs of the recovery set are on disks that the manager has seen."""
+    disks = map(records.disk_of, recovery_set(segment))
+    return sum(disk is not None and disk.state is not DiskState.UNSEEN for disk in disks)
+
+
+def was_not_found(records: ClusterState, volume: Volume) -> bool:
+    """Returns whether a database rebuild has found too few legs even for a forced attach."""
+    doubtful = (segment for segment in volume.segments if segment.in_doubt)
+    return any(spare_legs(each, _found_legs(records, each)) < 0 for each in doubtful)
+
+
+def awaits_unseen_legs(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether only a forced attach can use the volume, because a database rebuild has
+    missed legs that may have later writes."""
+    on = volume.user_attachment()
+    doubtful = [each for each in volume.active_segments() if each.in_doubt and not each.parity]
+    if not doubtful or (on and on.forced):
+        return False
+    if on and on.state is not AttachmentState.FENCING and context.node_status[on.head].online:
+        return False
+    return any(_found_legs(context.records, each) < len(recovery_set(each)) for each in doubtful)
+
+
+def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
+    """Says why the volume needs disks that a database rebuild has missed; empty if it does not."""
+    if was_not_found(context.records, volume) and volume_status(context, volume) is None:
+        return (
+            "its data is on disks that the recovery did not find. Start their hosts, or, if they"
+            f" are lost, run `vastskyctl volume delete {volume.name}` and restore it from a backup"
+        )
+    if not awaits_unseen_legs(context, volume):
+        return ""
+    on = volume.user_attachment()
+    head = on.head if on and context.node_status[on.head].online else "HEAD"
+    return (
+        "disks that the recovery did not find may have later writes. Start their hosts, or accept"
+        f" the loss of those writes: `vastskyctl volume attach {volume.name} {head} --force`"
+    )

@@ -142,7 +142,7 @@ def _show(view: views.RecoveryView) -> None:
                     format_size(volume.size_bytes),
                     "" if volume.parity_legs else str(volume.copies),
                     volume.head,
-                    f"{volume.legs_seen} of {volume.legs}",
+                    f"{volume.legs_seen} of {volume.legs}" if volume.legs else "none",
                 )
                 for volume in view.volumes
             ],

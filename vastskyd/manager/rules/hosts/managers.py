@@ -156,7 +156,8 @@ def _warn_of_one_manager(context: PlanningContext, node: NodeId) -> None:
     left = cluster.new_managers or managers_of(cluster)
     if node in left and node in context.displaced:
         left = _choose(context, node)
-    if len(left) == 1 and node in heads - {*left} and len(heads) >= AUTO_MANAGERS:
+    was_eligible = node in heads - {*left} and not context.records.nodes[node].unseen
+    if len(left) == 1 and was_eligible and len(heads) >= AUTO_MANAGERS:
         context.warnings.append(
             f"this leaves {left[0]} as the only manager; the cluster returns to three when three"
             " heads are online and not in maintenance"

@@ -21,12 +21,12 @@ from vastskyd.manager.rules.hosts.disk_retirement import (
 from vastskyd.manager.rules.legs.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
-from vastskyd.manager.state.lost_legs import lost_legs_hint
+from vastskyd.manager.state.lost_legs import awaits_unseen_legs, lost_legs_hint
 from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.uses import use_on
 from vastskyd.model.cluster.backups import lost_head_note
-from vastskyd.model.cluster.disks import Disk
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, LegState, Node, Severity, Volume
 from vastskyd.model.errors import ConflictError
@@ -167,13 +167,14 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
 
 
 def _only_trusted_on(context: PlanningContext, disk: Disk) -> Iterator[str]:
-    """Yields the volumes whose in-sync legs on other hosts are all suspect, or that have a journal
+    """Yields the volumes whose in-sync legs on other hosts may all be stale, or that have a journal
     only on this host."""
     for volume, segment, leg in legs_on(context, disk):
         suspect = suspect_legs(context, volume, segment) if segment.initialised else {}
         others = {each for each in segment.in_sync() if context.node_of(each) != disk.node}
         is_needed = leg.state is LegState.IN_SYNC and segment in required_segments(volume)
-        if is_needed and others <= suspect.keys():
+        may_be_newer = disk.state is DiskState.UNSEEN and awaits_unseen_legs(context, volume)
+        if is_needed and (may_be_newer or others <= suspect.keys()):
             yield volume.name
 
 
