@@ -235,7 +235,7 @@ class CertifiedCluster(SimCluster):
             certifier = Certifier(
                 ports.node, ports.addresses, ca, ca, member.manager, ports.peers, ports.clock
             )
-            member.manager._issuer = ca
+            member.manager._issuer = member.manager._ca = ca
             if isinstance(member.manager._current, Manager):
                 member.manager._current._issuer = ca
         own = FakeOwn(self.files_of(ports.node), door, partial(self._restart_etcd, ports.node))

@@ -1,0 +1,52 @@
+"""Mutants of the recovery from a lost majority, and of the return of the lost hosts."""
+
+from tools.mutants.mutant import mutant
+
+_MAJORITY = "tests/sim/test_lost_majority.py"
+_SPLIT = "tests/sim/test_split_brain.py"
+_SUPERVISOR = "vastskyd/manager/supervisor.py"
+
+MUTANTS = (
+    mutant(
+        "history-is-not-searched-first",
+        "returning managers let a head assemble stale legs before they look for a recovery",
+        _SUPERVISOR,
+        ("await self.rivals.search(service.records)", "pass"),
+        f"{_MAJORITY}::test_removed_managers_stop_leading",
+    ),
+    mutant(
+        "history-is-not-authenticated",
+        "a restricted host stops the managers with an invented history",
+        "vastskyd/manager/rivals.py",
+        ("is_trusted = access_of(records).trusts(peer)", "is_trusted = True"),
+        f"{_MAJORITY}::test_restricted_host_cannot_invent_a_history",
+    ),
+    mutant(
+        "history-loses-the-ca",
+        "a manager that has never led recovers without the CA",
+        _SUPERVISOR,
+        ("await self._ca.adopt(kept_ca.texts)", "pass"),
+        "tests/sim/test_recovery_guide.py::test_lost_hosts_are_replaced",
+    ),
+    mutant(
+        "history-overwrites-the-other",
+        "the returning side's writes are discarded",
+        "vastskyd/manager/rebuild/histories.py",
+        ("(has_split_brain or other in", "(other in"),
+        f"{_SPLIT}::test_both_histories_are_kept[three]",
+    ),
+    mutant(
+        "history-of-a-disk-is-ignored",
+        "a disk with the writes of a later history is resynchronized",
+        "vastskyd/storage/service.py",
+        ("desired = self._enrolled.without_diverged(desired)", "pass"),
+        f"{_SPLIT}::test_disk_of_a_later_history_is_not_overwritten_by_the_old_cluster",
+    ),
+    mutant(
+        "history-keeps-a-foreign-deletion",
+        "a later rebuild deletes a volume that only the other side had deleted",
+        "vastskyd/storage/enrolled_disks.py",
+        ("if each not in spec.undeleted", "if each"),
+        f"{_SPLIT}::test_deletion_on_the_old_side_never_deletes_the_recovered_volume",
+    ),
+)
