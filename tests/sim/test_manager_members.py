@@ -5,12 +5,13 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.managers import have, leader, new_cluster, settle_on
+from tests.sim.fixtures.managers import have, leader, new_cluster, set_managers, settle_on
 from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import all_roles, simulate, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.errors import UnreachableError
 from vastskyd.simulator.shared_records import FakeManagerMembers
 
 THREE = ("n1", "n2", "n3")
@@ -155,6 +156,21 @@ def test_nothing_is_deleted_unless_the_others_have_a_majority(fault: str) -> Non
         await is_rebuilt(cluster, *THREE)
 
     simulate(body, hosts)
+
+
+def test_blocked_change_names_the_dead_member(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(*_: object) -> str:
+        raise UnreachableError("etcd waits until its members have been connected for 5 s")
+
+    async def body(cluster: SimCluster) -> None:
+        dead, _ = await followers(cluster)
+        cluster.world.shared.dead.add(dead)
+        monkeypatch.setattr(FakeManagerMembers, "add", refuse)
+        job = await cluster.start_job(set_managers(leader(cluster), dead, "n4"))
+        cause = f"etcd does not work on {dead}"
+        await cluster.until(cause, 60, lambda: cause in cluster.state().jobs[job.id].message)
+
+    simulate(body, lambda: hosts(4))
 
 
 def test_hung_check_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:

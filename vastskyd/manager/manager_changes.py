@@ -103,6 +103,8 @@ class ManagerChanges:
         except VastskyError as error:
             lost = sorted(set(records.the_cluster().new_managers) - self._peers.connected())
             cause = f"cannot reach {', '.join(lost)}; " if lost else ""
+            if failed := list(filter(self._has_failed, records.the_cluster().managers)):
+                cause += f"etcd does not work on {', '.join(failed)}; "
             await self._report(f"{cause}on {self._node}, {error.message}", error.hint)
 
     async def _report(self, message: str, hint: str = "") -> None:
