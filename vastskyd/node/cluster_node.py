@@ -10,6 +10,7 @@ import msgspec
 from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.manager.commands.join import Issuer
+from vastskyd.manager.member_monitor import MemberMonitor
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import latest
@@ -28,7 +29,6 @@ from vastskyd.node.agent import NodeAgent
 from vastskyd.node.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import ManagerClient
 from vastskyd.node.managers import Managers, with_managers
-from vastskyd.node.member_monitor import MemberMonitor
 from vastskyd.node.shutdown_notice import await_release, give_notice
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
