@@ -101,6 +101,18 @@ async def test_a_vote_stays_while_another_manager_has_just_died(cluster: SimClus
     await settle_on(cluster, N1)
 
 
+@pytest.mark.parametrize("command", [requests.RemoveNode, requests.ReplaceNode])
+@simulated(empty_hosts)
+async def test_the_last_manager_has_a_working_member(cluster: SimCluster, command: type) -> None:
+    await settle_on(cluster, *THREE)
+    cluster.world.shared.dead.add(N1)
+    await asyncio.sleep(45)
+    with pytest.raises(ConflictError, match="member on n1 has failed"):
+        await cluster.ask(requests.SetManagers(managers=(N1,)))
+    await cluster.ask(command(node=N3, idempotency_key="k"))
+    await settle_on(cluster, N2)
+
+
 @pytest.mark.long
 @simulated(empty_hosts)
 async def test_the_leader_is_removed(cluster: SimCluster) -> None:

@@ -1,6 +1,12 @@
 """Chooses which hosts run the cluster's managers."""
 
-from vastskyd.manager.rules.hosts.managers import end_change, managers_of, start_change, undo_change
+from vastskyd.manager.rules.hosts.managers import (
+    end_change,
+    has_failed,
+    managers_of,
+    start_change,
+    undo_change,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.former_managers import former_managers
 from vastskyd.manager.state.support import check_cluster, check_new_managers, hosts_without
@@ -77,6 +83,12 @@ def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId,
     offline = [node for node in wanted if not context.node_status[node].online]
     if 2 * len(offline) > len(wanted):
         raise _offline(offline[0])
+    failed = [node for node in wanted if node in cluster.managers and has_failed(context, node)]
+    if 2 * len({*offline, *failed}) > len(wanted):
+        raise ConflictError(
+            f"the etcd member on {', '.join(failed)} has failed, which leaves them no majority",
+            hint="name other hosts, or repair it first as `vastskyctl status` suggests",
+        )
     for node in wanted:
         # A single manager uses SQLite, so it also needs etcd before others can be added.
         if node not in present or (not cluster.managers and len(wanted) > 1):

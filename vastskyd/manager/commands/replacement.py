@@ -57,6 +57,7 @@ def _change_managers(context: PlanningContext, node: Node, first: NodeId | None)
         return plan.manager if plan else None
     heads = {each.id for each in candidates(context)} | ({first} if first else set())
     others = sorted(set(present) - {node.id}, key=lambda n: (not context.takes_extents(n), n))
+    others.sort(key=lambda each: context.node_status[each].is_member_down)
     spare = [first] if first and first not in present else []
     able = (each for each in able_candidates(context) if each not in present)
     spare += spread(context.records.nodes, able, (*others, *spare))

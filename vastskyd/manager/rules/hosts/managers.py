@@ -68,8 +68,9 @@ def _fallback(context: PlanningContext) -> tuple[NodeId, ...]:
     """Returns the managers after a failed change: the previous ones if they can still serve."""
     cluster = context.records.the_cluster()
     previous = managers_of(cluster)
-    are_online = all(n in context.records.nodes and context.node_status[n].online for n in previous)
-    return previous if are_online and {*previous} != {*cluster.new_managers} else (cluster.manager,)
+    online = [n for n in previous if n in context.records.nodes and context.node_status[n].online]
+    all_work = all(node in online and not has_failed(context, node) for node in previous)
+    return previous if all_work and {*previous} != {*cluster.new_managers} else (cluster.manager,)
 
 
 def _could_improve(context: PlanningContext) -> bool:
@@ -102,6 +103,12 @@ def can_manage(context: PlanningContext, node: NodeId) -> bool:
     return bool(report and report.can_manage) and context.takes_extents(node)
 
 
+def has_failed(context: PlanningContext, node: NodeId) -> bool:
+    """Returns whether the node's etcd member has been down for longer than a restart explains."""
+    member = context.node_status[node].member
+    return member is not None and member.has_failed
+
+
 def able_candidates(context: PlanningContext) -> list[NodeId]:
     """Returns those that can manage now: the oldest, then the managers and the others by age."""
     oldest = oldest_candidate(context)
@@ -128,7 +135,7 @@ def _choose(context: PlanningContext, leaving: str = "") -> tuple[NodeId, ...]:
     wanted = [node for node in able_candidates(context) if node != leaving]
     three = best_managers(context, wanted, AUTO_MANAGERS)
     staying = [node for node in wanted if node in managers_of(cluster)]
-    staying.sort(key=lambda node: not context.node_status[node].counts_as_manager)
+    staying.sort(key=lambda node: context.node_status[node].is_member_down)
     is_upgrading = len({report.version for report in reports if report}) > 1
     may_add = cluster.manager in wanted and not (is_upgrading or cluster.managers_error)
     return tuple(three if may_add and len(three) == AUTO_MANAGERS else staying[:1])
