@@ -1,4 +1,4 @@
-"""A storm in which the manager's records are lost, and made anew as soon as that can be done."""
+"""A storm in which the records are lost, from SQLite or etcd, and rebuilt as soon as possible."""
 
 import asyncio
 import contextlib
@@ -12,8 +12,6 @@ from vastskyd.model.ids import NodeId
 class LossyStorm(Storm):
     """Nothing is ever gone on without: what is missing is waited for."""
 
-    several_managers = False  # they have other ways to lose their records
-
     def _more(self) -> list[asyncio.Task[None]]:
         return [self.cluster.spawn(self._lose())]
 
@@ -21,10 +19,11 @@ class LossyStorm(Storm):
         rng = self.world.rng("loss")
         await asyncio.sleep(rng.uniform(5, STORM_S - 10))
         self.lost = True
-        store = self.world.stores[self.cluster.manager]
         self.world.log("the records are lost")
-        self.world.kill_daemon(self.cluster.manager)
-        store.lose()
+        for manager in self.cluster.managers:
+            self.world.kill_daemon(manager)
+        self.cluster.records.lose()
+        self.world.shared.opening += 1  # a late commit must not bring some records back
         while self.lost:
             await asyncio.sleep(rng.uniform(1, 10))
             await self._try()
@@ -35,9 +34,9 @@ class LossyStorm(Storm):
                 await self.cluster.ask(requests.FinishRecovery())
         except VastskyError as error:
             self.world.log(f"recovery: {error.message}")
-            self.lost = self.world.stores[self.cluster.manager].missing
+            self.lost = not self.cluster.state().cluster
         except TimeoutError:
-            self.lost = self.world.stores[self.cluster.manager].missing
+            self.lost = not self.cluster.state().cluster
         else:
             self.lost = False
         return not self.lost

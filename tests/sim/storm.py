@@ -70,7 +70,6 @@ class Storm:
     """One run."""
 
     disk_bytes = DISK_BYTES
-    several_managers = True
     with_parity = False
     write_back = False
     storm_s = STORM_S
@@ -84,13 +83,13 @@ class Storm:
             (shape, hardware), self.copies_apart = varied_for_parity(seed), FailureDomain.HOST
         self.cluster = SimCluster(
             seed,
-            with_managers(seed, shape) if self.several_managers else shape,
+            with_managers(seed, shape),
             restart_s=1.0,
             reboot_s=rng.choice((8.0, 60.0)),
             disk_bytes=self.disk_bytes,
             copies_apart=self.copies_apart,
             encryption=encryption_of(seed),
-            auto_managers=has_defaults(seed) and self.several_managers,
+            auto_managers=has_defaults(seed),
             hardware=hardware,
             tuning=varied_tuning(seed),
         )

@@ -15,7 +15,7 @@ def test_random_faults_converge_without_data_loss(seed: int) -> None:
         raise AssertionError(f"seed {seed} (python -m tests.sim --only {seed}): {error}") from error
 
 
-@pytest.mark.parametrize("seed", long_except(range(1, 13), 1))
+@pytest.mark.parametrize("seed", long_except(range(1, 13), 1, 2))
 def test_losing_the_managers_records_loses_no_data(seed: int) -> None:
     try:
         lossy_storm.run(seed)
