@@ -57,6 +57,7 @@ class Administrator:
         self.done = Counter[str]()
         self._online: list[str] = []
         self._refused_s: dict[str, float] = {}
+        self._removed: set[str] = set()
         self._inspected: set[str] = set()
         self._tried: set[tuple[str, str]] = set()
 
@@ -123,8 +124,17 @@ class Administrator:
 
     async def _visit(self, host: str) -> None:
         """Looks at a host that is running, but is not in the cluster."""
-        status = await self._site.run(host, "status")
-        for each in suggestions(status.output):
+        site = self._site
+        authority_of = site.world.network.authority_of
+        has_old_ca = host in site.members and authority_of(host) != authority_of(self.seat)
+        if host in self._removed or (has_old_ca and Role.MANAGER in self._roles(host)):
+            self._world.log(f"{host}# apt purge vastskyd")
+            self._removed.discard(host)
+            site.reinstall(host)
+        elif has_old_ca:
+            await self._follow(host, Suggestion("join TOKEN"))
+            return
+        for each in suggestions((await site.run(host, "status")).output):
             if each.command.startswith("join"):
                 await self._follow(host, each)
                 return
@@ -161,6 +171,8 @@ class Administrator:
             is_unread = split[0] not in self._inspected and "delete" in command
             if is_unread or "--force" in command or "replace" in command:
                 self._ledger.give_up_history(split[1])
+        if command.startswith("node remove") and not result.code:
+            self._removed.add(command.split()[-1])
         self._judge(suggested.command, result)
         return result
 

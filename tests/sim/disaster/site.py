@@ -13,14 +13,17 @@ from vastskyd.manager.state.cluster_state import Transaction, load
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import JOINING_ROLES
-from vastskyd.model.errors import UnreachableError
+from vastskyd.model.errors import DeniedError, UnreachableError
+from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import NODE_LIFE_S, CaCertificate, ClusterCas, Validity
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
+from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.manager_client import across_restarts, with_key
 from vastskyd.simulator import reinstallation
 from vastskyd.simulator.faults import DaemonCrash
 from vastskyd.simulator.loop import SimClock
+from vastskyd.simulator.world import DaemonPorts
 
 DISK_BYTES = 2048 * MIB
 
@@ -69,6 +72,32 @@ class Site(CertifiedCluster):
         for line in filter(None, result.output.splitlines()):
             self.world.log(f"{host}> {line}")
         return result
+
+    # --- certificates -----------------------------------------------------------------------------
+
+    def member(self, ports: DaemonPorts) -> ClusterNode:
+        """Adds the checks of a TLS handshake, and of the list of members."""
+        member, peers, me = super().member(ports), ports.peers, ports.node
+        dials, admits, reaches, find = peers.dials, peers.admits, peers.reaches, peers.by_address
+        peers.dials = lambda peer: dials(peer) and self.share_ca(me, peer)
+        peers.reaches = lambda peer: reaches(peer) and self.share_ca(me, peer)
+        peers.by_address = lambda peer, at: find(peer, at) if self.share_ca(me, peer) else None
+        peers.admits = lambda peer: admits(peer) and _is_listed(member, peer)
+        if member.manager is None:
+            self.ca_files.pop(me, None)
+        else:
+            member.manager._ca = member.manager._issuer
+        return member
+
+    def share_ca(self, one: NodeId, two: NodeId) -> bool:
+        ours, theirs = self.files_of(one), self.files_of(two)
+        return ours.issued.key in theirs.keys and theirs.issued.key in ours.keys
+
+    def _restart_etcd(self, node: NodeId) -> None:
+        """Leaves the membership alone, since a recovery may change it meanwhile."""
+        dead, rng = self.world.shared.dead, self.world.rng(f"etcd {node} {self.world.now_s()}")
+        dead.add(node)
+        asyncio.get_running_loop().call_later(rng.uniform(0.5, 5), dead.discard, node)
 
     # --- in place of node.daemon.Host -------------------------------------------------------------
 
@@ -134,3 +163,11 @@ class Site(CertifiedCluster):
             roles=identity.roles,
             addresses=identity.addresses,
         )
+
+
+def _is_listed(member: ClusterNode, peer: NodeId) -> bool:
+    try:
+        member.certificates._check_member(peer)
+    except DeniedError:
+        return False
+    return True
