@@ -198,6 +198,8 @@ class Administrator:
                 return is_stuck and not self._awaits_hosts()
             case ["volume", "attach", _, _, "--force"]:
                 return self._is_hasty or not self._awaits_hosts()
+            case ["disk", "enrol", _, "--wipe"]:
+                return "to keep its volumes" not in suggested.line
             case ["cluster", "set", "--manager", *_]:  # it would hide a failed automatic choice
                 return False
             case ["cluster", "init", *options]:

@@ -79,9 +79,10 @@ class Ledger:
             self._world.log(f"{head} wrote {volume}[{grain}] = {tag} over {old}")
 
     def accept(self, warning: str, began_s: float) -> None:
-        """Notes the volumes that a line of the warning names together with a loss."""
+        """Notes the volumes that a line of the warning names together with a loss. One that is "lost
+        unless its disks return" must return with them."""
         for line in filter(_LOSS.search, warning.splitlines()):
-            for volume in self.named_in(line):
+            for volume in () if " unless " in line else self.named_in(line):
                 self._consents.append(Consent(volume, began_s, self._world.now_s()))
 
     def named_in(self, line: str) -> list[str]:
