@@ -216,6 +216,7 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
             "node-unseen",
             " was offline when the manager's database was rebuilt: when it returns, add it with"
             " `vastskyctl cluster recover --again`",
+            f"if it is lost permanently: `vastskyctl node remove {node.id}`",
         )
         return
     if both := context.duplicates.get(node.id):
