@@ -22,6 +22,7 @@ HOSTS_MIN = 3
 HINTS_MAX = 5
 # A refusal may be a race with the cluster's own work, unless it is repeated after this time.
 REFUSED_MAX_S = 120.0
+REJOINS_WITHIN_S = 60.0
 LAST_RESORT_S = 200.0
 
 _COMMAND = re.compile(r"`vastskyctl ([^`]+)`")
@@ -57,7 +58,7 @@ class Administrator:
         self.done = Counter[str]()
         self._online: list[str] = []
         self._refused_s: dict[str, float] = {}
-        self._removed: set[str] = set()
+        self._astray_s: dict[str, float] = {}
         self._inspected: set[str] = set()
         self._tried: set[tuple[str, str]] = set()
 
@@ -104,12 +105,14 @@ class Administrator:
         """Joins hosts until there are three, enrols new disks, and attaches detached volumes."""
         site, seat = self._site, self.seat
         for host in site.near(seat):
-            if not site.local_view(host).connected:
+            if host != seat and not site.local_view(host).connected:
                 await self._visit(host)
         nodes = (await site.answer(seat, requests.ListNodes())).nodes
         self._online = [node.id for node in nodes if node.state == "online"] or [seat]
         for host in site.near(seat):
-            if host not in self._online and site.local_view(host).connected:
+            if host in self._online:
+                self._astray_s.pop(host, None)
+            elif site.local_view(host).connected:
                 await self._visit(host)
         if sum(not self._is_lost(host) for host in self._world.hosts) < HOSTS_MIN:
             await self._visit(site.add_spare(beside=seat))
@@ -124,18 +127,18 @@ class Administrator:
 
     async def _visit(self, host: str) -> None:
         """Looks at a host that is running, but is not in the cluster."""
-        site = self._site
+        site, now_s = self._site, self._world.now_s()
+        since_s = max(self._astray_s.setdefault(host, now_s), site.changed_s)
         authority_of = site.world.network.authority_of
         has_old_ca = host in site.members and authority_of(host) != authority_of(self.seat)
-        if host in self._removed or (has_old_ca and Role.MANAGER in self._roles(host)):
+        if has_old_ca and Role.MANAGER in self._roles(host):
             self._world.log(f"{host}# apt purge vastskyd")
-            self._removed.discard(host)
             site.reinstall(host)
-        elif has_old_ca:
+        elif has_old_ca or (host in site.members and now_s - since_s > REJOINS_WITHIN_S):
             await self._follow(host, Suggestion("join TOKEN"))
             return
         for each in suggestions((await site.run(host, "status")).output):
-            if each.command.startswith("join"):
+            if each.command.startswith("join") and "if it does not" not in each.line:
                 await self._follow(host, each)
                 return
 
@@ -171,8 +174,6 @@ class Administrator:
             is_unread = split[0] not in self._inspected and "delete" in command
             if is_unread or "--force" in command or "replace" in command:
                 self._ledger.give_up_history(split[1])
-        if command.startswith("node remove") and not result.code:
-            self._removed.add(command.split()[-1])
         self._judge(suggested.command, result)
         return result
 
@@ -195,11 +196,13 @@ class Administrator:
             case ["node", "remove" | "fail", node]:
                 return self._is_lost(node)
             case ["volume", "delete", _]:
-                return is_stuck and not self._awaits_hosts()
+                return is_stuck and bool(self._site.destroyed) and not self._awaits_hosts()
             case ["volume", "attach", _, _, "--force"]:
                 return self._is_hasty or not self._awaits_hosts()
             case ["disk", "enrol", _, "--wipe"]:
                 return "to keep its volumes" not in suggested.line
+            case ["cluster", "recover", "--again"] if "when it returns" in suggested.line:
+                return suggested.line.split()[1] in self._site.near(self.seat)
             case ["cluster", "set", "--manager", *_]:  # it would hide a failed automatic choice
                 return False
             case ["cluster", "init", *options]:
