@@ -6,7 +6,6 @@ person at the site knows: which hosts are running, and which ones are beyond rep
 
 import contextlib
 import re
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -20,10 +19,11 @@ from vastskyd.model.errors import VastskyError
 
 HOSTS_MIN = 3
 HINTS_MAX = 5
+COMMANDS_MAX = 20
 # A refusal may be a race with the cluster's own work, unless it is repeated after this time.
 REFUSED_MAX_S = 120.0
 REJOINS_WITHIN_S = 60.0
-LAST_RESORT_S = 200.0
+LAST_RESORT_S = 100.0
 
 _COMMAND = re.compile(r"`vastskyctl ([^`]+)`")
 _SPLIT = re.compile(r"(\w+)-split-[\w-]+")
@@ -55,10 +55,9 @@ class Administrator:
         self._rng = site.world.rng("administrator")
         self.seat = self._rng.choice(site.running())
         self.status = ""
-        self.done = Counter[str]()
         self._online: list[str] = []
         self._refused_s: dict[str, float] = {}
-        self._astray_s: dict[str, float] = {}
+        self._noticed_s: dict[str, float] = {}
         self._inspected: set[str] = set()
         self._tried: set[tuple[str, str]] = set()
 
@@ -73,9 +72,17 @@ class Administrator:
         with contextlib.suppress(VastskyError):
             if has_manager:
                 await self._follow_guide()
-        for line in self.status.splitlines():
-            await self._follow_one(self.seat, line)
+        await self._follow_status()
         return has_manager and not self._tried and self._is_healthy()
+
+    async def _follow_status(self) -> None:
+        """Looks again after each command, which may have made the other advice obsolete."""
+        lines, tried = self.status.splitlines(), 0
+        while lines and tried < COMMANDS_MAX:
+            if tried < len(self._tried):
+                tried = len(self._tried)
+                lines = (await self._site.run(self.seat, "status")).output.splitlines()
+            await self._follow_one(self.seat, lines.pop(0))
 
     def _is_healthy(self) -> bool:
         return bool(
@@ -111,13 +118,14 @@ class Administrator:
         self._online = [node.id for node in nodes if node.state == "online"] or [seat]
         for host in site.near(seat):
             if host in self._online:
-                self._astray_s.pop(host, None)
+                self._noticed_s.pop(host, None)
             elif site.local_view(host).connected:
                 await self._visit(host)
         if sum(not self._is_lost(host) for host in self._world.hosts) < HOSTS_MIN:
             await self._visit(site.add_spare(beside=seat))
         for disk in (await site.answer(seat, requests.ListDisks())).disks:
-            if disk.state == "candidate":
+            is_new = not any(self._world.hosts[disk.node].media[0].slots)
+            if disk.state == "candidate" and (is_new or self._has_lasted(disk.path)):
                 await self._follow(seat, Suggestion(f"disk enrol {disk.node}:{disk.path}"))
         for volume in (await site.answer(seat, requests.ListVolumes())).volumes:
             if not volume.head:
@@ -125,16 +133,21 @@ class Administrator:
             elif _SPLIT.match(volume.name) and await self._ledger.inspect(volume.name, volume.head):
                 self._inspected.add(volume.name)
 
+    def _has_lasted(self, name: str, for_s: float = REJOINS_WITHIN_S) -> bool:
+        """Returns whether the cluster has had this long to solve the problem automatically."""
+        now_s = self._world.now_s()
+        since_s = max(self._noticed_s.setdefault(name, now_s), self._site.changed_s)
+        return now_s - since_s > for_s
+
     async def _visit(self, host: str) -> None:
         """Looks at a host that is running, but is not in the cluster."""
-        site, now_s = self._site, self._world.now_s()
-        since_s = max(self._astray_s.setdefault(host, now_s), site.changed_s)
+        site = self._site
         authority_of = site.world.network.authority_of
         has_old_ca = host in site.members and authority_of(host) != authority_of(self.seat)
         if has_old_ca and Role.MANAGER in self._roles(host):
             self._world.log(f"{host}# apt purge vastskyd")
             site.reinstall(host)
-        elif has_old_ca or (host in site.members and now_s - since_s > REJOINS_WITHIN_S):
+        elif has_old_ca or (host in site.members and self._has_lasted(host)):
             await self._follow(host, Suggestion("join TOKEN"))
             return
         for each in suggestions((await site.run(host, "status")).output):
@@ -189,14 +202,15 @@ class Administrator:
 
     def _applies(self, host: str, suggested: Suggestion) -> bool:
         """Judges the condition with which a command is suggested, such as "if it is lost"."""
-        is_stuck = self._world.now_s() - self._site.changed_s > LAST_RESORT_S
         if (split := _SPLIT.search(suggested.command)) and "split brain" in suggested.line:
             return split[0] in self._inspected
         match suggested.command.split():
             case ["node", "remove" | "fail", node]:
                 return self._is_lost(node)
             case ["volume", "delete", _]:
-                return is_stuck and bool(self._site.destroyed) and not self._awaits_hosts()
+                absent = self._world.hosts.keys() - self._online
+                is_final = bool(absent) and absent == self._site.destroyed
+                return is_final and self._has_lasted(suggested.command, LAST_RESORT_S)
             case ["volume", "attach", _, _, "--force"]:
                 return self._is_hasty or not self._awaits_hosts()
             case ["disk", "enrol", _, "--wipe"]:
@@ -224,8 +238,6 @@ class Administrator:
         still to return, waiting for them is a further step."""
         now_s = self._world.now_s()
         assert "Usage:" not in result.output, f"`{command}` is no valid command:\n{result.output}"
-        if not result.code:
-            self.done[" ".join(re.findall(r"^join|^\S+ \S+|--\S+", command))] += 1
         error = result.output.rpartition("vastskyctl: ")[2]
         has_step = any(each.command != command for each in suggestions(error))
         if not result.code or has_step or self._awaits_hosts():

@@ -12,10 +12,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from vastskyd.model.errors import NotFoundError
+from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.world import World
 
-GRAINS = (0, 1, 5)
+GRAINS = (0, 5, 9)  # the last one exists after the volume has grown
 PAUSE_S = (2.0, 12.0)
 READ_WITHIN_S = 60.0
 _FIRST_TAG = 1_000_000
@@ -70,6 +71,8 @@ class Ledger:
     async def write(self, head: str, volume: str, grain: int) -> None:
         host = self._world.hosts[head]
         with contextlib.suppress(NotFoundError, IoError, PowerLostError):
+            if not self._has_grain(head, volume, grain):
+                return
             old = await host.read(volume, grain)
             tag = _FIRST_TAG + len(self.writes)
             write = self.writes[tag] = Write(tag, volume, grain, head, old, self._world.now_s())
@@ -78,9 +81,16 @@ class Ledger:
             write.is_acknowledged = True
             self._world.log(f"{head} wrote {volume}[{grain}] = {tag} over {old}")
 
+    def _has_grain(self, head: str, volume: str, grain: int) -> bool:
+        return grain * GRAIN_BYTES < self._world.hosts[head]._volume(volume).size_bytes
+
+    async def _read(self, head: str, volume: str, grain: int) -> int:
+        exists = self._has_grain(head, volume, grain)
+        return await self._world.hosts[head].read(volume, grain) if exists else 0
+
     def accept(self, warning: str, began_s: float) -> None:
-        """Notes the volumes that a line of the warning names together with a loss. One that is "lost
-        unless its disks return" must return with them."""
+        """Notes the volumes that a line of the warning names together with a loss. One that is
+        "lost unless its disks return" must return with them."""
         for line in filter(_LOSS.search, warning.splitlines()):
             for volume in () if " unless " in line else self.named_in(line):
                 self._consents.append(Consent(volume, began_s, self._world.now_s()))
@@ -93,7 +103,7 @@ class Ledger:
         with contextlib.suppress(NotFoundError, IoError, PowerLostError, TimeoutError):
             async with asyncio.timeout(READ_WITHIN_S):
                 for grain in GRAINS:
-                    tag = await self._world.hosts[head].read(other, grain)
+                    tag = await self._read(head, other, grain)
                     self._excused.update(write.tag for write in self._history(tag))
             return True
         return False
@@ -126,7 +136,7 @@ class Ledger:
             writes = [w for w in self.writes.values() if (w.volume, w.grain) == (volume, grain)]
             for _ in range(3):  # reads go to the legs in turn
                 due = [each for each in writes if each.is_acknowledged]
-                tag = await self._world.hosts[head].read(volume, grain) if head else 0
+                tag = await self._read(head, volume, grain) if head else 0
                 kept = list(self._history(tag))
                 lost = [each for each in due if not (each in kept or self._is_excused(each, kept))]
                 found = f"{head} reads {tag}" if head else "the volume is gone"

@@ -9,7 +9,6 @@ from tests.sim.certified import CertifiedCluster, HostFiles, Issued, new_ca
 from tests.sim.disaster.terminal import Result, vastskyctl
 from tests.sim.shapes import all_roles
 from vastskyd import __version__
-from vastskyd.manager.state.cluster_state import Transaction, load
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import JOINING_ROLES
@@ -32,10 +31,7 @@ class Site(CertifiedCluster):
     """`destroyed` hosts never return. `changed_s` is the time of the last fault or repair."""
 
     def __init__(self, seed: int, hosts: int) -> None:
-        super().__init__(seed, all_roles(hosts, disks=1), disk_bytes=DISK_BYTES)
-        records = Transaction(load(self.records.load()))
-        records.put(replace(records.the_cluster(), auto_managers=True))
-        self.records.commit(records.puts(), records.deletes())
+        super().__init__(seed, all_roles(hosts, disks=1), disk_bytes=DISK_BYTES, auto_managers=True)
         self.destroyed: set[str] = set()
         self.changed_s = 0.0
         self._restarted_s = 0.0
@@ -85,8 +81,6 @@ class Site(CertifiedCluster):
         peers.admits = lambda peer: admits(peer) and _is_listed(member, peer)
         if member.manager is None:
             self.ca_files.pop(me, None)
-        else:
-            member.manager._ca = member.manager._issuer
         return member
 
     def share_ca(self, one: NodeId, two: NodeId) -> bool:

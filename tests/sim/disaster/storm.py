@@ -1,6 +1,7 @@
 """The disaster storm: faults beyond the guarantee, repaired by following the product's advice."""
 
 import asyncio
+import contextlib
 import random
 from collections.abc import Awaitable, Callable
 
@@ -9,6 +10,8 @@ from tests.sim.disaster.ledger import GRAINS, READ_WITHIN_S, Ledger
 from tests.sim.disaster.site import Site
 from tests.sim.fixtures.managers import settle_on
 from vastskyd.model.api import requests
+from vastskyd.model.errors import VastskyError
+from vastskyd.model.units import MIB
 from vastskyd.simulator import loop
 
 VOLUMES = {
@@ -98,11 +101,24 @@ class DisasterStorm:
             self._partition: 3,
             self._reboot_seat: 2,
         }
+        self._repairs += [self.world.spawn(self._change(name)) for name in self.ledger.volumes]
         for disaster in self.rng.choices([*weights], [*weights.values()], k=self.rng.randint(1, 4)):
             await asyncio.sleep(self._some_time_s())
             self._note(disaster.__name__)
             await disaster()
         await asyncio.gather(*self._repairs)
+
+    async def _change(self, volume: str) -> None:
+        """Asks any host for a second segment or a snapshot, as an unsuspecting user would."""
+        rng = self.world.rng(f"changes of {volume}")
+        growth = requests.GrowVolume(volume=volume, size_bytes=16 * MIB)
+        for request in rng.sample(
+            [growth, requests.CreateSnapshot(volume=volume)], rng.randrange(3)
+        ):
+            await asyncio.sleep(rng.uniform(0, 200))
+            with contextlib.suppress(VastskyError):
+                await self.site.answer(host := rng.choice(list(self.world.hosts)), request)
+                self.world.log(f"{host} has accepted {type(request).__name__} for {volume}")
 
     def _some_time_s(self) -> float:
         return self.rng.uniform(1, self.rng.choice((30, 120, 300)))
