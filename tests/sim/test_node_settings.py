@@ -3,6 +3,7 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import simulate, simulated
 from vastskyd.model.api import requests
@@ -17,7 +18,8 @@ BOTH = (Role.STORAGE, Role.HEAD)
 @simulated(lambda: SimCluster(1))
 async def test_a_role_is_added_used_and_removed(cluster: SimCluster) -> None:
     await cluster.do(requests.SetNode(node="s1", roles=BOTH))
-    assert cluster.members["s1"].identity.roles == BOTH
+    await settle_on(cluster, "h1", "h2", "s1")  # it is the third head
+    assert cluster.members["s1"].identity.roles == (Role.MANAGER, *BOTH)
     await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, standby=("s1",)))
     await cluster.do(requests.AttachVolume(volume="v", head="s1"))
     for role, hint, remedy in (
