@@ -12,11 +12,12 @@ from tests.sim.fixtures.majorities import (
     preview,
     read,
     recover_on,
+    rejoined,
     three_hosts,
     write,
     written,
 )
-from tests.sim.fixtures.managers import leader, new_cluster
+from tests.sim.fixtures.managers import leader, new_cluster, settle_on
 from tests.sim.shapes import INSTANT, all_roles, converged, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.histories import History, next_history
@@ -110,7 +111,7 @@ async def test_waiting_volume_resumes_when_hosts_return_one_by_one(cluster, opti
     power_cut(cluster, "n2", "n3")
     await recover_on(cluster, "n1")
     cluster.power_on("n2")
-    await cluster.until("n2 has rejoined", 60, lambda: not cluster.state().node("n2").unseen)
+    await rejoined(cluster, "n2")
     cluster.power_on("n3")
     await become_whole(cluster)
     assert await read(cluster, "n3") == {1}
@@ -255,7 +256,7 @@ async def test_host_that_failed_long_before_brings_back_nothing_obsolete(cluster
     await recover_on(cluster, "n1")
     await write(cluster, "n1", 3)
     cluster.power_on("n2")
-    await cluster.until("n2 has rejoined", 60, lambda: not cluster.state().node("n2").unseen)
+    await rejoined(cluster, "n2")
     assert [each.name for each in cluster.state().volumes.values()] == ["v"]
 
 
@@ -294,3 +295,58 @@ async def test_large_cluster_becomes_whole(cluster, count, size_bytes):
     await become_whole(cluster)
     for name in names:
         assert await read(cluster, "n1", name) == {2}
+
+
+async def recover_on_stale_host(cluster):
+    power_cut(cluster, "n2", "n3")
+    cluster.power_on("n1")
+    await recover_on(cluster, "n1")
+
+
+@simulated(three_hosts)
+async def test_names_and_deletions_that_the_survivor_has_missed_apply(cluster):
+    for name in ("v", "w", "deleted"):
+        await written(cluster, "n2", name, copies=3)
+        await cluster.detach(name)
+    power_cut(cluster, "n1")
+    await cluster.delete("deleted")
+    await cluster.ask(requests.RenameVolume(volume="v", name="old"))
+    await cluster.ask(requests.RenameVolume(volume="w", name="v"))
+    await cluster.attach(head="n2")
+    names = {each.id: each.name for each in cluster.state().volumes.values()}
+    await recover_on_stale_host(cluster)
+    cluster.power_on("n2", "n3")
+    await become_whole(cluster)
+    assert {each.id: each.name for each in cluster.state().volumes.values()} == names
+
+
+@simulated(three_hosts)
+async def test_volume_that_the_survivor_knows_as_unwritten_needs_force(cluster):
+    await settle_on(cluster, *HOSTS)
+    await cluster.do(requests.MaintainNode(node="n3"))
+    await cluster.create(size_bytes=8 * MIB)
+    await cluster.ask(requests.ResumeNode(node="n3"))
+    power_cut(cluster, "n1")
+    await cluster.ask(requests.FailNode(node="n1"))
+    await cluster.attach(head="n2")
+    await write(cluster, "n2", 2)
+    await recover_on_stale_host(cluster)
+    assert "--force" in (await cluster.volume("v")).message
+    cluster.power_on("n2", "n3")
+    await become_whole(cluster)
+    await cluster.attach(head="n1")
+    assert await read(cluster, "n1") == {2}
+
+
+@simulated(three_hosts)
+async def test_host_returns_without_its_disk(cluster):
+    await written(cluster, "n1", without="n3")
+    (disk,) = cluster.state().disks_of("n2")
+    power_cut(cluster, "n2", "n3")
+    await recover_on(cluster, "n1")
+    cluster.world.hosts["n2"].media.pop()
+    cluster.power_on("n2", "n3")
+    await become_whole(cluster, "disk-unseen")
+    assert f"`vastskyctl disk retire {disk.id}`" in (await cluster.status()).problems[0]
+    await cluster.do(requests.RetireDisk(disk=disk.id))
+    await become_whole(cluster)

@@ -3,16 +3,20 @@
 import pytest
 
 from tests.sim.fixtures.majorities import (
+    HOSTS,
     become_whole,
+    copied,
     heads_of,
     power_cut,
     read,
     recover_on,
+    rejoined,
     three_hosts,
     write,
     written,
 )
-from tests.sim.shapes import simulated
+from tests.sim.fixtures.managers import new_cluster
+from tests.sim.shapes import all_roles, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.units import MIB
@@ -89,7 +93,7 @@ async def test_other_history_returns_host_by_host(cluster):
     power_cut(cluster, "n2", "n3")
     cluster.world.heal()
     cluster.power_on("n3")
-    await cluster.until("n3 has rejoined", 60, lambda: not cluster.state().node("n3").unseen)
+    await rejoined(cluster, "n3")
     cluster.power_on("n2")
     await second_volume(cluster)
     assert await read(cluster, "n1") == {2}
@@ -166,3 +170,77 @@ async def test_disk_of_a_later_history_is_not_overwritten_by_the_old_cluster(clu
     (other,) = (each.name for each in cluster.state().volumes.values() if each.split_from)
     await cluster.attach(other, "n3")
     assert (await read(cluster, "n3", other), await read(cluster, "n2")) == ({2}, {3})
+
+
+async def fail_over_behind_a_partition(cluster):
+    cluster.world.partition("n1")
+    cluster.manager = "n2"
+    await cluster.until("v fails over", 120, lambda: cluster.attached_on("v") == "n2")
+
+
+@simulated(three_hosts)
+async def test_journal_follows_the_side_with_the_parity_quorum(cluster):
+    await written(cluster, "n1", standby=("n2", "n3"), layout=Layout.RAID5)
+    await fail_over_behind_a_partition(cluster)
+    await write(cluster, "n2", 3)
+    await recover_on(cluster, "n1")
+
+    def has_own_journal():
+        return len(cluster.state_of("v").journals[0].in_sync()) == 1
+
+    await cluster.until("n1 drops the other leg of the journal", 120, has_own_journal)
+    cluster.world.heal()
+    await become_whole(cluster)
+    assert await read(cluster, "n2") == {3}
+
+
+@simulated(three_hosts)
+async def test_user_of_a_shared_volume_is_not_switched_to_the_other_history(cluster):
+    await written(cluster, "n1", without="n3", shared=True, for_guest=True)
+    for user in ("n2", "n3"):
+        await cluster.do(requests.AttachVolume(volume="v", head=user, also=True))
+    await copied(cluster, *HOSTS)
+    await fail_over_behind_a_partition(cluster)
+    await write(cluster, "n3", 3)
+    await recover_on(cluster, "n1")
+    await write(cluster, "n1", 2)
+    cluster.world.heal()
+    await second_volume(cluster)
+    assert heads_of(cluster) == ["n1"]
+
+
+@simulated(lambda: new_cluster(all_roles(5, disks=1), 1))
+async def test_segments_that_only_the_other_side_has_are_kept(cluster):
+    await written(cluster, "n1", standby=("n2",))
+    await fail_over_behind_a_partition(cluster)
+    await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+    await write(cluster, "n2", 3)
+    first, *_ = sorted(hosts_of(cluster, 1) - hosts_of(cluster, 0))
+    power_cut(cluster, "n2", "n3", "n4", "n5")
+    await recover_on(cluster, "n1")
+    await write(cluster, "n1", 2)
+    cluster.world.heal()
+    cluster.power_on(first)
+    await rejoined(cluster, first)
+    assert len(cluster.state().volumes) == 2
+    cluster.power_on(*cluster.world.hosts)
+    await second_volume(cluster)
+
+
+def hosts_of(cluster, index):
+    legs = cluster.state_of("v").segments[index].in_sync()
+    return {cluster.state().disk_of(leg).node for leg in legs}
+
+
+@simulated(three_hosts)
+async def test_deleted_volume_returns_if_the_other_side_has_written_to_it(cluster):
+    await written(cluster, "n1", standby=("n2", "n3"), size_bytes=48 * MIB)
+    await fail_over_behind_a_partition(cluster)
+    await recover_on(cluster, "n1", "v")
+    await cluster.delete()
+    await write(cluster, "n2", 3)
+    cluster.world.heal()
+    await become_whole(cluster)
+    await rebuild_again(cluster)
+    await become_whole(cluster)
+    assert await read(cluster, "n2") == {3}

@@ -32,7 +32,7 @@ MUTANTS = (
         "history-overwrites-the-other",
         "the returning side's writes are discarded",
         "vastskyd/manager/rebuild/histories.py",
-        ("(has_split_brain or other in", "(other in"),
+        ("without_us & without_them or ", ""),
         f"{_SPLIT}::test_both_histories_are_kept[three]",
     ),
     mutant(

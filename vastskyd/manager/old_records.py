@@ -26,9 +26,9 @@ def check_cluster(store: Store, cluster: ClusterId) -> None:
 def salvaged(database: DatabaseFile, cluster: ClusterId) -> ClusterState | None:
     """Returns the other records of a database that has a damaged one."""
     with contextlib.suppress(VastskyError):
-        found = salvage(database.open().rows())
-        if cluster in found.cluster:
-            return found
+        store = database.open()
+        if [key for _, key, _ in store.rows("cluster")] == [cluster]:
+            return salvage(store.rows())
     return None
 
 

@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from vastskyd.manager.commands.readmission import Hosts, hosts_with_returned_disks
 from vastskyd.manager.inventories import read_inventory
+from vastskyd.manager.rebuild.readmission import Hosts, hosts_with_returned_disks
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId

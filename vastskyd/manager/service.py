@@ -21,7 +21,6 @@ from vastskyd.manager.absence_events import (
 from vastskyd.manager.change_queue import ChangeQueue, EndedError
 from vastskyd.manager.commands.dispatch import execute, without_effect
 from vastskyd.manager.commands.join import Issuer, join
-from vastskyd.manager.commands.readmission import Hosts, readmit
 from vastskyd.manager.derived import views
 from vastskyd.manager.derived.job_progress import with_obstacle, with_progress
 from vastskyd.manager.derived.metrics import manager_metrics
@@ -32,6 +31,7 @@ from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
 from vastskyd.manager.managers import begin_generation, manager_hosts
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
+from vastskyd.manager.rebuild.readmission import Hosts, readmit
 from vastskyd.manager.record_store import RecordStore
 from vastskyd.manager.returning_hosts import ReturningHosts
 from vastskyd.manager.rules.hosts.managers import displace

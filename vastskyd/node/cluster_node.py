@@ -26,7 +26,7 @@ from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
-from vastskyd.node.history_exchange import HistoryExchange
+from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import ManagerClient
 from vastskyd.node.managers import Managers, with_managers
 from vastskyd.node.shutdown_notice import await_release, give_notice

@@ -292,7 +292,10 @@ def reporter(what: SubjectType, subject: str, name: str, prefix: str = "") -> Re
 def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
     problem = reporter(SubjectType.DISK, disk.id, name := disk_name(disk), f"disk {name}")
     if disk.state in LOST_DISKS:
-        yield problem(f"disk-{disk.state}", Severity.ERROR, f" is {disk.state}: {disk.reason}")
+        found = problem(f"disk-{disk.state}", Severity.ERROR, f" is {disk.state}: {disk.reason}")
+        is_gone = disk.state is DiskState.UNSEEN and context.node_status[disk.node].online
+        hint = f"connect it; or, if it is lost permanently: `vastskyctl disk retire {disk.id}`"
+        yield msgspec.structs.replace(found, hint=hint) if is_gone else found
         return
     if disk.state is DiskState.FAILING:
         why = (

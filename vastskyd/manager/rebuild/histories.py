@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
 from vastskyd.manager.rebuild.hosts import RebuildInput
-from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
+from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import split_id, split_suffix
 from vastskyd.model.cluster.records import LegState
@@ -57,7 +57,15 @@ class _Comparison:
         # The volume that owns each leg of a volume with a split brain.
         self._owners: dict[ExtentId, VolumeId] = {}
         self._split: set[VolumeId] = set()
+        self._outdated: set[ExtentId] = set()
+        # The volumes whose deletion by them, or by us, does not count, because the other side may
+        # have written to them since.
         self._kept: set[VolumeId] = set()
+        self._revived: set[VolumeId] = set()
+        ours = [
+            each.description for disk, each in self._found.disks.items() if disk in self._our_disks
+        ]
+        self._our_deletions = {volume for disk in ours for volume in deletions_on(disk)}
 
     def run(self) -> RebuildInput:
         for volume, found in sorted(self._found.volumes.items()):
@@ -69,29 +77,66 @@ class _Comparison:
         usable = [f for f in found if not is_wiping(f) and f.record.id not in self._obsolete]
         ours = [f.record for f in usable if f.disk in self._our_disks]
         theirs = [f.record for f in usable if f.disk in self._their_disks]
-        if ours:
-            self._kept.add(volume)
         our_sets, their_sets = _in_sync_sets(ours), self._their_sets(volume, theirs)
+        # The segments that they, or we, can have written alone.
         without_us = {
             each.segment
             for each in theirs
             if each.initialised
-            and each.segment in our_sets
             and each.id in their_sets[each.segment]
             and self._our_disks.isdisjoint(their_sets[each.segment].values())
         }
-        has_split_brain = any(
-            our_sets[index].keys().isdisjoint(their_sets[index])
-            and self._their_disks.isdisjoint(our_sets[index].values())
-            for index in without_us
-        )
-        other = split_id(volume, self._history)
-        if theirs and (has_split_brain or other in self._found.volumes):
+        without_them = {
+            index
+            for index, legs in our_sets.items()
+            if self._their_disks.isdisjoint(legs.values())
+            and legs.keys().isdisjoint(their_sets.get(index, ()))
+        }
+        if without_them or self._has_parity_quorums(ours, our_sets):
+            self._kept.add(volume)
+        if not theirs:
+            return
+        is_split = split_id(volume, self._history) in self._found.volumes
+        if volume in self._our_deletions and without_us.issuperset(their_sets) and not is_split:
+            self._revived.add(volume)
+        elif any(each.parity or each.volume_layout for each in (*ours, *theirs)):
+            self._follow_parity(ours, theirs, without_us & without_them)
+        elif without_us & without_them or self._has_grown_apart(ours, without_us) or is_split:
             self._split_off(volume, theirs, their_sets.values())
-        elif without_us and _epoch(theirs) > _epoch(ours):
+            return
+        if ours and _epoch(theirs) > _epoch(ours):
             # Our recovery raised the revisions of a volume that was still waiting for their legs.
-            for each in (each for each in ours if each.segment in without_us):
-                self._records[each.id] = replace(each, set_revision=0, settings=None, sealed=b"")
+            self._outdate(ours, without_us - without_them)
+
+    def _has_grown_apart(self, ours: list[ExtentRecord], without_us: set[int]) -> bool:
+        """Returns whether they have added a segment to a volume that we run alone. The disks that
+        show the split brain in its other segments may return later."""
+        count, sets = max((each.segments for each in ours), default=0), _in_sync_sets(ours)
+        is_ours = all(self._our_disks.issuperset(legs.values()) for legs in sets.values())
+        return is_ours and 0 < count == len(sets) and any(index >= count for index in without_us)
+
+    def _has_parity_quorums(self, ours: list[ExtentRecord], sets: dict[int, _Legs]) -> bool:
+        needed = {each.segment: each.parity.data_legs for each in ours if each.parity}
+        return bool(needed) and all(
+            sum(disk in self._our_disks for disk in sets[index].values()) >= legs
+            for index, legs in needed.items()
+        )
+
+    def _follow_parity(
+        self, ours: list[ExtentRecord], theirs: list[ExtentRecord], diverged: set[int]
+    ) -> None:
+        """Gives mirrored segments, such as journals, to the side that has the parity quorums. The
+        other side may have dropped their legs, but could not acknowledge a write."""
+        we_have_data = self._has_parity_quorums(ours, _in_sync_sets(ours))
+        mirrored = diverged - {each.segment for each in ours if each.parity}
+        self._outdate(theirs if we_have_data else ours, mirrored)
+
+    def _outdate(self, records: list[ExtentRecord], segments: set[int]) -> None:
+        """Lets the other side's records of these segments prevail."""
+        for each in (each for each in records if each.segment in segments):
+            self._records[each.id] = replace(each, set_revision=0, settings=None, sealed=b"")
+            if each.parity is None:
+                self._outdated.add(each.id)
 
     def _their_sets(self, volume: VolumeId, theirs: list[ExtentRecord]) -> dict[int, _Legs]:
         """Returns their in-sync sets, without legs that a head has dropped without a manager."""
@@ -137,8 +182,7 @@ class _Comparison:
         return InventoriedHost(inventory, disks)
 
     def _disk(self, disk: DiskDescription) -> DiskDescription:
-        """Omits their deletions of volumes that we still have."""
-        kept = self._kept if disk.disk in self._their_disks else ()
+        kept = self._kept if disk.disk in self._their_disks else self._revived
         extents = []
         for each in (self._records.get(each.id, each) for each in disk.extents):
             legs = tuple(self._leg(each.volume, leg) for leg in each.legs)
@@ -148,6 +192,8 @@ class _Comparison:
         return replace(disk, extents=tuple(extents), deleted=deleted)
 
     def _leg(self, volume: VolumeId, leg: LegLocation) -> LegLocation:
+        if leg.extent in self._outdated and leg.state not in CURRENT:
+            return replace(leg, state=LegState.FAILED)  # no bitmap covers its own writes
         record = self._records.get(leg.extent)
         if (record.volume if record else self._owners.get(leg.extent, volume)) == volume:
             return leg
@@ -169,7 +215,12 @@ def _epoch(records: list[ExtentRecord]) -> int:
 def _as_split(record: ExtentRecord, other: VolumeId) -> ExtentRecord:
     """Returns the record for the second volume, which has no services, schedules or clones."""
     suffix, old = split_suffix(other), record.settings or VolumeSettings()
-    settings = VolumeSettings(split_from=record.volume, for_guest=old.for_guest, cached=old.cached)
+    settings = VolumeSettings(
+        split_from=record.volume,
+        for_guest=old.for_guest,
+        cached=old.cached,
+        protected=old.protected,
+    )
     return replace(
         record,
         volume=other,

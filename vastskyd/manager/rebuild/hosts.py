@@ -49,6 +49,12 @@ class RebuildInput(msgspec.Struct, frozen=True):
     are_recent: bool = False
     managers: tuple[NodeId, ...] = ()
 
+    @property
+    def may_be_behind(self) -> bool:
+        """Whether the missing hosts may have had managers of their own."""
+        before = self.before.cluster.get(self.cluster)
+        return bool(before and (before.history.number or before.managers != self.managers))
+
 
 class HostRecords:
     """Adds the cluster, its nodes and disks to the records, including nodes and disks that are

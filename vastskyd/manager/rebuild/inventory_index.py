@@ -54,8 +54,7 @@ class InventoryIndex(msgspec.Struct, frozen=True):
         volumes: dict[VolumeId, tuple[LocatedExtent, ...]] = {}
         for each in extents.values():
             volumes[each.record.volume] = (*volumes.get(each.record.volume, ()), each)
-        deleted = {v for located in disks.values() for v in located.description.deleted}
-        deleted |= {each.record.volume for each in extents.values() if each.record.deleted}
+        deleted = {v for located in disks.values() for v in deletions_on(located.description)}
         inventories = [host.inventory for _, host in sorted(hosts.items())]
         stacks: dict[VolumeId, tuple[tuple[NodeId, StackInventory], ...]] = {}
         for inventory in inventories:
@@ -105,6 +104,10 @@ class InventoryIndex(msgspec.Struct, frozen=True):
             *(stack.epoch for _, stack in self.stacks.get(volume, ())),
         )
         return max(epochs, default=0)
+
+
+def deletions_on(disk: DiskDescription) -> set[VolumeId]:
+    return {*disk.deleted, *(each.volume for each in disk.extents if each.deleted)}
 
 
 def _disks(hosts: Mapping[NodeId, InventoriedHost]) -> dict[DiskId, LocatedDisk]:

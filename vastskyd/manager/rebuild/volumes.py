@@ -36,7 +36,7 @@ from vastskyd.manager.rebuild.attached_segments import (
 from vastskyd.manager.rebuild.growth import without_unfinished_growth
 from vastskyd.manager.rebuild.histories import separate_histories
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
-from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent
+from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
 from vastskyd.manager.rebuild.lost_volumes import vanished_volumes, without_attachments
 from vastskyd.manager.rebuild.parity import (
     as_journal,
@@ -103,8 +103,7 @@ def rebuild(source: RebuildInput, abandon: Callable[[str], bool] = lambda _: Fal
         rebuilt = _Rebuilding(without_attachments(separated, abandoned)).run()
     records = rebuilt.records
     for disk, found in InventoryIndex.of(source.hosts).disks.items():
-        wiped = (each.volume for each in found.description.extents if each.deleted)
-        undeleted = records.volumes.keys() & {*found.description.deleted, *wiped}
+        undeleted = records.volumes.keys() & deletions_on(found.description)
         records.update(records.disks[disk], undeleted=tuple(sorted(undeleted)))
     return rebuilt
 
@@ -351,7 +350,9 @@ class _Rebuilding:
         if not any(each.state in CURRENT for each in locations):
             locations = config.legs or tuple(location_of(f) for f in found if not is_wiping(f))
         # An exported extent may have been written to, even if its metadata does not say so yet.
-        in_doubt = config.initialised or epoch > 0
+        # So may a missing one, by managers that have continued without these disks.
+        is_partial = any(each.disk not in self._inventories.disks for each in locations)
+        in_doubt = config.initialised or epoch > 0 or (is_partial and self._source.may_be_behind)
         revision = config.set_revision
         reported = None if stack is None else reported_segment(stack, index, locations)
         if reported is not None and not reported.in_sync and not _was_used(stack, config):

@@ -18,8 +18,8 @@ def split_brain(records: ClusterState, other: Volume) -> Problem | None:
         subject_type=SubjectType.VOLUME,
         subject=other.id,
         about=other.name,
-        message=f"volume {volume.name} has a split brain: it was used on both sides of a recovery,"
-        f" and the other side's data is in volume {other.name}",
+        message=f"volume {volume.name} has a split brain: both sides of a recovery may have"
+        f" written to it, and the other side's data is in volume {other.name}",
         hint=f"compare them, then keep both with `vastskyctl volume rename {other.name} NAME`,"
         f" discard the other side's data with `vastskyctl volume delete {other.name}`, or use it"
         f" with `vastskyctl volume replace {volume.name} {other.name}`",

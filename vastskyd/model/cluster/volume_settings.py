@@ -79,11 +79,12 @@ def settings_of(volume: Volume) -> VolumeSettings:
 
 
 def with_settings_revision(old: Volume, new: Volume) -> Volume:
-    """Returns the record that replaces `old`. If its settings differ, segment 0 gets a higher
-    revision. The caller's copy may predate such an increase."""
+    """Returns the record that replaces `old`. If its name or settings differ, segment 0 gets a
+    higher revision. The caller's copy may predate such an increase."""
     if not (old.segments and new.segments):
         return new
-    revision = old.segments[0].revision + (settings_of(new) != settings_of(old))
+    has_changed = new.name != old.name or settings_of(new) != settings_of(old)
+    revision = old.segments[0].revision + has_changed
     if new.segments[0].revision >= revision:
         return new
     first = msgspec.structs.replace(new.segments[0], revision=revision)

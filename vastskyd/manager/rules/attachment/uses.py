@@ -62,7 +62,7 @@ def _follow_use(context: PlanningContext, volume: Volume, use: Use) -> None:
     if use.state is UseState.REVOKED:
         if _is_cut_off(context, volume, use):
             context.records.put(with_state(volume, use, None))
-    elif use.node not in context.records.nodes:
+    elif use.node not in context.records.nodes or _is_left_behind(context, volume, use):
         end_use(context, volume, use)
     elif use.state is UseState.PENDING:
         if not revoked_users(volume):
@@ -74,6 +74,16 @@ def _follow_use(context: PlanningContext, volume: Volume, use: Use) -> None:
             end_use(context, volume, use)
         else:
             _follow_detach(context, volume, use)
+
+
+def _is_left_behind(context: PlanningContext, volume: Volume, use: Use) -> bool:
+    """Returns whether the volume continues without a user that a recovery has missed. That may be
+    using another history, and must not be switched to this one under its programs."""
+    records, on = context.records, volume.user_attachment()
+    if not (records.nodes[use.node].unseen and records.the_cluster().history.number):
+        return False
+    is_served = on is not None and on.state is not AttachmentState.FENCING
+    return is_served and on is not None and context.node_status[on.head].online
 
 
 def _is_cut_off(context: PlanningContext, volume: Volume, use: Use) -> bool:

@@ -35,7 +35,7 @@ class RecoveryView(Record):
     recovering: bool
     """Whether the manager still has no database."""
     why: str
-    """Why the manager has no database."""
+    """Why the manager has no database, or why a rebuild is previewed; empty if neither."""
     nodes: tuple[str, ...] = ()
     """The nodes that answered."""
     disks: int = 0

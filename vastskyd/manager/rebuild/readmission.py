@@ -5,6 +5,7 @@ volumes that were waiting for these disks. Volumes that have continued without t
 records and stay online, and their stale legs are resynchronized or replaced.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 
 from msgspec.structs import asdict, replace
@@ -17,6 +18,7 @@ from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.rebuild.settings import settle_services
 from vastskyd.manager.rebuild.volumes import free_name, rebuild
 from vastskyd.manager.rules.attachment.attach import begin_attachment
+from vastskyd.manager.rules.deletion import delete_detached
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
@@ -91,16 +93,28 @@ class _Readmission:
         self._found = InventoryIndex.of(hosts)
         self._expected = [e for disk in self._found.disks for e in self._records.extents_on(disk)]
         self._affected = {*self._found.volumes, *(each.volume for each in self._expected)}
-        self._rebuilt = rebuild(self._input(), abandon=lambda _: True).records
+        self._affected |= self._found.deleted & self._records.volumes.keys()
+        self._deleted = {each.volume for each in self._expected} - self._records.volumes.keys()
+        rebuilt = rebuild(self._input(), abandon=lambda _: True)
+        self._rebuilt, self._notes = rebuilt.records, rebuilt.notes
         self._affected |= {v.id for v in self._rebuilt.volumes.values() if self._has_leg_here(v)}
 
     def run(self) -> None:
         records = self._records
         rebuilt = filter(None, map(self._rebuilt.volumes.get, sorted(self._affected)))
         taken = {volume.id: volume for volume in rebuilt if self._takes_rebuilt(volume)}
+        for each in sorted(self._found.deleted - self._rebuilt.volumes.keys()):
+            if each in records.volumes and self._is_waiting(records.volumes[each]):
+                delete_detached(self._context, records.volumes[each])
         self._put_hardware()
+        former = {each: records.volumes[each] for each in taken if each in records.volumes}
+        for volume in former.values():  # first all of them, because they may exchange their names
+            records.delete(volume)
         for volume in taken.values():
-            self._take(volume)
+            self._take(volume, former.get(volume.id))
+        for each in taken:
+            self._report(records.volumes[each], is_new=each not in former)
+        self._undelete(taken.keys() - former.keys())
         for each in sorted(self._affected.difference(taken) & records.volumes.keys()):
             for segment in records.volumes[each].active_segments():
                 self._check_legs(records.volumes[each], segment)
@@ -167,6 +181,7 @@ class _Readmission:
             area_start_bytes=0,
             area_end_bytes=0,  # keeps the rebuild from allocating here
             extents=tuple(self._extent_record(disk, each) for each in extents),
+            deleted=tuple(sorted(self._deleted)),
             history=_RUNNING,
         )
 
@@ -194,9 +209,8 @@ class _Readmission:
             return False
         volume = records.volumes.get(rebuilt.id)
         if volume is None:
-            return not self._was_deleted(rebuilt.id)
-        status = volume_status(self._context, volume)
-        if may_be_outdated(records, volume) and not (status and status.exposed):
+            return not self._is_obsolete(rebuilt.id)
+        if self._is_waiting(volume):
             return True
         return any(
             self._is_ahead(volume, segment, leg)
@@ -212,10 +226,12 @@ class _Readmission:
             return False
         return disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks
 
-    def _was_deleted(self, volume: VolumeId) -> bool:
-        """Returns whether the running cluster has released the extents of an unknown volume."""
-        if any(each.volume == volume for each in self._expected):
-            return True
+    def _is_waiting(self, volume: Volume) -> bool:
+        status = volume_status(self._context, volume)
+        return may_be_outdated(self._records, volume) and not (status and status.exposed)
+
+    def _is_obsolete(self, volume: VolumeId) -> bool:
+        """Returns whether the extents of an unknown volume were released before the recovery."""
         for each in self._found.volumes.get(volume, ()):
             known, found = self._records.disks.get(each.disk), self._found.disks[each.disk]
             is_same = known is not None and known.history == found.description.history
@@ -243,12 +259,7 @@ class _Readmission:
             records.update(records.nodes[node], unseen=False)
             context.event(Severity.INFO, "node-joined", node, f"node {node} has rejoined")
         for each, found in sorted(self._found.disks.items()):
-            deleted = {*found.description.deleted, *self._found.deleted}
-            disk = replace(
-                self._rebuilt.disks[each],
-                history=found.description.history,
-                undeleted=tuple(sorted(deleted & records.volumes.keys())),
-            )
+            disk = replace(self._rebuilt.disks[each], history=found.description.history)
             self._overwrite(disk)
             context.event(Severity.INFO, "disk-returned", each, f"{disk_name(disk)} is back")
 
@@ -257,9 +268,8 @@ class _Readmission:
         self._records.delete(record)
         self._records.put(record)
 
-    def _take(self, rebuilt: Volume) -> None:
+    def _take(self, rebuilt: Volume, old: Volume | None) -> None:
         context, records = self._context, self._records
-        old = records.volumes.get(rebuilt.id)
         legs = {leg.extent for leg in _legs(rebuilt)}
         for leg in _legs(old) if old else ():
             extent = records.extents.get(leg.extent)
@@ -267,14 +277,35 @@ class _Readmission:
                 context.release_extent(extent.id)
         for extent in filter(None, map(self._rebuilt.extents.get, sorted(legs))):
             self._put_extent(extent)
-        name = old.name if old else free_name(records, rebuilt.name, rebuilt.id)
+        is_taken = records.volume_named(rebuilt.name) is not None
+        name = free_name(records, old.name if old and is_taken else rebuilt.name, rebuilt.id)
         uses = tuple(use for use in rebuilt.uses if use.node in records.nodes)
         self._attach(replace(rebuilt, name=name, uses=uses), old)
-        if old is None and (problem := split_brain(records, records.volumes[rebuilt.id])):
-            context.event(Severity.ERROR, "split-brain", rebuilt.split_from, problem.message)
-        else:
-            message = f"volume {name} is updated from the disks that have returned"
-            context.event(Severity.INFO, "volume-recovered", rebuilt.id, message)
+
+    def _report(self, volume: Volume, *, is_new: bool) -> None:
+        context, found_as = self._context, self._rebuilt.volumes[volume.id].name
+        if is_new and (problem := split_brain(self._records, volume)):
+            context.event(Severity.ERROR, "split-brain", volume.split_from, problem.message)
+            return
+        # The notes on other volumes are void, because their heads were not asked.
+        names = {volume.name, found_as, volume.store.name if volume.store else found_as}
+        notes = [note for note in self._notes if names & {*re.split(r"[ ,:;`]", note)}]
+        if volume.name != found_as:
+            notes.append(f"its name {found_as} is in use")
+        what = "added" if is_new else "updated"
+        message = "; ".join(
+            (f"volume {volume.name} is {what} from disks that have returned", *notes)
+        )
+        severity = Severity.WARNING if notes or is_new else Severity.INFO
+        context.event(severity, "volume-recovered", volume.id, message)
+
+    def _undelete(self, added: set[VolumeId]) -> None:
+        """Keeps a later rebuild from deleting volumes that only one side has deleted."""
+        records = self._records
+        for disk in list(records.disks.values()):
+            listed = self._found.deleted if disk.id in self._found.disks else added & self._deleted
+            undeleted = records.volumes.keys() & {*listed, *disk.undeleted}
+            records.update(disk, undeleted=tuple(sorted(undeleted)))
 
     def _put_extent(self, extent: Extent) -> None:
         """Stores the extent, and its disk and host if only the other history knew them."""
