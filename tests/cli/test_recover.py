@@ -84,3 +84,18 @@ def test_recovery_waits_for_missing_hosts(
     assert "waiting up to 19 s" in done.stderr
     assert slept == [2.0, 2.0]
     assert "store2" not in done.stdout
+
+
+def test_a_refused_recovery_without_a_majority_changes_nothing(
+    run: Run, cluster: FakeCluster
+) -> None:
+    cluster.recovery = msgspec.structs.replace(
+        RECOVERY, recovering=False, blocked=("volume data is in use",), in_use=("data",)
+    )
+    command = "cluster recover --again --allow-missing --abandon data"
+    assert "`vastskyctl cluster recover --again`" in run("cluster", "recover", "--yes").stderr
+    assert f"`vastskyctl {command}`" in run("cluster", "recover", "--again", "--yes").stderr
+    assert BEGIN not in cluster.asked
+    assert run(*command.split(), "--yes").exit_code == 0
+    finish = requests.FinishRecovery(without_missing=True, abandon=("data",))
+    assert cluster.asked[-2:] == [BEGIN, finish]

@@ -4,6 +4,7 @@ import pytest
 
 from tests.sim import runs
 from tests.sim.certified import FIRST_CA, CertifiedCluster
+from tests.sim.fixtures.majorities import copied, power_cut, recover_on
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import JOINING_ROLES, Role
@@ -84,15 +85,9 @@ def test_managers_of_a_lost_majority_are_remembered() -> None:
     async def main() -> None:
         cluster = CertifiedCluster(0, SHAPE)
         await cluster.until("the CA is known", 300, lambda: cluster.state().the_cluster().ca.ends_s)
-        for name in "bc":
-            cluster.world.power_cut(name)
-
-        def lacks_majority() -> bool:
-            return getattr(cluster.members["a"].manager._current, "lacks_majority", False)
-
-        await cluster.until("no majority", 300, lacks_majority)
-        await cluster.members["a"].manager.execute(requests.BeginRecovery())
-        await cluster.members["a"].manager.execute(requests.FinishRecovery(without_missing=True))
+        await copied(cluster, "a")
+        power_cut(cluster, "b", "c")
+        await recover_on(cluster, "a")
         assert cluster.state().the_cluster().former_managers == ("b", "c")
 
     runs.run(main(), 3000)

@@ -74,7 +74,7 @@ MUTANTS = (
         "recovery-removes-the-trusted-leg",
         "removing a dead host makes the suspect leg the whole in-sync set",
         "vastskyd/manager/rules/hosts/nodes.py",
-        ("and others <= suspect.keys():", "and False:"),
+        (" or others <= suspect.keys()", ""),
         f"{_UNCLEAN}::test_the_host_of_the_only_trusted_leg_is_removed_only_after_a_forced_attach",
     ),
     mutant(
