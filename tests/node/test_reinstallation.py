@@ -236,6 +236,22 @@ async def test_an_old_manager_is_found_when_it_dials(
     assert "answers at 127.0.0.1" in await site.found("host3", fails=True)
 
 
+async def test_a_surviving_manager_keeps_the_last_records(site: Site) -> None:
+    await site.create("host1", "host2", "host3", options="")
+    await site.reinstall("host1", "host2")
+    await site.found("host1")
+    refusal = await site.join("host3", "host1", fails=True)
+    assert "`vastskyctl cluster recover --again --dry-run` on host3" in refusal
+    assert Role.MANAGER in site.hosts["host3"].local().roles
+
+
+async def test_disks_that_disable_tls_are_reported(site: Site) -> None:
+    await site.create("host1", options="--data-encryption none")
+    await site.reinstall("host1")
+    await site.found("host1", "--data-encryption tls")
+    assert "data encryption stays none" in await site.run("host1", "cluster recover --yes")
+
+
 async def test_a_new_cluster_points_to_the_old_one(site: Site) -> None:
     await site.create("host1")
     old = (await site.status("host1")).cluster

@@ -34,4 +34,11 @@ MUTANTS = (
         ("unseen = request.survivor and", "unseen = False and"),
         f"{_SIMULATED}::test_a_late_survivor_keeps_its_volume_attached",
     ),
+    mutant(
+        "founding-takes-old-manager",
+        "the last old manager joins, and deletes the only copy of the records",
+        "vastskyd/manager/founding.py",
+        ("if request.survivor and Role.MANAGER in request.roles:", "if False:"),
+        f"{_REAL}::test_a_surviving_manager_keeps_the_last_records",
+    ),
 )

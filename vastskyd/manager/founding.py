@@ -20,7 +20,7 @@ from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import SECRET_DIGITS
-from vastskyd.model.cluster.records import Cluster, FailureDomain, Node
+from vastskyd.model.cluster.records import Cluster, FailureDomain, Node, Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.protocol import peer_requests
@@ -71,6 +71,7 @@ class FoundingMode(RecoveryMode):
         self._access = access_of(records)
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
+        _refuse_old_manager(request)
         in_time = replace(request, survivor=False)  # the rebuild will include its volumes
         return self._change(lambda context: join(context, self._issuer, in_time))
 
@@ -114,6 +115,19 @@ class FoundingMode(RecoveryMode):
         return _as_founded(super()._rebuilt(abandon), self._before, sealed)
 
 
+def _refuse_old_manager(request: peer_requests.Join) -> None:
+    """Joining ends the manager role, and so deletes what may be the last copy of the records."""
+    if request.survivor and Role.MANAGER in request.roles:
+        raise ConflictError(
+            f"{request.node} is a manager of the old cluster; joining would delete its records,"
+            " including the policies, backup targets and keys that disks do not store",
+            hint="to keep them, start with `vastskyctl cluster recover --again --dry-run` on"
+            f" {request.node}; to give them up, run `systemctl stop vastskyd vastsky-etcd && mv"
+            " /var/lib/vastsky /var/lib/vastsky.old && systemctl start vastskyd` there, and join"
+            " again",
+        )
+
+
 def _set_trust(context: PlanningContext, *, trusted: bool) -> None:
     key = "" if trusted else context.new_token(SECRET_DIGITS)
     context.records.update(context.records.the_cluster(), sealing_key=key)
@@ -138,7 +152,10 @@ def _as_founded(rebuilt: Rebuilt, founding: ClusterState, sealed: set[VolumeId])
                 f"proof that the settings of volume {name} are authentic; if the cluster trusted"
                 " its storage hosts, run `vastskyctl cluster set --trust-storage-hosts`"
             )
-    return replace(rebuilt, missing=tuple(missing), notes=(*rebuilt.notes, *_notes(records, lost)))
+    notes = [*rebuilt.notes, *_notes(records, lost)]
+    if (encryption := records.the_cluster().encryption) is not founding.the_cluster().encryption:
+        notes.append(f"the data encryption stays {encryption}, as in the old cluster")
+    return replace(rebuilt, missing=tuple(missing), notes=tuple(notes))
 
 
 def _notes(records: ClusterState, without_settings: list[str]) -> Iterator[str]:
