@@ -8,7 +8,14 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import is_ok
 from tests.sim.fixtures.hosts import maintain, shut_down, still_running
-from tests.sim.fixtures.managers import changes, have, managers, new_cluster, settle_on
+from tests.sim.fixtures.managers import (
+    changes,
+    have,
+    managers,
+    new_cluster,
+    set_managers,
+    settle_on,
+)
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import all_roles, simulate, simulated
 from tests.tiers import long_except
@@ -106,3 +113,11 @@ async def test_a_replacement_keeps_three_managers(cluster: SimCluster, old: str)
     await cluster.do(requests.ReplaceNode(node=NodeId(old), successor="n4"))
     cluster.world.power_cut(old)
     await verify(cluster, *{*THREE, "n4"} - {old})
+
+
+@simulated(hosts)
+async def test_naming_fewer_managers_warns(cluster: SimCluster) -> None:
+    await settle_on(cluster, *THREE)
+    assert not (await cluster.ask(set_managers(*THREE))).warnings
+    (warning,) = (await cluster.ask(set_managers("n1"))).warnings
+    assert "from 3 to 1" in warning

@@ -290,6 +290,10 @@ def test_restarting_manager_is_not_removed_while_another_is_down(wanted: str, se
         others = (dead, "s1") if wanted == "three" else ()
         job = await cluster.start_job(set_managers(leader(cluster), *others))
         cluster.world.kill_daemon(leaving, down_s=5)
+        if others:  # etcd adds no member until all voters are back
+            await asyncio.sleep(30)
+            assert leaving in cluster.world.shared.votes
+            cluster.power_on(dead)
         await cluster.until(
             "the job is done", 200, lambda: cluster.state().jobs[job.id].state is JobState.DONE
         )

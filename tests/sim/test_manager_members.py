@@ -5,20 +5,20 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.managers import have, leader, new_cluster, set_managers, settle_on
+from tests.sim.fixtures.managers import changes, have, leader, new_cluster, set_managers, settle_on
 from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import all_roles, simulate, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.errors import UnreachableError
+from vastskyd.model.errors import ConflictError
 from vastskyd.simulator.shared_records import FakeManagerMembers
 
 THREE = ("n1", "n2", "n3")
 
 
-def hosts(count: int = 3) -> SimCluster:
-    cluster = new_cluster(all_roles(count, disks=1))
+def hosts(count: int = 3, disks: int = 1) -> SimCluster:
+    cluster = new_cluster(all_roles(count, disks))
     cluster.world.shared.lost_answers = 0.0  # which would change the leader
     return cluster
 
@@ -158,19 +158,59 @@ def test_nothing_is_deleted_unless_the_others_have_a_majority(fault: str) -> Non
     simulate(body, hosts)
 
 
-def test_blocked_change_names_the_dead_member(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def refuse(*_: object) -> str:
-        raise UnreachableError("etcd waits until its members have been connected for 5 s")
+@simulated(lambda: hosts(4))
+async def test_blocked_change_names_the_dead_member(cluster: SimCluster) -> None:
+    dead, _ = await followers(cluster)
+    cluster.world.shared.dead.add(dead)
+    job = await cluster.start_job(set_managers(leader(cluster), dead, "n4"))
+    cause = f"etcd does not work on {dead}"
+    await cluster.until(cause, 60, lambda: cause in cluster.state().jobs[job.id].message)
 
-    async def body(cluster: SimCluster) -> None:
-        dead, _ = await followers(cluster)
-        cluster.world.shared.dead.add(dead)
-        monkeypatch.setattr(FakeManagerMembers, "add", refuse)
-        job = await cluster.start_job(set_managers(leader(cluster), dead, "n4"))
-        cause = f"etcd does not work on {dead}"
-        await cluster.until(cause, 60, lambda: cause in cluster.state().jobs[job.id].message)
 
-    simulate(body, lambda: hosts(4))
+async def fail_member(cluster: SimCluster, name: str) -> None:
+    assert name in await followers(cluster)
+    cluster.world.shared.dead.add(name)
+    await problems(cluster, "manager-fails")
+
+
+@simulated(lambda: hosts(4))
+async def test_change_that_needs_a_dead_member_is_refused(cluster: SimCluster) -> None:
+    await fail_member(cluster, "n3")
+    replacement = requests.ReplaceNode(node="n2")
+    for request in (set_managers("n1", "n3", "n4"), replacement):
+        with pytest.raises(ConflictError, match="n3 is down"):
+            await cluster.ask(request)
+    await cluster.do(requests.ReplaceNode(node="n3"))
+    await settle_on(cluster, "n1", "n2", "n4")
+
+
+@simulated(lambda: hosts(4))
+async def test_replacement_beside_a_dead_manager_keeps_three(cluster: SimCluster) -> None:
+    await followers(cluster)
+    cluster.world.power_cut("n3")
+    await asyncio.sleep(60)
+    with pytest.raises(ConflictError, match="n3 is down"):
+        await cluster.ask(requests.ReplaceNode(node="n2"))
+    await cluster.do(requests.ReplaceNode(node="n3"))
+    await settle_on(cluster, "n1", "n2", "n4")
+
+
+@simulated(lambda: hosts(5, disks=0))
+async def test_automatic_choice_omits_a_dead_member(cluster: SimCluster) -> None:
+    await fail_member(cluster, "n3")
+    await cluster.ask(requests.RemoveNode(node="n2"))
+    await settle_on(cluster, "n1", "n4", "n5")
+
+
+@simulated(lambda: hosts(5))
+async def test_move_to_another_rack_waits_for_a_dead_member(cluster: SimCluster) -> None:
+    await fail_member(cluster, "n3")
+    for name in ("n1", "n2"):
+        await cluster.do(requests.SetNode(node=name, rack="a"))
+    await asyncio.sleep(70)
+    assert len(changes(cluster)) == 1
+    cluster.world.shared.dead.clear()
+    await settle_on(cluster, "n1", "n3", "n4")
 
 
 def test_hung_check_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -487,6 +487,20 @@ async def test_damaged_member_works_again_as_a_new_one(hosts: list[ManagerHost])
     assert tuple((await first.records.open()).rows()) == LARGE_ROWS
 
 
+async def test_no_member_is_added_while_a_voter_is_down(hosts: list[ManagerHost]) -> None:
+    first, second, third, fourth = hosts
+    await found(first)
+    await add(first, second)
+    await add(first, third)
+    third.etcd.kill()
+    await asyncio.sleep(6)  # etcd also refuses for 5 s after any member has connected
+    await works(first)
+    with pytest.raises(UnreachableError, match="all its members"):
+        await first.members.add(fourth.node)
+    await remove(first, third)
+    await add(first, fourth)
+
+
 async def test_member_works_only_as_a_voter_of_a_majority(hosts: list[ManagerHost]) -> None:
     first, second = hosts[:2]
     await found(first)

@@ -189,4 +189,11 @@ MUTANTS = (
         "tests/sim/test_manager_changes.py"
         "::test_restarting_manager_is_not_removed_while_another_is_down[three-0]",
     ),
+    mutant(
+        "managers-failed-member-is-chosen",
+        "a host whose etcd member has failed is chosen again, and blocks the change",
+        "vastskyd/manager/rules/hosts/managers.py",
+        ("return is_follower and member", "return False and member"),
+        f"{_MEMBERS}::test_automatic_choice_omits_a_dead_member",
+    ),
 )

@@ -75,17 +75,21 @@ class SharedMembers:
         self.damaged.discard(at)
         self.unlinked.discard(at)
 
+    def absent_voters(self, at: str) -> int:
+        """Counts the voting members to which the one on that host has no connection."""
+        return sum(
+            not (
+                self.runs(name)
+                and self.network.hosts[name].powered
+                and (name == at or self.network.control_ok(at, name))
+            )
+            for name, votes in self.votes.items()
+            if votes
+        )
+
     def answers(self, at: str) -> bool:
         """Returns whether the member on that host is part of a connected majority."""
-        voting = [name for name, votes in self.votes.items() if votes]
-        near = [
-            name
-            for name in voting
-            if self.runs(name)
-            and self.network.hosts[name].powered
-            and (name == at or self.network.control_ok(at, name))
-        ]
-        return self.runs(at) and len(near) * 2 > len(voting)
+        return self.runs(at) and self.absent_voters(at) * 2 < sum(self.votes.values())
 
     async def ask(self, at: str) -> None:
         """Raises UnreachableError unless the member on that host answers in time."""
@@ -287,6 +291,8 @@ class FakeManagerMembers:
         await self._ask("members.add")
         if node.id not in self._members.votes and not all(self._members.votes.values()):
             raise ConflictError("etcd: too many learner members in cluster")
+        if node.id not in self._members.votes and self._members.absent_voters(self._host):
+            raise UnreachableError("etcd waits until all its members have been connected for 5 s")
         self._members.votes.setdefault(node.id, False)
         return f"member {node.id} of {self._members.token}"
 

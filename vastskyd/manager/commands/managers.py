@@ -4,6 +4,7 @@ from vastskyd.manager.rules.hosts.managers import (
     end_change,
     has_failed,
     managers_of,
+    needs_repair,
     start_change,
     undo_change,
 )
@@ -31,6 +32,12 @@ def set_managers(context: PlanningContext, request: SetManagers, *, is_choice: b
     is_same = set(wanted) == set(cluster.new_managers or managers_of(cluster))
     if is_same and (running := context.all_running_jobs(JobKind.MANAGE)):
         return running[0]
+    _check_addition(context, cluster, wanted)
+    if is_choice and len(wanted) < len(cluster.managers):
+        context.warnings.append(
+            f"this reduces the managers from {len(cluster.managers)} to {len(wanted)}; to have"
+            " more, repeat --manager for each of them"
+        )
     why = f"a later request replaced this one, for the managers {', '.join(wanted)}"
     context.fail_jobs(cluster.id, ConflictError(why), JobKind.MANAGE)
     if is_same and not cluster.new_managers:
@@ -99,6 +106,19 @@ def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId,
         if is_needed and set(wanted) != set(present) and context.records.nodes[node].maintenance:
             raise ConflictError(
                 f"{node} is in maintenance", hint=f"end it first: `vastskyctl node resume {node}`"
+            )
+
+
+def _check_addition(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
+    """etcd adds no member while a voter is down. A change may wait for a dead host only if the
+    administrator has chosen the managers: otherwise it would time out, and leave one manager."""
+    staying = [node for node in wanted if node in cluster.managers]
+    for node in staying if len(staying) < len(wanted) else ():
+        if needs_repair(context, node) or (cluster.auto_managers and context.is_dead(node)):
+            raise ConflictError(
+                f"no manager can be added while manager {node} is down",
+                hint="first repair it as `vastskyctl status` suggests, or replace it:"
+                f" `vastskyctl node replace {node}`",
             )
 
 

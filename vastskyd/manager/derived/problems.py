@@ -100,7 +100,7 @@ def _of_managers(context: PlanningContext) -> Iterator[Problem]:
     risk = ": another failure would leave no majority" if is_at_risk else ""
     if away := [node for node in down if not context.node_status[node].online]:
         message = f"{len(away)} of {len(managers)} managers unreachable ({', '.join(away)}){risk}"
-        hint = "start it, or replace it: `vastskyctl cluster set --manager NODE`"
+        hint = "start it, or name all managers without it: `vastskyctl cluster set --manager NODE`"
         yield Problem(kind="manager-away", severity=Severity.WARNING, message=message, hint=hint)
     for node in managers:
         status = context.node_status[node]

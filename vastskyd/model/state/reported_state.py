@@ -462,8 +462,8 @@ class NodeReportedState(SparseRecord):
     write_back: bool = False
     """Whether the node's release supports write-back caching."""
     time_s: PointInTime = 0.0
+    """When the report was sent, by the node's clock."""
     member: MemberReport | None = None
     """The etcd member, if the node is one of several managers."""
     low_space: str = ""
     """Describes a nearly full state directory, if the node is a manager."""
-    """When the report was sent, by the node's clock."""

@@ -73,7 +73,7 @@ class Gateway:
             return answer
         message = f"etcd: {answer.get('message') or answer.get('error')}"
         if message.endswith("unhealthy cluster"):  # usual between two changes of the membership
-            message = "etcd waits until its members have been connected for 5 s"
+            message = "etcd waits until all its members have been connected for 5 s"
         if response.status in _REFUSED:
             raise ConflictError(message)
         raise UnreachableError(message, hint=_SLOW_HINT)

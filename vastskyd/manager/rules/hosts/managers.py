@@ -12,6 +12,7 @@ from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import CancelledError, FailedError, NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability
+from vastskyd.model.state.reported_state import MemberCondition
 
 AUTO_MANAGERS = 3
 OTHER_MANAGERS_HINT = "choose other managers first: `vastskyctl cluster set --manager NODE`"
@@ -77,6 +78,8 @@ def _could_improve(context: PlanningContext) -> bool:
     """Returns whether several managers lack the oldest host, or could be in more racks. The latter
     waits for all hosts, because one that is away might know none of the next leaders."""
     nodes, present = context.records.nodes, context.records.the_cluster().managers
+    if any(needs_repair(context, node) for node in present):
+        return False
     oldest = oldest_candidate(context)
     if oldest not in present and can_manage(context, oldest):
         return True
@@ -98,9 +101,18 @@ def oldest_candidate(context: PlanningContext) -> NodeId:
     return min(candidates(context), key=lambda n: (n.joined_s, Role.MANAGER not in n.roles)).id
 
 
+def needs_repair(context: PlanningContext, node: NodeId) -> bool:
+    """Returns whether the node is a follower whose etcd member needs the administrator. While that
+    has a vote, etcd adds no member."""
+    cluster, member = context.records.the_cluster(), context.node_status[node].member
+    is_follower = node in cluster.managers and node != cluster.manager
+    return is_follower and member is not None and member.condition is MemberCondition.FAILED
+
+
 def can_manage(context: PlanningContext, node: NodeId) -> bool:
     report = context.node_status[node].report
-    return bool(report and report.can_manage) and context.takes_extents(node)
+    has_etcd = bool(report and report.can_manage) and not needs_repair(context, node)
+    return has_etcd and context.takes_extents(node)
 
 
 def has_failed(context: PlanningContext, node: NodeId) -> bool:
