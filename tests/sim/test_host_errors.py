@@ -93,7 +93,7 @@ async def test_waiting_for_legs_is_not_a_head_error(cluster: SimCluster) -> None
         cluster.world.power_cut(host)
     job = await failed(cluster, ATTACH)
     assert job.error_code == "Unreachable"
-    assert "`vastskyctl volume show v`" in job.hint
+    assert "restore the missing hosts" in job.hint
 
 
 @simulated(lambda: SimCluster(89))

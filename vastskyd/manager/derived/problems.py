@@ -42,7 +42,7 @@ from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.manager.state.space.racks import in_too_few_racks
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.manager.state.split_brains import split_brain
+from vastskyd.manager.state.split_brains import split_brain, split_brain_hint
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.keys import load_hint
@@ -104,14 +104,14 @@ def _of_managers(context: PlanningContext) -> Iterator[Problem]:
         yield Problem(kind="manager-away", severity=Severity.WARNING, message=message, hint=hint)
     for node in managers:
         status = context.node_status[node]
-        about = reporter(SubjectType.NODE, node, node, f"manager {node}")
+        problem = reporter(SubjectType.NODE, node, node, f"manager {node}")
         if node in down and (member := status.member):
             hint = _MEMBER_HINTS[member.condition].format(node=node)
             message = f" has a {member.condition} etcd member ({member.message}){risk}"
-            found = about("manager-fails", Severity.WARNING, message)
+            found = problem("manager-fails", Severity.WARNING, message)
             yield msgspec.structs.replace(found, hint=hint)
         if status.online and status.report and (low := status.report.low_space):
-            found = about("manager-lacks-space", Severity.WARNING, f" has {low}")
+            found = problem("manager-lacks-space", Severity.WARNING, f" has {low}")
             yield msgspec.structs.replace(found, hint=_SPACE_HINT)
 
 
@@ -206,7 +206,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     node_status = context.node_status[node.id]
     if node.is_expected:
         hint = (
-            "it rejoins automatically when it starts; if it does not, run `vastskyctl join TOKEN`"
+            "it rejoins automatically after it starts; if it has not within a minute, run"
+            " `vastskyctl join TOKEN`"
             f" on it; if it is lost permanently: `vastskyctl node remove {node.id}`"
         )
         yield problem("node-unseen", " was offline when the manager's database was rebuilt", hint)
@@ -346,7 +347,8 @@ def volume_problems(
         message = f"the file system of volume {volume.name} is over 90% full; {grow}"
         yield problem("service-lacks-space", Severity.WARNING, message)
     if split := split_brain(context.records, volume):
-        yield split
+        found = problem("split-brain", Severity.ERROR, split)
+        yield msgspec.structs.replace(found, hint=split_brain_hint(context.records, volume))
     if said_of_copies := undecided(volume):
         message = f"volume {volume.name}: {said_of_copies}"
         yield problem("copies-differ", Severity.ERROR, message)

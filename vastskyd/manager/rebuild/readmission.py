@@ -285,7 +285,7 @@ class _Readmission:
     def _report(self, volume: Volume, *, is_new: bool) -> None:
         context, found_as = self._context, self._rebuilt.volumes[volume.id].name
         if is_new and (problem := split_brain(self._records, volume)):
-            context.event(Severity.ERROR, "split-brain", volume.split_from, problem.message)
+            context.event(Severity.ERROR, "split-brain", volume.split_from, problem)
             return
         # The notes on other volumes are void, because their heads were not asked.
         names = {volume.name, found_as, volume.store.name if volume.store else found_as}

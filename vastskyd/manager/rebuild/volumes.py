@@ -142,7 +142,7 @@ class _Rebuilding:
         self._list_missing()
         for each in self._transaction.volumes.values():
             if problem := split_brain(self._transaction, each):
-                self._notes.append(problem.message)
+                self._notes.append(problem)
         return Rebuilt(
             self._transaction,
             tuple(self._missing),

@@ -1,5 +1,8 @@
 """Defines what a host stores about itself and its cluster (node.json)."""
 
+from collections.abc import Mapping
+from typing import ClassVar
+
 from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, NodeId
@@ -15,6 +18,8 @@ class ManagerHost(Record, array_like=True):
 class Identity(Record):
     """A host's identity. `addresses` has one address for each data network. If the cluster has
     several managers, they are all in `managers`, and `manager` is one of them."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"history": 5}
 
     cluster: ClusterId
     cluster_name: str

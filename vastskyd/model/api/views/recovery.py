@@ -61,9 +61,9 @@ class RecoveryView(Record):
 
     def command(self) -> str:
         """Returns the command that continues without what is missing."""
-        abandon = "".join(f" --abandon {name}" for name in self.in_use)
-        again = "" if self.recovering else " --again"
-        return f"`vastskyctl cluster recover{again} --allow-missing{abandon}`"
+        options = ["--allow-missing", *(f"--abandon {name}" for name in self.in_use)]
+        again = [] if self.recovering else ["--again"]
+        return f"`{' '.join(('vastskyctl cluster recover', *again, *options))}`"
 
     def blocked_hint(self) -> str:
         hint = "start the hosts that have these disks, then try again"
