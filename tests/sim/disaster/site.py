@@ -21,19 +21,21 @@ from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.manager_client import across_restarts, with_key
 from vastskyd.simulator import reinstallation
 from vastskyd.simulator.faults import DaemonCrash
-from vastskyd.simulator.loop import SimClock
+from vastskyd.simulator.loop import Signal, SimClock
 from vastskyd.simulator.world import DaemonPorts
 
 DISK_BYTES = 2048 * MIB
 
 
 class Site(CertifiedCluster):
-    """`destroyed` hosts never return. `changed_s` is the time of the last fault or repair."""
+    """`destroyed` hosts never return. `changed_s` is the time of the last fault or repair.
+    `recovering` fires when a host learns of other managers, as in each step of a recovery."""
 
     def __init__(self, seed: int, hosts: int) -> None:
         super().__init__(seed, all_roles(hosts, disks=1), disk_bytes=DISK_BYTES, auto_managers=True)
         self.destroyed: set[str] = set()
         self.changed_s = 0.0
+        self.recovering = Signal()
         self._restarted_s = 0.0
         self._clock = SimClock(self.world.rng("idempotency keys"))
 
@@ -112,6 +114,7 @@ class Site(CertifiedCluster):
 
     def _change_identity(self, identity: Identity) -> None:
         self._restarted_s = self.world.now_s()
+        self.recovering.fire()
         super()._change_identity(identity)
 
     async def _forward(self, host: str, request: Record) -> Record:

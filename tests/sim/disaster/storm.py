@@ -29,7 +29,7 @@ class DisasterStorm:
         self.site = Site(seed, hosts=rng.choice((3, 3, 3, 4, 5)))
         self.world = self.site.world
         self.ledger = Ledger(self.world, rng.sample(list(VOLUMES), 2), with_parity=["striped"])
-        self.administrator = Administrator(self.site, self.ledger, is_hasty=rng.random() < 0.25)
+        self.administrator = Administrator(self.site, self.ledger, is_hasty=rng.random() < 0.4)
         self._repairs: list[asyncio.Task[None]] = []
 
     @classmethod
@@ -98,12 +98,13 @@ class DisasterStorm:
             self._lose_all_power: 2,
             self._lose_system_disks: 1,
             self._damage_record: 2,
-            self._partition: 3,
-            self._reboot_seat: 2,
+            self._partition: 6,
+            self._reboot_seat: 3,
+            self._change_seat: 1,
         }
         self._repairs += [self.world.spawn(self._change(name)) for name in self.ledger.volumes]
-        for disaster in self.rng.choices([*weights], [*weights.values()], k=self.rng.randint(1, 4)):
-            await asyncio.sleep(self._some_time_s())
+        for disaster in self.rng.choices([*weights], [*weights.values()], k=self.rng.randint(2, 5)):
+            await self._await_moment()
             self._note(disaster.__name__)
             await disaster()
         await asyncio.gather(*self._repairs)
@@ -119,6 +120,15 @@ class DisasterStorm:
             with contextlib.suppress(VastskyError):
                 await self.site.answer(host := rng.choice(list(self.world.hosts)), request)
                 self.world.log(f"{host} has accepted {type(request).__name__} for {volume}")
+
+    async def _await_moment(self) -> None:
+        """Half of the time, aims at a recovery, a readmission or a change of managers."""
+        if self.site.changed_s and self.rng.random() < 0.5:
+            for _ in range(self.rng.randint(1, 3)):
+                await self.site.recovering.wait_for(120)
+            await asyncio.sleep(self.rng.uniform(0, self.rng.choice((1, 6, 20))))
+        else:
+            await asyncio.sleep(self._some_time_s())
 
     def _some_time_s(self) -> float:
         return self.rng.uniform(1, self.rng.choice((30, 120, 300)))
@@ -149,10 +159,10 @@ class DisasterStorm:
             self._note(f"{host} is lost")
             self.world.power_cut(host)
             fate = self.rng.random()
-            if fate < 0.25 and {"n1", "n2", "n3"} - self.site.destroyed - {host}:
+            if fate < 0.2 and {"n1", "n2", "n3"} - self.site.destroyed - {host}:
                 self.destroy(host)
             else:
-                action = self.site.reinstall if fate < 0.4 else self.site.boot
+                action = self.site.reinstall if fate < 0.35 else self.site.boot
                 self._repair(together_s or self._some_time_s(), action, host)
             await asyncio.sleep(self.rng.uniform(0, apart_s))
 
@@ -191,7 +201,11 @@ class DisasterStorm:
         """Cuts the administrator's host off, alone or with another one."""
         others = self._some(self.site.running(), self.rng.randint(0, 1))
         self.world.partition(self.administrator.seat, *others)
-        self._repair(30 + self._some_time_s(), self.world.heal)
+        self._repair(self.rng.uniform(30, 300), self.world.heal)
+
+    async def _change_seat(self) -> None:
+        """The administrator continues elsewhere, perhaps on the other side of a partition."""
+        self.administrator.seat = self.rng.choice(list(self.world.hosts))
 
     async def _reboot_seat(self) -> None:
         if (host := self.administrator.seat) in self.site.running():
