@@ -8,6 +8,13 @@ _SUPERVISOR = "vastskyd/manager/supervisor.py"
 
 MUTANTS = (
     mutant(
+        "history-wipes-awaited-segments",
+        "segments that return to a volume are wiped, because a head tries to assemble it",
+        "vastskyd/manager/rebuild/readmission.py",
+        ("status.size_bytes", "status.exposed"),
+        "tests/sim/test_readmission.py::test_segments_return_to_a_volume_that_a_head_is_assembling",
+    ),
+    mutant(
         "history-is-not-searched-first",
         "returning managers let a head assemble stale legs before they look for a recovery",
         _SUPERVISOR,

@@ -227,8 +227,9 @@ class _Readmission:
         return disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks
 
     def _is_waiting(self, volume: Volume) -> bool:
+        """Returns whether the volume lacks unseen disks, and no head has created its device."""
         status = volume_status(self._context, volume)
-        return may_be_outdated(self._records, volume) and not (status and status.exposed)
+        return may_be_outdated(self._records, volume) and not (status and status.size_bytes)
 
     def _is_obsolete(self, volume: VolumeId) -> bool:
         """Returns whether the extents of an unknown volume were released before the recovery."""

@@ -1,0 +1,36 @@
+"""Disks return to a recovered cluster after further faults."""
+
+from tests.sim.fixtures.majorities import (
+    become_whole,
+    copied,
+    power_cut,
+    read,
+    recover_on,
+    three_hosts,
+    written,
+)
+from tests.sim.shapes import simulated
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import JOINING_ROLES
+from vastskyd.model.units import MIB
+from vastskyd.simulator.reinstallation import join, reinstall
+
+
+@simulated(three_hosts)
+async def test_segments_return_to_a_volume_that_a_head_is_assembling(cluster):
+    await written(cluster, "n3", without="n2")
+    await cluster.do(requests.GrowVolume(volume="v", size_bytes=16 * MIB))
+    await copied(cluster, "n2")
+    power_cut(cluster, "n1", "n3")
+    await recover_on(cluster, "n2")
+    assert cluster.attached_on("v") == "n3"
+    reinstall(cluster, "n3")
+    await join(
+        cluster,
+        "n3",
+        (await cluster.ask(requests.CreateToken(roles=JOINING_ROLES))).token,
+        replace=True,
+    )
+    cluster.power_on("n1")
+    await become_whole(cluster)
+    assert await read(cluster, "n3") == {1}
