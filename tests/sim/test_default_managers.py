@@ -6,7 +6,15 @@ import pytest
 
 from tests.sim import runs
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.fixtures.managers import changes, have, leader, managers, new_cluster, set_managers
+from tests.sim.fixtures.managers import (
+    changes,
+    have,
+    leader,
+    managers,
+    new_cluster,
+    set_managers,
+    settle_on,
+)
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import all_roles, simulate, simulated
@@ -156,6 +164,16 @@ def test_a_failed_change_is_reverted_and_not_repeated(
         await cluster.checker.read_all("n2", "v")
 
     simulate(body, new_cluster)
+
+
+@simulated(new_cluster)
+async def test_a_change_is_repeated_if_its_host_returned_too_late(cluster: SimCluster) -> None:
+    await cluster.join("n3", Role.HEAD, disk_bytes=0)
+    await cluster.until("the change starts", 30, lambda: changes(cluster))
+    cluster.world.partition("n1")
+    await asyncio.sleep(114)
+    cluster.world.heal()
+    await settle_on(cluster, *THREE)
 
 
 @simulated(new_cluster)

@@ -51,7 +51,7 @@ def add_managers(context: PlanningContext) -> None:
         # A job has a hint once it is overdue by the monotonic clock.
         is_stuck = job.hint and abs(context.wall_s - job.started_s) > _GIVE_UP_S
         if is_stuck and len(cluster.new_managers) > 1:
-            if all(context.node_status[node].online for node in cluster.new_managers):
+            if all(_had_time(context, node) for node in cluster.new_managers):
                 error = f"{job.about} could not become the managers ({job.message})"
                 context.records.update(cluster, managers_error=error)
             undo_change(context, job, FailedError(job.message), *_fallback(context))
@@ -63,6 +63,11 @@ def add_managers(context: PlanningContext) -> None:
         ends_s = (j.ended_s for j in context.records.jobs.values() if j.kind is JobKind.MANAGE)
         if all(abs(context.wall_s - end_s) > _SETTLE_S for end_s in ends_s):
             start_change(context, wanted)
+
+
+def _had_time(context: PlanningContext, node: NodeId) -> bool:
+    status = context.node_status[node]
+    return status.online and context.monotonic_s - status.since_s > _GIVE_UP_S / 2
 
 
 def _fallback(context: PlanningContext) -> tuple[NodeId, ...]:
