@@ -44,6 +44,11 @@ def suggestions(output: str) -> Iterator[Suggestion]:
                 yield Suggestion(command, line)
 
 
+def _with_commands(hint: str, command: str) -> str:
+    """Spells out the advice to repeat the command with a flag."""
+    return re.sub(r"`(--[\w-]+)`", rf"`vastskyctl {command} \1`", hint)
+
+
 class Administrator:
     """Works on the host `seat`. A hasty one also gives up hosts that will return."""
 
@@ -73,6 +78,8 @@ class Administrator:
             if has_manager:
                 await self._follow_guide()
         await self._follow_status()
+        if not self._roles(self.seat):  # `status` suggests this only if the disks hold volumes
+            await self._follow_one(self.seat, "`vastskyctl cluster init --from-disks`")
         return has_manager and not self._tried and self._is_healthy()
 
     async def _follow_status(self) -> None:
@@ -170,7 +177,7 @@ class Administrator:
             result = await self._run(host, suggested)
             if not result.code and "--dry-run" not in suggested.command:
                 return True
-            hint = result.output.removeprefix(result.confirmed)
+            hint = _with_commands(result.output.removeprefix(result.confirmed), suggested.command)
             if not (await self._follow_one(host, hint, hints_left - 1) and _REPEAT.search(hint)):
                 return False
 
@@ -239,7 +246,9 @@ class Administrator:
         now_s = self._world.now_s()
         assert "Usage:" not in result.output, f"`{command}` is no valid command:\n{result.output}"
         error = result.output.rpartition("vastskyctl: ")[2]
-        has_step = any(each.command != command for each in suggestions(error))
+        has_step = any(
+            each.command != command for each in suggestions(_with_commands(error, command))
+        )
         if not result.code or has_step or self._awaits_hosts():
             self._refused_s.pop(command, None)
         elif self._refused_s.get(command, -1.0) < self._site.changed_s:
