@@ -192,7 +192,7 @@ class Administrator:
         self._ledger.accept(suggested.line if "--force" in command else result.confirmed, began_s)
         if (split := _SPLIT.search(command)) and not result.code:
             is_unread = split[0] not in self._inspected and "delete" in command
-            if is_unread or "--force" in command or "replace" in command:
+            if (is_unread and self._site.destroyed) or "--force" in command or "replace" in command:
                 self._ledger.give_up_history(split[1])
         self._judge(suggested.command, result)
         return result
@@ -214,9 +214,9 @@ class Administrator:
         match suggested.command.split():
             case ["node", "remove" | "fail", node]:
                 return self._is_lost(node)
-            case ["volume", "delete", _]:
+            case ["volume", "delete", _]:  # never a volume whose disks have all returned
                 absent = self._world.hosts.keys() - self._online
-                is_final = bool(absent) and absent == self._site.destroyed
+                is_final = bool(absent or split) and absent == self._site.destroyed
                 return is_final and self._has_lasted(suggested.command, LAST_RESORT_S)
             case ["volume", "attach", _, _, "--force"]:
                 return self._is_hasty or not self._awaits_hosts()
