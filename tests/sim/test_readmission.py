@@ -7,6 +7,7 @@ from tests.sim.fixtures.majorities import (
     read,
     recover_on,
     three_hosts,
+    write,
     written,
 )
 from tests.sim.shapes import simulated
@@ -34,3 +35,20 @@ async def test_segments_return_to_a_volume_that_a_head_is_assembling(cluster):
     cluster.power_on("n1")
     await become_whole(cluster)
     assert await read(cluster, "n3") == {1}
+
+
+@simulated(three_hosts)
+async def test_forced_attach_waits_for_a_disk_that_has_just_returned(cluster):
+    await written(cluster, "n3", without="n1")
+    power_cut(cluster, "n2")
+    await write(cluster, "n3", 2)
+    power_cut(cluster, "n1", "n3")
+    cluster.power_on("n2")
+    await recover_on(cluster, "n2")
+    reinstall(cluster, "n3")
+    token = await cluster.ask(requests.CreateToken(roles=JOINING_ROLES))
+    await join(cluster, "n3", token.token, replace=True)
+    status_of = cluster.members["n2"].manager.status_of
+    await cluster.until("n3 reports its disk", 10, lambda: status_of("n3").disks)
+    await cluster.attach(head="n2", force=True)
+    assert await read(cluster, "n2") == {2}
