@@ -156,3 +156,19 @@ def test_removed_host_that_still_runs_acknowledges_no_writes(shape: Shape, copie
         await cluster.checker.read_all(other, "v")
 
     simulate(body, lambda: SimCluster(97, shape, disk_bytes=256 * MIB))
+
+
+@simulated(lambda: SimCluster(91))
+async def test_a_rebuild_does_not_miss_a_removed_host(cluster: SimCluster) -> None:
+    await attached(cluster, 3, "h1")
+    cluster.world.power_cut("s1")
+    await asyncio.sleep(2 * DEAD_S)
+    cluster.world.kill_daemon("s2")  # their disks still name the removed one
+    cluster.world.kill_daemon("s3")
+    await remove(cluster, "s1")
+    await cluster.ask(requests.BeginRecovery())
+    await asyncio.sleep(DEAD_S)
+    assert (await cluster.ask(requests.FinishRecovery())).missing == ()
+    await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
+    await cluster.until("it is rebuilt", 120, cluster.redundant)
+    await cluster.checker.read_all("h1", "v")

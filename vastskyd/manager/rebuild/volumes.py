@@ -429,6 +429,8 @@ class _Rebuilding:
         if there is not None:
             self._put_found(there, keep=True)
             return
+        if location.disk in self._source.before.retired and location.state not in CURRENT:
+            return  # its disk is not missing, but was removed
         if config.legs and all(each.extent != config.id for each in config.legs):
             # The record is from the second set of a layout change, whose extents differ in length.
             traits = LAYOUTS[config.layout]
