@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.volumes import attached
+from tests.sim.parity import create_parity, fill
 from tests.sim.shapes import simulated
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
@@ -67,3 +68,18 @@ async def test_volume_with_legs_is_not_deleted_under_a_failed_head(cluster: SimC
     await cluster.ask(requests.FailNode(node="h2"))
     with pytest.raises(BusyError, match="is attached on h2"):
         await cluster.delete()
+
+
+@simulated(lambda: SimCluster(1))
+async def test_attach_with_a_stale_parity_leg_names_the_next_step(cluster: SimCluster) -> None:
+    await create_parity(cluster)
+    await cluster.attach()
+    cluster.world.power_cut("s1")
+    await fill(cluster, step=8)
+    await cluster.detach()
+    cluster.world.power_cut("s2")
+    cluster.power_on("s1")
+    attach = requests.AttachVolume(volume="v", head="h1", force=True)
+    job = await cluster.job(await cluster.start_job(attach))
+    assert "needs 2 current legs" in job.message
+    assert DELETE in job.hint

@@ -11,7 +11,7 @@ MUTANTS = (
         "history-force-ignores-returned-disk",
         "a forced attach gives up the newest leg although its disk has just returned",
         "vastskyd/manager/rules/attachment/states.py",
-        ("if _has_returning_disk(context, volume):", "if False:"),
+        ("if has_returning_disk(context, volume):", "if False:"),
         "tests/sim/test_readmission.py::test_forced_attach_waits_for_a_disk_that_has_just_returned",
     ),
     mutant(

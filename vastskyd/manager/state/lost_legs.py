@@ -2,7 +2,12 @@
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import reachable, required_segments, volume_status
+from vastskyd.manager.state.leg_status import (
+    is_readable,
+    reachable,
+    required_segments,
+    volume_status,
+)
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
@@ -34,7 +39,7 @@ def _lacks_quorum(context: PlanningContext, segment: Segment) -> bool:
 def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> str:
     """Returns the next step for an attachment that waits; empty if enough legs are reachable."""
     if lacks_data(context, volume):
-        return f"{_RESTORE} give up the data: `vastskyctl volume delete {volume.name}`"
+        return _deletion_hint(volume)
     short = [each for each in required_segments(volume) if _lacks_quorum(context, each)]
     is_fencing = on.state is AttachmentState.FENCING
     if not short or (is_fencing and on.forced):
@@ -85,3 +90,23 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
         "disks that the recovery did not find may have later writes. Start their hosts, or accept"
         f" the loss of those writes: `vastskyctl volume attach {volume.name} {head} --force`"
     )
+
+
+def stale_legs_hint(context: PlanningContext, volume: Volume) -> str:
+    """Returns the next step if a head has tried the parity legs outside the in-sync set in vain."""
+    is_lost = any(each.parity and not is_readable(context, each) for each in volume.segments)
+    return _deletion_hint(volume) if is_lost else ""
+
+
+def _deletion_hint(volume: Volume) -> str:
+    return f"{_RESTORE} give up the data: `vastskyctl volume delete {volume.name}`"
+
+
+def has_returning_disk(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether a host reports a disk with an in-sync leg that a recovery has missed."""
+    extents = (extent for each in required_segments(volume) for extent in recovery_set(each))
+    for disk in filter(None, map(context.records.disk_of, extents)):
+        status = context.node_status[disk.node]
+        if disk.state is DiskState.UNSEEN and status.online and disk.id in status.disks:
+            return True
+    return False

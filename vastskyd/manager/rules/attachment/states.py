@@ -36,11 +36,11 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
-from vastskyd.manager.state.lost_legs import lost_legs_hint
+from vastskyd.manager.state.lost_legs import has_returning_disk, lost_legs_hint, stale_legs_hint
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices, knows_refusals
-from vastskyd.model.cluster.disks import SERVING, DiskState
+from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.parity import is_journal
@@ -189,16 +189,6 @@ def _has_restarting_host(context: PlanningContext, volume: Volume) -> bool:
     )
 
 
-def _has_returning_disk(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether a host reports a disk with an in-sync leg that a recovery has missed."""
-    extents = (extent for each in required_segments(volume) for extent in recovery_set(each))
-    for disk in filter(None, map(context.records.disk_of, extents)):
-        status = context.node_status[disk.node]
-        if disk.state is DiskState.UNSEEN and status.online and disk.id in status.disks:
-            return True
-    return False
-
-
 def _missing_quorum(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
     """Describes a segment with too few fenced legs; empty if there is none.
 
@@ -264,7 +254,7 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     if attachment.forced:
         if _in_sync_hosts(context, volume).intersection(awaited_hosts(context)):
             return  # their legs would be given up, with writes that the others may lack
-        if _has_returning_disk(context, volume):
+        if has_returning_disk(context, volume):
             _fail_late_attach(context, volume, attachment, "a disk is still being readmitted")
             return
         volume = _replace_lost_journals(context, volume, attachment)
@@ -409,6 +399,7 @@ def _fail_late_attach(
             continue
         message = f"volume {volume.name} was not attached: {why}"
         error = volume_error(volume, attachment, status, message)
+        error.hint = error.hint or stale_legs_hint(context, volume)
         context.fail_job(job, from_code(cause.code, message, cause.hint) if cause else error)
         if has_devices(volume):
             fall_back(context, volume, attachment)
