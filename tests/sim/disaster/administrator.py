@@ -107,7 +107,11 @@ class Administrator:
             results[host] = await self._site.run(host, "status")
             if results[host].code == exit_codes.OK:
                 break
-        self.seat = max(results, key=lambda host: (not results[host].code, len(self._roles(host))))
+        ranks = {
+            host: (not each.code, len(self._roles(host)), self._site.has_used_disk(host))
+            for host, each in results.items()
+        }
+        self.seat = max(ranks, key=ranks.__getitem__)
         return results[self.seat]
 
     def _roles(self, host: str) -> tuple[Role, ...]:
@@ -131,7 +135,7 @@ class Administrator:
         if sum(not self._is_lost(host) for host in self._world.hosts) < HOSTS_MIN:
             await self._visit(site.add_spare(beside=seat))
         for disk in (await site.answer(seat, requests.ListDisks())).disks:
-            is_new = not any(self._world.hosts[disk.node].media[0].slots)
+            is_new = not site.has_used_disk(disk.node)
             if disk.state == "candidate" and (is_new or self._has_lasted(disk.path)):
                 await self._follow(seat, Suggestion(f"disk enrol {disk.node}:{disk.path}"))
         for volume in (await site.answer(seat, requests.ListVolumes())).volumes:
@@ -235,7 +239,8 @@ class Administrator:
 
     def _is_lost(self, host: str) -> bool:
         is_absent = host not in self._site.near(self.seat)
-        return host in self._site.destroyed or (self._is_hasty and is_absent)
+        is_gone = host in self._site.destroyed or host not in self._world.hosts
+        return is_gone or (self._is_hasty and is_absent)
 
     def _awaits_hosts(self) -> bool:
         return bool(self._world.hosts.keys() - self._site.destroyed - {*self._site.near(self.seat)})

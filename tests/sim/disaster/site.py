@@ -9,6 +9,7 @@ from tests.sim.certified import CertifiedCluster, HostFiles, Issued, new_ca
 from tests.sim.disaster.terminal import Result, vastskyctl
 from tests.sim.shapes import all_roles
 from vastskyd import __version__
+from vastskyd.manager.state.cluster_state import Transaction, load
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import JOINING_ROLES
@@ -33,6 +34,10 @@ class Site(CertifiedCluster):
 
     def __init__(self, seed: int, hosts: int) -> None:
         super().__init__(seed, all_roles(hosts, disks=1), disk_bytes=DISK_BYTES, auto_managers=True)
+        records = Transaction(load(self.records.load()))
+        for node in list(records.nodes.values()):  # as if it had used `reinstallation.join`
+            records.update(node, key=f"key 0 of {node.id}")
+        self.records.commit(records.puts(), records.deletes())
         self.destroyed: set[str] = set()
         self.changed_s = 0.0
         self.recovering = Signal()
@@ -45,6 +50,9 @@ class Site(CertifiedCluster):
     def near(self, host: str) -> list[str]:
         """Returns the running hosts on this host's side of a partition."""
         return [name for name in self.running() if self.world.network.reaches(host, name)]
+
+    def has_used_disk(self, name: str) -> bool:
+        return name in self.world.hosts and any(self.world.hosts[name].media[0].slots)
 
     def boot(self, host: str) -> None:
         self.world.power_on(host, self.member if host in self.members else None)
