@@ -389,3 +389,17 @@ async def test_a_stopped_mirror_is_assembled_beside_a_later_parity_array(world: 
     await stack.start()
     await stack.md.assemble(uuid, "v-5", legs)
     assert {one.uuid for one in await stack.md.arrays()} == {uuid, UUID, JOURNAL_UUID}
+
+
+async def test_members_form_another_array_after_a_change_of_uuid(world: World) -> None:
+    stack, other = ParityStack(world), UUID[::-1]
+    legs = tuple(leg.device for leg in await stack.new_legs(3))
+    await stack.create()
+    await stack.md.make_writable(stack.array)
+    await stack.write(0, MIB)
+    await stack.md.stop(stack.array)
+    await stack.md.set_uuid(other, (*legs, stack.journal))
+    stack.array = await stack.md.assemble_parity(other, "other", legs, stack.journal)
+    await stack.md.make_writable(stack.array)
+    await stack.write(MIB)
+    assert await stack.is_intact()

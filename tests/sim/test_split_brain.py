@@ -16,6 +16,7 @@ from tests.sim.fixtures.majorities import (
     written,
 )
 from tests.sim.fixtures.managers import new_cluster
+from tests.sim.fixtures.services import ADDRESS, IQN
 from tests.sim.shapes import all_roles, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
@@ -183,6 +184,7 @@ async def test_journal_follows_the_side_with_the_parity_quorum(cluster):
     await written(cluster, "n1", standby=("n2", "n3"), layout=Layout.RAID5)
     await fail_over_behind_a_partition(cluster)
     await write(cluster, "n2", 3)
+    await cluster.ask(requests.SetStandby(volume="v", heads=("n3", "n1")))
     await recover_on(cluster, "n1")
 
     def has_own_journal():
@@ -191,6 +193,7 @@ async def test_journal_follows_the_side_with_the_parity_quorum(cluster):
     await cluster.until("n1 drops the other leg of the journal", 120, has_own_journal)
     cluster.world.heal()
     await become_whole(cluster)
+    assert cluster.state_of("v").standby == ("n3", "n1")
     assert await read(cluster, "n2") == {3}
 
 
@@ -244,3 +247,34 @@ async def test_deleted_volume_returns_if_the_other_side_has_written_to_it(cluste
     await rebuild_again(cluster)
     await become_whole(cluster)
     assert await read(cluster, "n2") == {3}
+
+
+@simulated(lambda: new_cluster(all_roles(4, disks=1), 1))
+async def test_volume_that_the_other_side_has_converted_to_parity_is_kept(cluster):
+    await written(cluster, "n3", standby=("n2",), without="n4", copies=3)
+    cluster.world.partition("n3")
+    await cluster.until("v fails over", 120, lambda: cluster.attached_on("v") == "n2")
+    await cluster.until("v is rebuilt", 300, cluster.redundant)
+    await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID5, legs=3))
+    await write(cluster, "n2", 3)
+    await recover_on(cluster, "n3")
+    await write(cluster, "n3", 2)
+    cluster.world.heal()
+    await second_volume(cluster)
+    assert await read(cluster, "n3") == {2}
+
+
+@simulated(three_hosts)
+async def test_returning_volume_does_not_take_an_address_that_is_in_use(cluster):
+    await written(cluster, "n2", without="n1")
+    await cluster.ask(requests.ServeVolume(volume="v", initiators=(IQN,), address=ADDRESS))
+    await copied(cluster, *HOSTS)
+    cluster.world.partition("n1")
+    await recover_on(cluster, "n1")
+    await cluster.delete()
+    await cluster.create("w", 8 * MIB, copies=1)
+    await cluster.ask(requests.ServeVolume(volume="w", initiators=(IQN,), address=ADDRESS))
+    cluster.world.heal()
+    await rejoined(cluster, "n2")
+    assert cluster.state_of("v").serving is None
+    assert cluster.state_of("w").serving.address == ADDRESS

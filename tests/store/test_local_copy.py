@@ -56,9 +56,10 @@ def test_damaged_file_is_written_again(tmp_path):
 
 
 def test_archive_keeps_the_records_private(copy, tmp_path):
+    copy.change({("volumes", "b"): None})
     kept = Path(copy.archive(0.0))
     copy.change({("volumes", "a"): None})
     assert copy.rows() == []
     assert kept.stat().st_mode & 0o077 == 0
     with closing(SqliteStore(kept)) as store:
-        assert list(store.rows()) == ROWS
+        assert list(store.rows()) == ROWS[:2]

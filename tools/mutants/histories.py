@@ -46,7 +46,7 @@ MUTANTS = (
         "history-overwrites-the-other",
         "the returning side's writes are discarded",
         "vastskyd/manager/rebuild/histories.py",
-        ("without_us & without_them or ", ""),
+        (" or _can_both_write(ours, theirs, diverged)", ""),
         f"{_SPLIT}::test_both_histories_are_kept[three]",
     ),
     mutant(

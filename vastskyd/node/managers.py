@@ -59,7 +59,7 @@ def with_managers(
     """Returns the host's identity for this set of managers; an empty set means that the leader is
     the only one. A change of leader alone does not change the identity."""
     known = {each.node: each for each in (*identity.managers, *managers)}
-    if managers == identity.managers or leader not in known:
+    if {*managers} == {*identity.managers} or leader not in known:
         return identity
     is_manager = identity.node in {leader, *(each.node for each in managers)}
     return msgspec.structs.replace(

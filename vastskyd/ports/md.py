@@ -100,7 +100,8 @@ class Md(Protocol):
         make_writable."""
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
-        """Gives the legs of a stopped raid1 array this UUID."""
+        """Gives the members of a stopped array this UUID. A journal loses its entries, whose
+        checksums include the UUID (drivers/md/raid5-cache.c, r5l_load_log)."""
 
     async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
         """Makes the next `assemble` resync every region that is dirty on any of the legs. Returns

@@ -148,11 +148,11 @@ class CreateArray(DeviceAction, frozen=True):
 
 class SetArrayUuid(DeviceAction, frozen=True):
     volume: VolumeId
-    segment: int
+    number: int
     legs: tuple[str, ...]
 
     async def run(self, kernel: Kernel) -> None:
-        await kernel.md.set_uuid(array_uuid(self.volume, self.segment), self.legs)
+        await kernel.md.set_uuid(array_uuid(self.volume, self.number), self.legs)
 
 
 class AssembleArray(DeviceAction, frozen=True):

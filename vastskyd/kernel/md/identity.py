@@ -1,4 +1,4 @@
-"""Gives the legs of a stopped raid1 array another UUID.
+"""Gives the members of a stopped array another UUID.
 
 This is what `mdadm --assemble --update=uuid` does (super1.c, update_super1). Unlike that, it can be
 repeated after an interruption has left the legs with different UUIDs.

@@ -17,6 +17,7 @@ from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import split_id, split_suffix
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
@@ -58,6 +59,7 @@ class _Comparison:
         self._owners: dict[ExtentId, VolumeId] = {}
         self._split: set[VolumeId] = set()
         self._outdated: set[ExtentId] = set()
+        self._overtaken = set(source.overtaken)
         # The volumes whose deletion by them, or by us, does not count, because the other side may
         # have written to them since.
         self._kept: set[VolumeId] = set()
@@ -71,7 +73,7 @@ class _Comparison:
         for volume, found in sorted(self._found.volumes.items()):
             self._compare(volume, found)
         hosts = {node: self._host(host) for node, host in self._source.hosts.items()}
-        return replace(self._source, hosts=hosts)
+        return replace(self._source, hosts=hosts, overtaken=frozenset(self._overtaken))
 
     def _compare(self, volume: VolumeId, found: tuple[LocatedExtent, ...]) -> None:
         usable = [f for f in found if not is_wiping(f) and f.record.id not in self._obsolete]
@@ -96,22 +98,25 @@ class _Comparison:
             self._kept.add(volume)
         if not theirs:
             return
+        diverged = without_us & without_them
         is_split = split_id(volume, self._history) in self._found.volumes
-        if volume in self._our_deletions and without_us.issuperset(their_sets) and not is_split:
-            self._revived.add(volume)
-        elif any(each.parity or each.volume_layout for each in (*ours, *theirs)):
-            self._follow_parity(ours, theirs, without_us & without_them)
-        elif without_us & without_them or self._has_grown_apart(ours, without_us) or is_split:
+        if is_split or _can_both_write(ours, theirs, diverged) or self._has_grown(ours, without_us):
             self._split_off(volume, theirs, their_sets.values())
             return
+        if volume in self._our_deletions and without_us.issuperset(their_sets):
+            self._revived.add(volume)
+        # The side without the parity quorums may have dropped legs, but acknowledged no write.
+        self._outdate(theirs if self._has_parity_quorums(ours, our_sets) else ours, diverged)
         if ours and _epoch(theirs) > _epoch(ours):
             # Our recovery raised the revisions of a volume that was still waiting for their legs.
             self._outdate(ours, without_us - without_them)
 
-    def _has_grown_apart(self, ours: list[ExtentRecord], without_us: set[int]) -> bool:
+    def _has_grown(self, ours: list[ExtentRecord], without_us: set[int]) -> bool:
         """Returns whether they have added a segment to a volume that we run alone. The disks that
         show the split brain in its other segments may return later."""
         count, sets = max((each.segments for each in ours), default=0), _in_sync_sets(ours)
+        if any(each.volume_layout for each in ours):  # they cannot have the parity quorums too
+            return False
         is_ours = all(self._our_disks.issuperset(legs.values()) for legs in sets.values())
         return is_ours and 0 < count == len(sets) and any(index >= count for index in without_us)
 
@@ -122,19 +127,12 @@ class _Comparison:
             for index, legs in needed.items()
         )
 
-    def _follow_parity(
-        self, ours: list[ExtentRecord], theirs: list[ExtentRecord], diverged: set[int]
-    ) -> None:
-        """Gives mirrored segments, such as journals, to the side that has the parity quorums. The
-        other side may have dropped their legs, but could not acknowledge a write."""
-        we_have_data = self._has_parity_quorums(ours, _in_sync_sets(ours))
-        mirrored = diverged - {each.segment for each in ours if each.parity}
-        self._outdate(theirs if we_have_data else ours, mirrored)
-
     def _outdate(self, records: list[ExtentRecord], segments: set[int]) -> None:
         """Lets the other side's records of these segments prevail."""
         for each in (each for each in records if each.segment in segments):
             self._records[each.id] = replace(each, set_revision=0, settings=None, sealed=b"")
+            if each.segment == 0 and self._found.extents[each.id].disk in self._our_disks:
+                self._overtaken.add(each.volume)
             if each.parity is None:
                 self._outdated.add(each.id)
 
@@ -206,6 +204,15 @@ def _in_sync_sets(records: list[ExtentRecord]) -> dict[int, _Legs]:
         each.segment: {leg.extent: leg.disk for leg in each.legs if leg.state in CURRENT}
         for each in sorted(records, key=lambda each: each.set_revision)
     }
+
+
+def _can_both_write(
+    ours: list[ExtentRecord], theirs: list[ExtentRecord], diverged: set[int]
+) -> bool:
+    """Returns whether data has diverged, and no common parity array has kept one side from using
+    the volume. Any two quorums of such an array intersect."""
+    arrays = [{each.segment for each in side if each.parity} for side in (ours, theirs)]
+    return not all(map(is_journal, diverged)) and arrays[0] & arrays[1] <= diverged
 
 
 def _epoch(records: list[ExtentRecord]) -> int:

@@ -20,7 +20,7 @@ from vastskyd.model.cluster.records import (
     Role,
     with_manager_role,
 )
-from vastskyd.model.ids import ClusterId, DiskId, NodeId
+from vastskyd.model.ids import ClusterId, DiskId, NodeId, VolumeId
 from vastskyd.model.protocol.host_inventory import InventoriedHost
 from vastskyd.model.revisions import first_revision, generation_after_rebuild
 from vastskyd.model.state.desired_state import LegLocation
@@ -33,7 +33,8 @@ class RebuildInput(msgspec.Struct, frozen=True):
 
     `before` holds the old records that can be read; they supply only the values that no disk
     stores. If they `are_recent`, unlike a backup's, they also name what is missing. `access` is up
-    to date. `managers` lists the managers if several remain.
+    to date. `managers` lists the managers if several remain. Another history has newer settings
+    of the `overtaken` volumes, whatever the revisions say.
     """
 
     cluster: ClusterId
@@ -48,6 +49,7 @@ class RebuildInput(msgspec.Struct, frozen=True):
     extensions: tuple[Extension[PlanningContext], ...] = ()
     are_recent: bool = False
     managers: tuple[NodeId, ...] = ()
+    overtaken: frozenset[VolumeId] = frozenset()
 
     @property
     def may_be_behind(self) -> bool:

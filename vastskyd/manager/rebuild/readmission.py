@@ -119,7 +119,7 @@ class _Readmission:
             for segment in records.volumes[each].active_segments():
                 self._check_legs(records.volumes[each], segment)
         self._release_unused()
-        for note in settle_services(records):
+        for note in settle_services(records, taken):
             self._context.event(Severity.WARNING, "volume-recovered", "", note)
 
     # --- the rebuild's input ----------------------------------------------------------------
@@ -281,7 +281,10 @@ class _Readmission:
         is_taken = records.volume_named(rebuilt.name) is not None
         name = free_name(records, old.name if old and is_taken else rebuilt.name, rebuilt.id)
         uses = tuple(use for use in rebuilt.uses if use.node in records.nodes)
-        self._attach(replace(rebuilt, name=name, uses=uses), old)
+        store, others = rebuilt.store, records.volumes.values()
+        if store and any(each.store and each.store.name == store.name for each in others):
+            store = replace(store, name=f"{store.name}-{rebuilt.id[:4]}")
+        self._attach(replace(rebuilt, name=name, uses=uses, store=store), old)
 
     def _report(self, volume: Volume, *, is_new: bool) -> None:
         context, found_as = self._context, self._rebuilt.volumes[volume.id].name

@@ -1,7 +1,7 @@
 """Restores the standby heads, services and snapshot schedules of rebuilt volumes."""
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 import msgspec
 
@@ -28,11 +28,14 @@ def with_settings(
     *,
     has_missing_disk: bool,
     earlier: ClusterState | None = None,
+    is_overtaken: bool = False,
 ) -> Recovered:
     """Returns the volume with the newest settings, and notes for the user. `before` is its record
     in the `earlier` database, which may come from an old backup. `stack` is what its head
     runs. `has_missing_disk` refers to segment 0."""
-    copies = [] if before is None else [(before.segments[0].revision, settings_of(before))]
+    copies = []
+    if before is not None:
+        copies.append((-1 if is_overtaken else before.segments[0].revision, settings_of(before)))
     copies += [(f.record.set_revision, f.record.settings) for f in found if f.record.settings]
     revision, newest = max(copies, key=lambda copy: copy[0], default=(0, VolumeSettings()))
     volume = msgspec.structs.replace(volume, **msgspec.structs.asdict(newest))
@@ -71,12 +74,14 @@ def settle_identities(records: Transaction) -> Iterator[str]:
             )
 
 
-def settle_services(records: Transaction) -> Iterator[str]:
+def settle_services(records: Transaction, returned: Collection[VolumeId] = ()) -> Iterator[str]:
     """Gives each floating address to one volume, preferably an attached one, and yields notes for
-    the user. Two have the same address if the disks of one were offline when it was changed."""
+    the user. Two have the same address if the disks of one were offline when it was changed.
+    Volumes that have `returned` to a running cluster come last."""
     owners: dict[str, str] = {}
     served = [(each, each.serving) for each in records.volumes.values() if each.serving]
-    for volume, serving in sorted(served, key=lambda pair: (not pair[0].attachment, pair[0].name)):
+    served.sort(key=lambda pair: (pair[0].id in returned, not pair[0].attachment, pair[0].name))
+    for volume, serving in served:
         if volume.replaces is not None:  # it shares the address with its source, but is not in use
             continue
         if serving.ip and owners.setdefault(serving.ip, volume.name) != volume.name:

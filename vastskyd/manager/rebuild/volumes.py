@@ -256,6 +256,7 @@ class _Rebuilding:
             self._source.extensions,
             has_missing_disk=not legs or any(self._is_unseen(leg.extent) for leg in legs),
             earlier=self._source.before,
+            is_overtaken=volume.id in self._source.overtaken,
         )
         self._notes += notes
         for use in volume.uses:

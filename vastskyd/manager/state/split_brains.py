@@ -18,6 +18,11 @@ def split_brain(records: ClusterState, other: Volume) -> str:
 
 
 def split_brain_hint(records: ClusterState, other: Volume) -> str:
+    if any(other.split_from in each for each in records.indexes.store_parts.values()):
+        return (
+            "detach all volumes of its object store now, because that deletes the files which its"
+            ' index lacks; then see "Split brain" in the recovery guide'
+        )
     return (
         f"compare them, then keep both with `vastskyctl volume rename {other.name} NAME`, discard"
         f" the other side's data with `vastskyctl volume delete {other.name}`, or use it with"

@@ -28,6 +28,7 @@ from vastskyd.simulator.kernel.blocks import (
     pieces,
 )
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.journal import JournalSuper, read_journal_super
 from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import BITMAP_GRAIN, Raid1Array
 
@@ -458,6 +459,12 @@ class FakeMd:
 
 async def _set_uuid(uuid: str, blocks: list[Block]) -> None:
     for block in blocks:
+        if isinstance(block, Raid1Array):
+            log = await read_journal_super(block)
+            if log is not None and log.array.array_uuid != uuid:
+                emptied = JournalSuper(replace(log.array, array_uuid=uuid), log.tail + (1 << 32))
+                await block.submit(emptied.write())
+            continue
         found = await _read_super_or_fail(block)
         if found is not None and found.array_uuid != uuid:
             await block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, replace(found, array_uuid=uuid)))

@@ -7,7 +7,7 @@ majority (server/embed/serve.go, ReadyNotify), and the data may be what is damag
 import logging
 import threading
 from collections.abc import Iterable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
@@ -67,6 +67,8 @@ class LocalCopy:
             return file.archive(now_s)
 
     def close(self) -> None:
+        with self._writing, suppress(VastskyError, OSError):  # the next start rewrites the copy
+            self._write()
         self._closed.set()
         self._due.set()
         with self._writing:

@@ -3,7 +3,7 @@
 The journal is a raid1 segment of its own. It starts before the parity array and stops after it.
 """
 
-from vastskyd.head.planning.actions import MakeWritable, StopArray, StopQueueing
+from vastskyd.head.planning.actions import MakeWritable, SetArrayUuid, StopArray, StopQueueing
 from vastskyd.head.planning.layouts.array_legs import is_complete, legs_to_rebuild, legs_to_start
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.layouts.md_arrays import (
@@ -19,7 +19,7 @@ from vastskyd.head.planning.parity_actions import (
     FindParity,
     ResumeSync,
 )
-from vastskyd.model.cluster.parity import Parity
+from vastskyd.model.cluster.parity import Parity, array_number
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.quorum import may_acknowledge
@@ -74,6 +74,10 @@ class ParityLayout(MdLayout):
             return
         there = tuple(leg for leg in there if leg.queues_io)
         start = (draft.spec.id, spec.index, parity, _devices(there), journal.device)
+        if draft.spec.split and spec.in_doubt:
+            members = (*_devices((*there, *others)), journal.device)
+            number = array_number(spec.index, parity)
+            draft.actions.append(SetArrayUuid(draft.spec.id, number, members))
         if spec.initialised:
             absent = set(segment.in_state(LegState.IN_SYNC, LegState.JOINING)) - connected.keys()
             missing = tuple(leg.node for leg in spec.legs if leg.extent in absent)
