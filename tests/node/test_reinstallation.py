@@ -32,8 +32,6 @@ from vastskyd.ports.tasks import cancel_all
 from vastskyd.simulator.kernel.host import FakeKernel
 from vastskyd.simulator.world import World
 
-pytestmark = pytest.mark.slow
-
 GUIDE = Path(__file__).parents[2] / "docs/guide/reinstallation.md"
 _KERNEL: ContextVar[FakeKernel] = ContextVar("kernel")
 
