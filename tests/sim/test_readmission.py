@@ -1,5 +1,8 @@
 """Disks return to a recovered cluster after further faults."""
 
+import asyncio
+
+from tests.sim.disaster.site import Site
 from tests.sim.fixtures.majorities import (
     become_whole,
     copied,
@@ -11,6 +14,7 @@ from tests.sim.fixtures.majorities import (
     written,
 )
 from tests.sim.shapes import simulated
+from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import JOINING_ROLES
 from vastskyd.model.units import MIB
@@ -52,3 +56,15 @@ async def test_forced_attach_waits_for_a_disk_that_has_just_returned(cluster):
     await cluster.until("n3 reports its disk", 10, lambda: status_of("n3").disks)
     await cluster.attach(head="n2", force=True)
     assert await read(cluster, "n2") == {2}
+
+
+@simulated(lambda: Site(1, hosts=3))
+async def test_managers_without_the_ca_refuse_to_recover(site):
+    await site.until("all are named", 30, lambda: all(m.manager for m in site.members.values()))
+    power_cut(site, "n1")
+    await asyncio.sleep(2 * DEAD_S)
+    for host in ("n2", "n3"):
+        result = await site.run(host, "cluster recover --again --allow-missing")
+        assert "n2 has no copy of the cluster's CA" in result.output
+    site.power_on("n1")
+    await become_whole(site)

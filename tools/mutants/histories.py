@@ -8,6 +8,13 @@ _SUPERVISOR = "vastskyd/manager/supervisor.py"
 
 MUTANTS = (
     mutant(
+        "history-begins-without-a-ca",
+        "a host that was only just becoming a manager recovers the cluster",
+        "vastskyd/manager/old_records.py",
+        ("if known.authority:", "if True:"),
+        "tests/sim/test_readmission.py::test_managers_without_the_ca_refuse_to_recover",
+    ),
+    mutant(
         "history-force-ignores-returned-disk",
         "a forced attach gives up the newest leg although its disk has just returned",
         "vastskyd/manager/rules/attachment/states.py",

@@ -5,10 +5,17 @@ import logging
 
 import msgspec
 
+from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import are_founding_records
 from vastskyd.manager.state.cluster_state import ClusterState, read, salvage
-from vastskyd.model.errors import DamagedError, DeviceError, NotFoundError, VastskyError
-from vastskyd.model.ids import ClusterId
+from vastskyd.model.errors import (
+    ConflictError,
+    DamagedError,
+    DeviceError,
+    NotFoundError,
+    VastskyError,
+)
+from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.ports.store import DatabaseFile, Store
 
 log = logging.getLogger(__name__)
@@ -46,3 +53,19 @@ def restored(database: DatabaseFile, cluster: ClusterId) -> ClusterState | None:
     for node in list(found.nodes.values()):
         found.nodes[node.id] = msgspec.structs.replace(node, certified_from_s=0.0)
     return found
+
+
+def check_ca(known: ClusterState, issuer: Issuer, node: NodeId) -> None:
+    """Refuses to continue alone without the CA. No host could join, and returning managers that
+    have it would give up their role."""
+    if known.authority:
+        return
+    try:
+        issuer.ca_pem()
+    except VastskyError as error:
+        raise ConflictError(
+            f"manager {node} has no copy of the cluster's CA, and cannot recover the cluster",
+            hint=f"start another manager. If none can be started, on {node} run `systemctl stop"
+            " vastskyd && mv /var/lib/vastsky /var/lib/vastsky.old && systemctl start vastskyd`;"
+            " `vastskyctl status` there then shows how to continue with its disks",
+        ) from error

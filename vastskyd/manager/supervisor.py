@@ -426,8 +426,10 @@ class ManagerSupervisor:
                 return self._current.trusts(peer)
             case RecoveryMode() if isinstance(request, _RECOVERY):
                 return self._current.trusts(peer)
-            case Standby() if self._shared and isinstance(request, _RECOVERY):
+            case Standby() as standby if self._shared and isinstance(request, _RECOVERY):
                 known = await self._last_known()
+                if not known.cluster:  # a new manager has a better reason to refuse
+                    await self._without_majority(standby)
                 return bool(known.cluster) and access_of(known).trusts(peer)
         return True
 
@@ -487,7 +489,9 @@ class ManagerSupervisor:
             raise standby.refusal()
         await self.rivals.check_connected()
         why = ConflictError("too few managers are left", hint="start them if they are not lost")
-        return self._rebuilding(why, await self._last_known(), alone=True)
+        known = await self._last_known()
+        old_records.check_ca(known, self._issuer, self._identity.node)
+        return self._rebuilding(why, known, alone=True)
 
     async def _begin(self) -> views.RecoveryView:
         """Starts recovery mode. Until new records are stored, a restart returns to the old ones."""
