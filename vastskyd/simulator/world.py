@@ -521,6 +521,8 @@ class World:
         self.installations[host] += 1
         self._factories.pop(host, None)
         self.stores[host] = MemoryStore()
+        if host in self.shared.of(host).running:
+            self.shared.unlinked.add(host)
         self.shared.stop(host)
         self.hosts[host].key_ids.clear()
         self.power_on(host)
