@@ -172,3 +172,14 @@ async def test_a_rebuild_does_not_miss_a_removed_host(cluster: SimCluster) -> No
     await cluster.join("s4", Role.STORAGE, disks=1, disk_bytes=128 * MIB)
     await cluster.until("it is rebuilt", 120, cluster.redundant)
     await cluster.checker.read_all("h1", "v")
+
+
+@simulated(lambda: SimCluster(91))
+async def test_disk_of_a_removed_host_names_its_volumes(cluster: SimCluster) -> None:
+    await attached(cluster, 3, "h1")
+    cluster.world.power_cut("s1")
+    await asyncio.sleep(2 * DEAD_S)
+    await remove(cluster, "s1")
+    cluster.world.move_disk(cluster.world.hosts["s1"].pull("s1-0"), "s2")
+    with pytest.raises(ConflictError, match="with legs of v"):
+        await cluster._enrol(requests.EnrolDisk(node="s2", path="/dev/disk/by-id/s1-0"))

@@ -534,9 +534,17 @@ class EnrolledDisks:
         for disk in self._retired:
             if self._present[disk].path == block.path:
                 reason = f"disk {disk} of this cluster, which the manager does not know"
-                return reason, _claim(self._present[disk].description)
+                description = self._present[disk].description
+                return reason + _volumes_note(description), _claim(description)
         foreign = self._foreign.get(block.path, _Foreign(block.found))
         return foreign.reason, foreign.claim
+
+
+def _volumes_note(description: DiskDescription) -> str:
+    """Names what a wipe would destroy: a removed host may have continued to write."""
+    names = sorted({each.volume_name for each in description.extents if each.volume_name})
+    more = f" and {len(names) - 3} more" if names[3:] else ""
+    return f", with legs of {', '.join(names[:3])}{more}" if names else ""
 
 
 def _area_end_bytes(block: BlockDevice) -> int:
