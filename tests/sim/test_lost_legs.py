@@ -83,3 +83,10 @@ async def test_attach_with_a_stale_parity_leg_names_the_next_step(cluster: SimCl
     job = await cluster.job(await cluster.start_job(attach))
     assert "needs 2 current legs" in job.message
     assert DELETE in job.hint
+
+
+@simulated(lambda: SimCluster(1))
+async def test_detach_with_blocked_io_names_the_next_step(cluster: SimCluster) -> None:
+    await lose(cluster, "s1", "s2", "s3")
+    job = await cluster.job(await cluster.start_job(requests.DetachVolume(volume="v")))
+    assert "`vastskyctl volume failover v HEAD`" in job.hint

@@ -68,3 +68,15 @@ async def test_managers_without_the_ca_refuse_to_recover(site):
         assert "n2 has no copy of the cluster's CA" in result.output
     site.power_on("n1")
     await become_whole(site)
+
+
+@simulated(lambda: Site(1, hosts=3))
+async def test_last_old_manager_is_told_to_recover(site):
+    await written(site, "n1")
+    power_cut(site, "n2", "n3")
+    await recover_on(site, "n1")
+    site.power_on("n2")
+    await site.until("n2 follows n1", 30, lambda: site.members["n2"].manager is None)
+    power_cut(site, "n1")
+    site.power_on("n3")
+    assert "`vastskyctl cluster recover --again`" in (await site.run("n3", "status")).output

@@ -115,6 +115,7 @@ class ManagerClient:
         if not found:
             return UnreachableError("no manager has answered")
         error = min(found, key=lambda each: isinstance(each, NotLeadingError) and not each.hint)
+        error.hint = error.hint or max(each.hint for each in found)
         if not isinstance(error, NotLeadingError):
             return error
         leader = self._managers.leader

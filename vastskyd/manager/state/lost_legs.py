@@ -98,6 +98,13 @@ def stale_legs_hint(context: PlanningContext, volume: Volume) -> str:
     return _deletion_hint(volume) if is_lost else ""
 
 
+def blocked_io_hint(context: PlanningContext, volume: Volume) -> str:
+    """Returns how to release programs that wait for lost legs, and therefore cannot be stopped."""
+    if all(is_readable(context, each) for each in volume.segments):
+        return ""
+    return f"{_RESTORE} make its I/O fail: `vastskyctl volume failover {volume.name} HEAD`"
+
+
 def _deletion_hint(volume: Volume) -> str:
     return f"{_RESTORE} give up the data: `vastskyctl volume delete {volume.name}`"
 

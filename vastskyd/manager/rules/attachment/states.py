@@ -36,7 +36,12 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
-from vastskyd.manager.state.lost_legs import has_returning_disk, lost_legs_hint, stale_legs_hint
+from vastskyd.manager.state.lost_legs import (
+    blocked_io_hint,
+    has_returning_disk,
+    lost_legs_hint,
+    stale_legs_hint,
+)
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices, knows_refusals
@@ -522,7 +527,7 @@ def refuse_detach(context: PlanningContext, job: Job) -> None:
     if (is_known and knows_refusals(context, volume)) or context.job_waited_s(
         job, "refusal"
     ) >= context.policy.attach_timeout_s:
-        raise BusyError(refusal)
+        raise BusyError(refusal, hint=blocked_io_hint(context, volume))
 
 
 def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
