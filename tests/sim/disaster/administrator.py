@@ -13,7 +13,7 @@ from tests.sim.disaster.ledger import Ledger
 from tests.sim.disaster.site import Site
 from tests.sim.disaster.terminal import Result
 from vastskyd.cli import exit_codes
-from vastskyd.model.api import requests
+from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import VastskyError
 
@@ -27,6 +27,7 @@ LAST_RESORT_S = 100.0
 
 _COMMAND = re.compile(r"`vastskyctl ([^`]+)`")
 _SPLIT = re.compile(r"(\w+)-split-[\w-]+")
+_RESET = re.compile(r"on (\w+) run `systemctl stop vastskyd && mv /var/lib/vastsky ")
 _REPEAT = re.compile(r"\b(first|repeat)\b")
 _NO_STEP = re.compile(r"status|events|cluster (token|backup)|\w+ (list|show|wait)|.*--help")
 
@@ -59,8 +60,9 @@ class Administrator:
         self._is_hasty = is_hasty
         self._rng = site.world.rng("administrator")
         self.seat = self._rng.choice(site.running())
-        self.status = ""
+        self.status = self._last_output = ""
         self._online: list[str] = []
+        self._candidates: list[views.DiskView] = []
         self._refused_s: dict[str, float] = {}
         self._noticed_s: dict[str, float] = {}
         self._inspected: set[str] = set()
@@ -80,7 +82,7 @@ class Administrator:
         await self._follow_status()
         if not self._roles(self.seat):  # `status` suggests this only if the disks hold volumes
             await self._follow_one(self.seat, "`vastskyctl cluster init --from-disks`")
-        return has_manager and not self._tried and self._is_healthy()
+        return has_manager and not (self._tried or self._candidates) and self._is_healthy()
 
     async def _follow_status(self) -> None:
         """Looks again after each command, which may have made the other advice obsolete."""
@@ -134,15 +136,27 @@ class Administrator:
                 await self._visit(host)
         if sum(not self._is_lost(host) for host in self._world.hosts) < HOSTS_MIN:
             await self._visit(site.add_spare(beside=seat))
-        for disk in (await site.answer(seat, requests.ListDisks())).disks:
-            is_new = not site.has_used_disk(disk.node)
-            if disk.state == "candidate" and (is_new or self._has_lasted(disk.path)):
-                await self._follow(seat, Suggestion(f"disk enrol {disk.node}:{disk.path}"))
+        await self._enrol_disks()
         for volume in (await site.answer(seat, requests.ListVolumes())).volumes:
             if not volume.head:
                 await self._follow(seat, Suggestion(f"volume attach {volume.name} HEAD"))
             elif _SPLIT.match(volume.name) and await self._ledger.inspect(volume.name, volume.head):
                 self._inspected.add(volume.name)
+
+    async def _enrol_disks(self) -> None:
+        """A removed host's disk is wiped or, if a volume is missing, recovered."""
+        site, seat = self._site, self.seat
+        disks = (await site.answer(seat, requests.ListDisks())).disks
+        names = {each.name for each in (await site.answer(seat, requests.ListVolumes())).volumes}
+        self._candidates = [disk for disk in disks if disk.state == "candidate"]
+        for disk in self._candidates:
+            enrol = Suggestion(f"disk enrol {disk.node}:{disk.path}")
+            if not site.has_used_disk(disk.node):
+                await self._follow(seat, enrol)
+            elif self._has_lasted(disk.path):
+                keeps = not names.issuperset(self._ledger.volumes) or self._rng.random() < 0.5
+                await self._follow(seat, Suggestion("cluster recover --again") if keeps else enrol)
+                return
 
     def _has_lasted(self, name: str, for_s: float = REJOINS_WITHIN_S) -> bool:
         """Returns whether the cluster has had this long to solve the problem automatically."""
@@ -150,14 +164,17 @@ class Administrator:
         since_s = max(self._noticed_s.setdefault(name, now_s), self._site.changed_s)
         return now_s - since_s > for_s
 
+    def _reset(self, host: str) -> None:
+        self._world.log(f"{host}# mv /var/lib/vastsky /var/lib/vastsky.old && reboot")
+        self._site.reinstall(host)
+
     async def _visit(self, host: str) -> None:
         """Looks at a host that is running, but is not in the cluster."""
         site = self._site
         authority_of = site.world.network.authority_of
         has_old_ca = host in site.members and authority_of(host) != authority_of(self.seat)
         if has_old_ca and Role.MANAGER in self._roles(host):
-            self._world.log(f"{host}# apt purge vastskyd")
-            site.reinstall(host)
+            self._reset(host)
         elif has_old_ca or (host in site.members and self._has_lasted(host)):
             await self._follow(host, Suggestion("join TOKEN"))
             return
@@ -198,6 +215,12 @@ class Administrator:
             is_unread = split[0] not in self._inspected and "delete" in command
             if (is_unread and self._site.destroyed) or "--force" in command or "replace" in command:
                 self._ledger.give_up_history(split[1])
+        if "--wipe" in command and not result.code:
+            for volume in self._ledger.named_in(self._last_output):
+                self._ledger.give_up_history(volume)
+        self._last_output = result.output
+        if (reset := _RESET.search(result.output)) and not self._awaits_hosts():
+            self._reset(reset[1])
         self._judge(suggested.command, result)
         return result
 
@@ -251,7 +274,7 @@ class Administrator:
         now_s = self._world.now_s()
         assert "Usage:" not in result.output, f"`{command}` is no valid command:\n{result.output}"
         error = result.output.rpartition("vastskyctl: ")[2]
-        has_step = any(
+        has_step = _RESET.search(error) or any(
             each.command != command for each in suggestions(_with_commands(error, command))
         )
         if not result.code or has_step or self._awaits_hosts():
