@@ -89,8 +89,9 @@ class Site(CertifiedCluster):
         peers.reaches = lambda peer: reaches(peer) and self.share_ca(me, peer)
         peers.by_address = lambda peer, at: find(peer, at) if self.share_ca(me, peer) else None
         peers.admits = lambda peer: admits(peer) and _is_listed(member, peer)
-        if member.manager is None:
+        if member.manager is None:  # as delete_unneeded_secrets does, only sooner
             self.ca_files.pop(me, None)
+            self.world.stores[me].copy = {}
         return member
 
     def share_ca(self, one: NodeId, two: NodeId) -> bool:
