@@ -1,12 +1,13 @@
 """Each refusal names the next step for a volume whose legs are permanently lost."""
 
 import asyncio
+from functools import partial
 
 import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.volumes import attached
-from tests.sim.parity import create_parity, fill
+from tests.sim.parity import create_parity, fill, hosts_of
 from tests.sim.shapes import simulated
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
@@ -22,6 +23,10 @@ async def lose(cluster: SimCluster, *hosts: str, standby: tuple[str, ...] = ()) 
     for host in hosts:
         cluster.world.power_cut(host)
     await asyncio.sleep(2 * DEAD_S)
+
+
+async def advises(cluster: SimCluster, step: str) -> bool:
+    return any(step in each for each in (await cluster.status()).problems)
 
 
 @pytest.mark.parametrize(("hosts", "step"), [("s1 s2", FORCE), ("s1 s2 s3", DELETE)])
@@ -90,3 +95,22 @@ async def test_detach_with_blocked_io_names_the_next_step(cluster: SimCluster) -
     await lose(cluster, "s1", "s2", "s3")
     job = await cluster.job(await cluster.start_job(requests.DetachVolume(volume="v")))
     assert "`vastskyctl volume failover v HEAD`" in job.hint
+
+
+@simulated(lambda: SimCluster(1))
+async def test_parity_leg_that_only_md_knows_as_stale(cluster: SimCluster) -> None:
+    await create_parity(cluster)
+    await cluster.attach(head="h2")
+    await fill(cluster, step=8)
+    (spare,) = {"s1", "s2", "s3"} - {*hosts_of(cluster, cluster.state_of("v").journals[0])}
+    cluster.world.partition("h1", spare)
+    await fill(cluster, step=1)
+    cluster.world.power_cut("h2")
+    cluster.world.power_cut(min({"s1", "s2", "s3"} - {spare}))
+    cluster.world.heal()
+    for force, step in ((False, FORCE), (True, DELETE)):
+        attach = requests.AttachVolume(volume="v", head="h1", force=force)
+        job = await cluster.start_job(attach)
+        await cluster.until("status advises", 50, partial(advises, cluster, step))
+        assert step in (await cluster.job(job)).hint
+        await cluster.until("v is detached", 30, lambda: not cluster.owner("v"))

@@ -11,6 +11,7 @@ from vastskyd.manager.state.leg_status import (
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.state.quorum import (
     recovery_candidates,
     recovery_quorum,
@@ -40,6 +41,10 @@ def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> 
     """Returns the next step for an attachment that waits; empty if enough legs are reachable."""
     if lacks_data(context, volume):
         return _deletion_hint(volume)
+    status = volume_status(context, volume)
+    is_refused = status is not None and status.error_code == ConflictError.code
+    if is_refused and (hint := _stale_legs_hint(context, volume, on)):
+        return hint
     short = [each for each in required_segments(volume) if _lacks_quorum(context, each)]
     is_fencing = on.state is AttachmentState.FENCING
     if not short or (is_fencing and on.forced):
@@ -92,10 +97,16 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     )
 
 
-def stale_legs_hint(context: PlanningContext, volume: Volume) -> str:
-    """Returns the next step if a head has tried the parity legs outside the in-sync set in vain."""
-    is_lost = any(each.parity and not is_readable(context, each) for each in volume.segments)
-    return _deletion_hint(volume) if is_lost else ""
+def _stale_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> str:
+    """Returns the next step if md finds too few parity legs current while others are unreachable.
+    The last head may have dropped a leg without the manager."""
+    segments = [each for each in volume.segments if each.parity]
+    if all(reachable(context, leg) for each in segments for leg in each.in_sync()):
+        return ""
+    if on.forced or not all(is_readable(context, each) for each in segments):
+        return _deletion_hint(volume)
+    command = f"`vastskyctl volume attach {volume.name} {on.head} --force`"
+    return f"{_RESTORE} accept the possible loss of the last writes: {command}"
 
 
 def blocked_io_hint(context: PlanningContext, volume: Volume) -> str:

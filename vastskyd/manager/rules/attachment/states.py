@@ -40,7 +40,6 @@ from vastskyd.manager.state.lost_legs import (
     blocked_io_hint,
     has_returning_disk,
     lost_legs_hint,
-    stale_legs_hint,
 )
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
@@ -404,7 +403,8 @@ def _fail_late_attach(
             continue
         message = f"volume {volume.name} was not attached: {why}"
         error = volume_error(volume, attachment, status, message)
-        error.hint = error.hint or stale_legs_hint(context, volume)
+        if isinstance(error, ConflictError):
+            error.hint = error.hint or lost_legs_hint(context, volume, attachment)
         context.fail_job(job, from_code(cause.code, message, cause.hint) if cause else error)
         if has_devices(volume):
             fall_back(context, volume, attachment)
