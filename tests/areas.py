@@ -83,7 +83,7 @@ AREAS = {
     "managers": Area(
         "vastskyd/manager/ vastskyd/store/ vastsky-etcd",
         "/test_managers_ /test_readme_managers_ /test_matrix_manager_ /test_site_"
-        " /test_replacement_",
+        " /test_replacement_ /test_matrix_only_manager_ /test_lost_database_",
     ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
     "systemd": Area(

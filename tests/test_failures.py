@@ -10,7 +10,7 @@ _ROW = re.compile(r"^\| ([a-z0-9-]+) \|", re.MULTILINE)
 
 def _tests() -> set[str]:
     found = set()
-    for path in (ROOT / "tests/cluster").glob("test_matrix_*_lab.py"):
+    for path in (ROOT / "tests/cluster").rglob("test_matrix_*_lab.py"):
         for node in ast.parse(path.read_text()).body:
             if isinstance(node, ast.FunctionDef) and node.name.startswith("test_"):
                 found.add(node.name.removeprefix("test_").replace("_", "-"))

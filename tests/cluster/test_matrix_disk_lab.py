@@ -4,7 +4,7 @@ import pytest
 
 from tests.cluster.matrix import HEAD, row
 from tools.cluster.cluster import Cluster, eventually
-from tools.cluster.hosts import MANAGER, MIB
+from tools.cluster.hosts import MIB
 from tools.lab.disks import Disk
 
 pytestmark = [pytest.mark.lab, pytest.mark.qemu, pytest.mark.usefixtures("rows")]
@@ -12,7 +12,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.qemu, pytest.mark.usefixtures("rows")
 SECTOR = 512
 SMART_SETTINGS = "/etc/vastsky/vastskyd.toml.d/smart.toml"
 FOREIGN = "a file system of somebody's"
-HEADS = (MANAGER, HEAD)
 
 
 def test_disk_pulled(cluster: Cluster) -> None:
@@ -56,7 +55,7 @@ def test_disk_of_a_detached_volume_pulled(cluster: Cluster) -> None:
         )
 
         def is_mended() -> bool:
-            for head in HEADS:
+            for head in cluster.all:
                 assert cluster[head].run("test -e /dev/vastsky/two", check=False).exit != 0
             return cluster.volume("two").attachment is None and "volume-mended" in it.events()
 

@@ -5,6 +5,7 @@ import pytest
 from tests.cluster.matrix import HEAD, row
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.hosts import MANAGER
+from tools.cluster.leaders import make_etcd_leader
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 
@@ -64,6 +65,7 @@ def test_head_hangs_while_its_volume_moves(cluster: Cluster) -> None:
 
 def test_head_cut_off_from_the_manager(cluster: Cluster) -> None:
     """It reaches its storage and writes: until the volume is moved, then not a block more."""
+    make_etcd_leader(cluster, MANAGER)  # cut off from that member, the manager would stop leading
     with row(cluster, "head-cut-off-from-the-manager", "two") as it:
         it.strike(lambda: cluster.cut_off(HEAD, MANAGER))
         it.says(

@@ -6,14 +6,13 @@ import pytest
 
 from tests.cluster.matrix import HEAD, ensure_volumes, row
 from tools.cluster.cluster import LAYOUT, Cluster, eventually
-from tools.cluster.hosts import MANAGER, MIB
+from tools.cluster.hosts import MIB
 from tools.lab.disks import Disk
 from vastskyd.kernel.md.arrays import SAFE_MODE_DELAY_S
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("rows")]
 
 NOTICED_S = 8.0
-AWAY_S = 20.0
 MD_IDLE_S = 0.25
 MARK_CLEAN_EARLY = "for f in /sys/block/md*/md/safe_mode_delay; do echo 0.2 > $f; done"
 
@@ -62,26 +61,6 @@ def test_head_and_storage_host(cluster: Cluster) -> None:
         cluster.attached("two")
         it.verify()
         it.begin_again()
-        it.goes_on()
-        cluster.power_on(victim)
-
-
-def test_manager_and_storage_host(cluster: Cluster) -> None:
-    """The head loses one of three copies by itself, but for layout mirror; with one of two gone
-    writes wait for the manager, and its own status says so."""
-    waiting = ("two",) if LAYOUT == "raid1" else ("two", "three")
-    with row(cluster, "manager-and-storage-host", "two", "three") as it:
-        victim = cluster.stores_of("two")[0]
-        it.strike(*(cluster[name].kill for name in (MANAGER, victim)))
-        if "three" not in waiting:
-            it.writers["three"].goes_on(10)
-        it.local_status_says(HEAD, r"two.*stalled|two.*wait")
-        it.until(AWAY_S)
-        if "three" not in waiting:
-            it.writers["three"].goes_on(5)
-        it.waits(*waiting)
-        cluster.power_on(MANAGER)
-        it.manager_returns(*waiting)
         it.goes_on()
         cluster.power_on(victim)
 

@@ -109,8 +109,9 @@ def test_a_mount_comes_at_boot_and_goes_at_shutdown(
 
 
 def test_shutdown_and_boot_complete_without_the_manager(cluster: Cluster, mounted: Guest) -> None:
-    """The mount follows once the manager is back."""
-    cluster[MANAGER].run("systemctl stop vastskyd", 60)
+    """The mount follows once the managers have a majority again."""
+    others = set(cluster.hosts.managers) - {HEAD}
+    cluster.hosts.each(lambda guest: guest.run("systemctl stop vastskyd vastsky-etcd", 120), others)
     mounted.shutdown(SHUTDOWN_LIMIT_S)
     cluster.power_on(HEAD)
     eventually(
@@ -122,7 +123,7 @@ def test_shutdown_and_boot_complete_without_the_manager(cluster: Cluster, mounte
         240,
     )
     assert not is_mounted(mounted)
-    cluster[MANAGER].run("systemctl start vastskyd", 60)
+    cluster.hosts.each(lambda guest: guest.run("systemctl start vastskyd", 120), others)
     eventually("it is mounted", lambda: is_mounted(mounted), 240)
 
 

@@ -6,7 +6,6 @@ import pytest
 from tools.cluster.cluster import eventually
 from tools.demo.scenario import DEVICE, FOLDER, MANAGER, VOLUME, Options, Scenario
 from tools.lab.lab import Lab
-from vastskyd.model.api import views
 
 pytestmark = [pytest.mark.lab, pytest.mark.smoke]
 
@@ -14,21 +13,22 @@ pytestmark = [pytest.mark.lab, pytest.mark.smoke]
 @pytest.fixture
 def scenario(lab_template, debs):
     with Lab() as lab:
-        yield Scenario(lab, Options(debs, generous_timeouts=True, one_manager=True))
+        yield Scenario(lab, Options(debs, generous_timeouts=True))
 
 
-def test_volume_survives_storage_and_head_power_cuts(scenario):
+def test_volume_survives_leader_and_head_power_cuts(scenario):
     scenario.start_hosts()
     scenario.create_cluster()
-    free = scenario.hosts.free()
     scenario.create_volume()
     scenario.start_writer()
     snapshot(scenario)
     scenario.cut_power()
     scenario.rebuild()
+    boot(scenario, scenario.victim)
     fail_over(scenario)
+    boot(scenario, scenario.head)
     verify(scenario)
-    delete(scenario, free)
+    delete(scenario)
 
 
 def snapshot(scenario):
@@ -40,6 +40,13 @@ def snapshot(scenario):
     scenario.writer.goes_on()
 
 
+def boot(scenario, name):
+    scenario.narrator.step(f"Boot {name}")
+    scenario.cluster.power_on(name)
+    scenario.cluster.await_managers()
+    scenario.cluster.healthy(VOLUME)
+
+
 def fail_over(scenario):
     cluster = scenario.cluster
     scenario.narrator.step(f"Cut the power of the head; {MANAGER} takes over")
@@ -47,17 +54,12 @@ def fail_over(scenario):
     cluster.settings(rebuild_delay_s=3600)
     scenario.type(MANAGER, f"vastskyctl volume set {VOLUME} --standby {MANAGER}")
     scenario.writer.goes_on()
+    scenario.hosts.manager = MANAGER
     cluster[scenario.head].kill()
     scenario.writer.lost_power()
     eventually("the standby has the volume", lambda: cluster.volume(VOLUME).head == MANAGER, 90)
     cluster.attached(VOLUME)
     scenario.type(MANAGER, f"mount {DEVICE} {FOLDER}")
-    scenario.narrator.step("Boot both hosts")
-    scenario.hosts.each(
-        lambda guest: cluster.power_on(guest.name), [scenario.head, scenario.victim]
-    )
-    cluster.online()
-    cluster.healthy(VOLUME)
 
 
 def verify(scenario):
@@ -72,11 +74,11 @@ def verify(scenario):
     scenario.verify_replicas(MANAGER)
 
 
-def delete(scenario, free):
+def delete(scenario):
     hosts = scenario.hosts
     scenario.narrator.step("Delete the volume")
     scenario.type(MANAGER, f"vastskyctl volume detach {VOLUME}")
     scenario.type(MANAGER, f"vastskyctl volume delete {VOLUME} --yes")
     scenario.cluster.clean()
-    eventually("all space is free", lambda: hosts.free() == free, 60)
-    eventually("status is ok", lambda: not hosts.look(views.ClusterStatus, "Status").problems, 60)
+    eventually("all space is free", lambda: not hosts.status().used_bytes, 60)
+    scenario.cluster.await_no_problems()

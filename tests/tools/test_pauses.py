@@ -17,6 +17,7 @@ from vastskyd.model.api.views import VolumeView
 from vastskyd.model.cluster.records import Role
 
 HEAD = "head2"
+MANAGERS = (MANAGER, "m2", "m3")
 SHAPE = {
     MANAGER: ((Role.MANAGER,), 0),
     HEAD: ((Role.HEAD,), 0),
@@ -52,7 +53,7 @@ def views() -> dict[str, VolumeView]:
 
 def without_s(view: VolumeView, periods: Sequence[Period]) -> dict[Missing, float]:
     """Divides a write from 0 to 100 s."""
-    timeline = Timeline(list(periods))
+    timeline = Timeline(MANAGERS, list(periods))
     timeline.add_views(0, 0, [view])
     return dict(divide(0, 100, timeline.outages("v", 0, 100)).without_s)
 
@@ -65,10 +66,12 @@ def down(host: str, began_s: float = 10, ended_s: float = 50, *, half: bool = Fa
     ("view", "periods", "expected"),
     [
         ("whole", [down("a"), down("b")], {}),
-        ("whole", [down("a"), down(MANAGER)], {}),
+        ("whole", [down("a"), *map(down, MANAGERS)], {}),
         ("whole", [down(HEAD)], {Missing.HEAD: 40}),
         ("degraded", [down("a"), down("b", 30, 90)], {Missing.QUORUM: 20}),
-        ("degraded", [down("a", 20, 30), down(MANAGER)], {Missing.MANAGER: 30}),
+        ("degraded", [down("a", 20, 30), down(MANAGER)], {}),
+        ("degraded", [down("a", 20, 30), down(MANAGER), down("m2")], {Missing.MANAGER: 30}),
+        ("degraded", [down("a", 20, 30), down(MANAGER), down("m2", 40)], {}),
         ("degraded", [down("a"), down("b", half=True)], {}),
         ("degraded", [down(h, half=True) for h in ("a", "b", HEAD)], {Missing.QUORUM: 40}),
     ],
@@ -81,7 +84,7 @@ def test_outages_of_a_soak(
 
 def test_fault_lasts_until_its_host_serves_again(views: dict[str, VolumeView]) -> None:
     period = Period("c", False, began_s=0, healed_s=10)
-    timeline = Timeline([period])
+    timeline = Timeline(MANAGERS, [period])
     for asked_s, view in ((9, "whole"), (20, "degraded"), (30, "whole"), (40, "whole")):
         timeline.add_views(asked_s, asked_s + 2, [views[view]])
     assert period.ended_s == 32
@@ -90,7 +93,7 @@ def test_fault_lasts_until_its_host_serves_again(views: dict[str, VolumeView]) -
 @pytest.mark.parametrize(("reboots", "ended_s"), [(True, 40), (False, 30)])
 def test_only_a_rebooted_head_is_missing_until_it_has_the_volume(views, reboots, ended_s) -> None:
     period = Period(HEAD, False, began_s=0, healed_s=10, reboots=reboots)
-    timeline = Timeline([period])
+    timeline = Timeline(MANAGERS, [period])
     for at_s, health in ((20, "unknown"), (30, "unavailable"), (40, "stalled"), (50, "redundant")):
         timeline.add_views(at_s, at_s, [msgspec.structs.replace(views["whole"], health=health)])
     assert period.ended_s == ended_s

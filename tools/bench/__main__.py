@@ -25,6 +25,7 @@ from tools.bench import (
 from tools.bench.comparison import Disks
 from tools.bench.jobs import RUN_S, all_jobs, batched_writes, writing
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
+from tools.cluster.deviations import for_benchmark
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
 from vastskyd.model.cluster.records import Encryption
@@ -131,7 +132,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def writes_during_rebuild(options: argparse.Namespace) -> None:
     with Lab() as lab:
-        cluster = make_cluster(lab, options.deb)
+        cluster = make_cluster(lab, options.deb, deviations=for_benchmark())
         with cluster.new_volume("bench", SIZE_MIB, "head2") as device:
             writer = Writer(cluster["head2"], device, "bench").begin()
             writer.goes_on(50)

@@ -15,6 +15,7 @@ from pathlib import Path
 import msgspec
 
 from tools.cluster.cluster import Cluster, make_cluster
+from tools.cluster.deviations import for_benchmark
 from tools.lab.download import download
 from tools.lab.guest import Disk
 from tools.lab.lab import Lab
@@ -270,7 +271,7 @@ def _ratio(pairs: list[tuple[float, float]]) -> str:
 def run(debs: Sequence[Path], rounds: int, build: Path) -> None:
     packages = [download(name, build) for name in PACKAGES]
     with Lab() as lab:
-        cluster = make_cluster(lab, debs, heads=(HEAD,), stores=STORES)
+        cluster = make_cluster(lab, debs, heads=(HEAD,), stores=STORES, deviations=for_benchmark())
         for name in STORES:
             lab[name].plug_disk(Disk(SPARE, 2 * SIZE_MIB * MIB))
         by_hand = ByHand(lab)

@@ -19,6 +19,7 @@ from tools.bench.comparison import (
 )
 from tools.bench.jobs import JOBS, Job, stop_daemons, writing
 from tools.cluster.cluster import Cluster, make_cluster
+from tools.cluster.deviations import for_benchmark
 from tools.cluster.hosts import DISKS
 from tools.lab.lab import Lab
 
@@ -63,7 +64,7 @@ class Bench:
             heads=(HEAD,),
             stores=STORES,
             disk_mib=self._disk_mib,
-            encryption=self._encryption,
+            deviations=for_benchmark(self._encryption),
             flush_ms=flush_ms,
         )
         for name in (*self._replicated, ONE):

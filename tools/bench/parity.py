@@ -20,6 +20,7 @@ from tools.bench.jobs import run_fio, stop_daemons
 from tools.bench.rounds import spread
 from tools.cluster.checks import require
 from tools.cluster.cluster import Cluster, make_cluster
+from tools.cluster.deviations import for_benchmark
 from tools.cluster.hosts import DISKS, MANAGER, STORES
 from tools.cluster.parity import arrays
 from tools.lab.download import download
@@ -357,7 +358,12 @@ def run(debs: Sequence[Path], rounds: int, build: Path) -> None:
     packages = [download(name, build) for name in _PACKAGES]
     with Lab() as lab:
         cluster = make_cluster(
-            lab, debs, disk_mib=DISK_MIB, rebuild_delay_s=600, generous_timeouts=True
+            lab,
+            debs,
+            disk_mib=DISK_MIB,
+            rebuild_delay_s=600,
+            generous_timeouts=True,
+            deviations=for_benchmark(),
         )
         cluster.ctl("cluster set --failure-domain disk")
         for name, options in VOLUMES.items():

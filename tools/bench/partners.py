@@ -27,6 +27,7 @@ from tools.bench.comparison import (
 )
 from tools.bench.jobs import SMALL_FILES, Job, run_fio, stop_daemons, writing
 from tools.cluster.cluster import enrol, eventually, unite
+from tools.cluster.deviations import for_benchmark
 from tools.cluster.hosts import Hosts
 from tools.lab.download import download
 from tools.lab.guest import Disk, Guest
@@ -203,7 +204,7 @@ def start(
     """Starts a cluster in which the first disk of each host is enrolled."""
     hosts = Hosts(lab, heads=(HEAD,), stores=(STORE,))
     lab.up(disks, debs=debs, prepare=lambda guest: guest.run(_PREPARE, 60))
-    unite(hosts, disks[HEAD][0].name, encryption)
+    unite(hosts, disks[HEAD][0].name, for_benchmark(encryption))
     if {disk.slow_flush for disk in hosts.disks()} != {disks[HEAD][0].has_cache}:
         raise SystemExit("the flush latencies were measured wrongly; use an idle machine")
 

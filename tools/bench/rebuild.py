@@ -12,6 +12,7 @@ from pathlib import Path
 import msgspec
 
 from tools.cluster.cluster import Cluster, eventually, make_cluster
+from tools.cluster.deviations import for_benchmark
 from tools.cluster.hosts import DISKS, MIB
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
@@ -77,7 +78,9 @@ def _make_volumes(cluster: Cluster) -> dict[str, list[tuple[str, str]]]:
 
 def run(debs: Sequence[Path]) -> None:
     with Lab() as lab:
-        cluster = make_cluster(lab, debs, heads=(HEAD,), stores=STORES, disk_mib=DISK_MIB)
+        cluster = make_cluster(
+            lab, debs, heads=(HEAD,), stores=STORES, disk_mib=DISK_MIB, deviations=for_benchmark()
+        )
         _retire_one(cluster)
         disks = _make_volumes(cluster)
         legs = [leg for two in disks.values() for leg in two]

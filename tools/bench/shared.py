@@ -13,6 +13,7 @@ from tools.bench.comparison import Disks, compare
 from tools.bench.jobs import JOBS, stop_daemons
 from tools.bench.rounds import interleave, ratios, spread
 from tools.cluster.cluster import Cluster, Writer, make_cluster
+from tools.cluster.deviations import for_benchmark
 from tools.cluster.writer import BLOCK_BYTES
 from tools.lab.lab import Lab
 
@@ -27,7 +28,12 @@ def run(debs: Sequence[Path], rounds: int, encryption: str) -> None:
     first, second = HEADS
     with Lab() as lab:
         cluster = make_cluster(
-            lab, debs, heads=HEADS, stores=STORES, disk_mib=DISK_MIB, encryption=encryption
+            lab,
+            debs,
+            heads=HEADS,
+            stores=STORES,
+            disk_mib=DISK_MIB,
+            deviations=for_benchmark(encryption),
         )
         for name, head in ((PLAIN, first), (SHARED, first), (REMOTE, second)):
             how = "" if name == PLAIN else "--shared"

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tools.bench.jobs import run_fio
 from tools.cluster.cluster import make_cluster
+from tools.cluster.deviations import for_benchmark
 from tools.cluster.shares import (
     NETWORK,
     NFS,
@@ -97,7 +98,13 @@ def measure(protocol: str, client: Guest, mount: str, rounds: int) -> None:
 def run(debs: Sequence[Path], rounds: int) -> None:
     with Lab() as lab:
         cluster = make_cluster(
-            lab, debs, heads=(HEAD,), stores=STORES, disk_mib=256, generous_timeouts=True
+            lab,
+            debs,
+            heads=(HEAD,),
+            stores=STORES,
+            disk_mib=256,
+            generous_timeouts=True,
+            deviations=for_benchmark(),
         )
         head, client = lab[HEAD], lab[STORES[-1]]
         share = LabShare(cluster, NAME, f"--nfs {NETWORK}", mib=128)

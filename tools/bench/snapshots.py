@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tools.bench.jobs import JOBS, Counts, counts
 from tools.cluster.cluster import Cluster, make_cluster
+from tools.cluster.deviations import for_benchmark
 from tools.lab.lab import Lab
 
 HEAD = "head1"
@@ -47,7 +48,12 @@ def renew_snapshot(cluster: Cluster) -> None:
 def run(debs: Sequence[Path], encryption: str) -> None:
     with Lab() as lab:
         cluster = make_cluster(
-            lab, debs, heads=(HEAD,), stores=STORES, disk_mib=768, encryption=encryption
+            lab,
+            debs,
+            heads=(HEAD,),
+            stores=STORES,
+            disk_mib=768,
+            deviations=for_benchmark(encryption),
         )
         cluster.ctl(f"volume create {NAME} {SIZE_MIB}M --copies 2", 120)
         cluster.ctl(f"volume attach {NAME} {HEAD}", 300)

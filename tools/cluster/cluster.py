@@ -9,15 +9,16 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from tools.cluster.checks import CheckError, require
+from tools.cluster.deviations import DEFAULTS, OTHER_TRANSPORTS, Deviations
 from tools.cluster.hosts import (
     DISKS,
     GENEROUS_TIMEOUTS,
-    MANAGER,
     MIB,
     PROGRAMS,
     SETTINGS_FILE,
@@ -294,14 +295,23 @@ class Cluster:
     def online(self, limit_s: float = 90) -> None:
         eventually("all hosts are online", lambda: self.hosts.online() == len(self.all), limit_s)
 
-    def await_managers(self, count: int, limit_s: float = 120) -> str:
-        """Waits until the cluster has this many managers, and returns the leader."""
+    def await_managers(self, limit_s: float = 180) -> str:
+        """Waits until all hosts are online and the expected ones are managers. Returns the
+        leader."""
 
         def leader() -> str:
-            status = self.hosts.look(views.ClusterStatus, "Status")
-            return status.manager if len(status.managers) == count else ""
+            status = self.hosts.status()
+            are_chosen = set(status.managers or [status.manager]) == set(self.hosts.managers)
+            are_up = status.nodes_online == len(self.all) and not status.managers_down
+            return status.manager if are_chosen and are_up else ""
 
-        return str(eventually(f"the cluster has {count} managers", leader, limit_s))
+        return str(eventually(f"the managers are {self.hosts.managers}", leader, limit_s))
+
+    def await_no_problems(self, limit_s: float = 120) -> None:
+        try:
+            eventually("status is ok", lambda: not self.hosts.status().problems, limit_s)
+        except CheckError as error:
+            raise CheckError(f"{error}{self.hosts.status().problems}") from None
 
     def healthy(self, volume: str, health: str = "redundant", limit_s: float = 90) -> None:
         seen = ""
@@ -448,22 +458,24 @@ class Cluster:
         self.hosts.put_programs(self.lab[name])
 
     def settings(self, **timeouts_s: float) -> None:
-        """Changes the manager's timeouts while it runs."""
+        """Changes the managers' timeouts while they run."""
         lines = "".join(f"{key} = {value}\n" for key, value in timeouts_s.items())
         self.put_settings(f"[timeouts]\n{lines}")
 
-    def put_settings(self, text: str) -> None:
-        """Replaces the manager's non-default settings, and reloads it."""
-        manager = self.lab[self.hosts.manager]
-        manager.put(SETTINGS_FILE, text.encode())
-        manager.run("systemctl reload vastskyd", 60)
+    def put_settings(self, text: str, path: str = SETTINGS_FILE) -> None:
+        """Replaces the non-default settings of the running managers, and reloads them."""
+
+        def put(guest: Guest) -> None:
+            if guest.state() == "running":
+                guest.put(path, text.encode())
+                guest.run(f"sync -f {path} && systemctl try-reload-or-restart vastskyd", 60)
+
+        self.hosts.each(put, self.hosts.managers)
 
     def cache_on_fast_disks(self) -> None:
         """Makes write-back volumes use the caches of the lab's disks, whose flushes are fast."""
-        manager = self.lab[self.hosts.manager]
-        text = b'[placement]\nwrite_back_disks = "all"\n'
-        manager.put(SETTINGS_FILE.replace("lab.toml", "lab-cache.toml"), text)
-        manager.run("sync && systemctl reload vastskyd", 60)
+        path = SETTINGS_FILE.replace("lab.toml", "lab-cache.toml")
+        self.put_settings('[placement]\nwrite_back_disks = "all"\n', path)
 
     def use_timeouts(self, *, generous: bool) -> None:
         """Switches between the default and the generous timeouts, which takes a restart."""
@@ -506,15 +518,14 @@ class Cluster:
         }
 
 
-def unite(hosts: Hosts, disk: str, encryption: str = "none") -> None:
+def unite(hosts: Hosts, disk: str, deviations: Deviations = DEFAULTS) -> None:
     """Creates a cluster in which each host has all roles, and enrols this disk where it is."""
     lab, names = hosts.lab, (*hosts.heads, *hosts.stores)
-    init = f"vastskyctl cluster init --data-encryption {encryption} {hosts.addresses(MANAGER)}"
-    lab[MANAGER].run(init + hosts.one_manager(), 90)
+    hosts.init(deviations=deviations)
     token = hosts.ask(requests.Token, "cluster token").token
     for name in names[1:]:
         lab[name].run(f"vastskyctl join {token} {hosts.addresses(name)}", 90)
-    eventually("all hosts are online", lambda: hosts.online() == len(names), 60)
+    Cluster(lab, hosts).await_managers()
     for name in (each for each in names if disk in lab[each].disks):
         enrol(lab[name], disk)
     eventually("all disks are zeroed", lambda: all(map(is_settled, hosts.disks())), 90)
@@ -537,7 +548,7 @@ def make_cluster(
     *,
     heads: tuple[str, ...] = ("head1", "head2"),
     stores: tuple[str, ...] = ("store1", "store2", "store3"),
-    encryption: str = "none",
+    deviations: Deviations = DEFAULTS,
     disk_mib: int = 96,
     rebuild_delay_s: int = 30,
     racks: Mapping[str, str] | None = None,
@@ -552,13 +563,11 @@ def make_cluster(
     cluster = Cluster(lab, hosts)
     # Release 0.2.0 has no such option, and is upgraded in one of the tests.
     transport = "" if TRANSPORT == "nbd" else f" --transport {TRANSPORT}"
-    cluster.ctl(
-        f"cluster init --name lab --data-encryption {encryption}{transport}"
-        f"{hosts.one_manager()} --role manager --role head"
-        f" {hosts.addresses(MANAGER)}"
-    )
+    if transport:
+        deviations = replace(deviations, no_tls=OTHER_TRANSPORTS.no_tls)
+    hosts.init(f"--name lab --role manager --role head{transport}", deviations)
     hosts.join_all(racks)
-    cluster.online()
+    cluster.await_managers()
     count = len(stores) * len(DISKS)
     eventually("all disks are offered", lambda: len(hosts.offered()) == count, 60)
     hosts.enrol(hosts.offered())

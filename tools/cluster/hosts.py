@@ -1,19 +1,23 @@
 """Runs vastskyctl, busctl and the verification programs on the hosts of a lab."""
 
+import copy
 import json
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 import msgspec
 
+from tools.cluster.deviations import DEFAULTS, Deviations
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
+from tools.releases.history import RELEASES
 from vastskyd.dbus.interfaces import MANAGER as MANAGER_INTERFACE
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import joined
+from vastskyd.model.cluster.records import Cluster
 from vastskyd.model.record import Record
 
 MIB = 1 << 20
@@ -21,6 +25,7 @@ HERE = Path(__file__).parent
 STORES = ("store1", "store2", "store3")
 HEADS = ("head1", "head2")
 MANAGER = "head1"
+DEFAULT_MANAGERS = 3
 DISKS = ("nvme0", "nvme1")
 
 PROGRAMS = "/run/vastsky-lab"
@@ -46,7 +51,7 @@ A = TypeVar("A", bound=Record)
 
 
 class Hosts:
-    """A lab's hosts: heads, of which the first is the manager, and storage servers."""
+    """A lab's hosts: heads, of which the first creates the cluster, and storage servers."""
 
     def __init__(
         self,
@@ -58,6 +63,21 @@ class Hosts:
         self.heads = heads
         self.stores = stores
         self.manager = heads[0]
+        """The host that runs commands and queries."""
+        self._has_auto_managers = True
+
+    @property
+    def managers(self) -> tuple[str, ...]:
+        """The hosts that a new cluster is expected to choose."""
+        names = (*self.heads, *reversed(self.stores))
+        has_several = self._has_auto_managers and len(names) >= DEFAULT_MANAGERS
+        return names[: DEFAULT_MANAGERS if has_several else 1]
+
+    def on(self, name: str) -> Self:
+        """Returns these hosts with another one for commands and queries."""
+        other = copy.copy(self)
+        other.manager = name
+        return other
 
     def up(
         self, disks: Sequence[Disk], debs: Sequence[Path], settings: str, generous: bool
@@ -69,11 +89,10 @@ class Hosts:
         self.lab.up(plan, debs, lambda guest: self.prepare(guest, settings, generous))
 
     def prepare(self, guest: Guest, settings: str = "", generous: bool = True) -> None:
-        """Configures a host before vastskyd starts. Only the manager gets the `settings`."""
+        """Configures a host before vastskyd starts."""
         self.put_programs(guest)
         guest.put(TIMEOUTS_FILE, GENEROUS_TIMEOUTS if generous else b"")
-        if guest.name == self.manager:
-            guest.put(SETTINGS_FILE, settings.encode())
+        guest.put(SETTINGS_FILE, settings.encode())
 
     def put_programs(self, guest: Guest) -> None:
         """Copies the test programs to the guest. They are on a tmpfs, so a reboot removes them."""
@@ -111,29 +130,38 @@ class Hosts:
 
     # --- the cluster
 
-    def one_manager(self) -> str:
-        """Returns the option of `cluster init` that keeps one manager, as releases up to 0.5.0 do
-        without one."""
-        usage = self.lab[self.manager].run("vastskyctl cluster init --help", 60).stdout
-        return " --one-manager" if "--one-manager" in usage else ""
+    def init(self, options: str = "", deviations: Deviations = DEFAULTS) -> None:
+        """Creates the cluster."""
+        guest = self.lab[self.manager]
+        version = guest.run("dpkg-query -W -f '${Version}' vastskyd").stdout
+        is_old = version in RELEASES and RELEASES[version].level < Cluster.ADDED["auto_managers"]
+        self._has_auto_managers = not (is_old or deviations.one_manager)
+        words = (options, *deviations.options(), self.addresses(self.manager))
+        guest.run(f"vastskyctl cluster init {' '.join(words)}", 120)
 
     def join_all(self, racks: Mapping[str, str] | None = None) -> None:
-        """All hosts but the manager."""
+        """Joins all hosts but the first. Only heads become managers, so the last storage servers
+        are also heads if there would be too few."""
         labels = {name: f" --rack {rack}" for name, rack in (racks or {}).items()}
+        roles = dict.fromkeys(self.heads[1:], "--role head")
+        for name in self.stores:
+            roles[name] = "--role storage" + " --role head" * (name in self.managers)
         tokens = {
-            role: self.ask(requests.Token, f"cluster token --role {role}").token
-            for role in ("storage", "head")
+            each: self.ask(requests.Token, f"cluster token {each}").token
+            for each in set(roles.values())
         }
 
         def join(guest: Guest) -> None:
-            token = tokens["storage" if guest.name in self.stores else "head"]
-            label = labels.get(guest.name, "")
+            token, label = tokens[roles[guest.name]], labels.get(guest.name, "")
             guest.run(f"vastskyctl join {token} {self.addresses(guest.name)}{label}", 60)
 
-        self.each(join, [*self.stores, *self.heads[1:]])
+        self.each(join, roles)
+
+    def status(self) -> views.ClusterStatus:
+        return self.look(views.ClusterStatus, "Status")
 
     def online(self) -> int:
-        return self.look(views.ClusterStatus, "Status").nodes_online
+        return self.status().nodes_online
 
     def disks(self) -> list[views.DiskView]:
         """Returns the enrolled disks."""

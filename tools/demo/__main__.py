@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 from tools.cluster.checks import CheckError
+from tools.cluster.deviations import for_option
 from tools.demo.scenario import DEVICE, FOLDER, Options, Scenario
 from tools.lab import server
 from tools.lab.host import LabError, say
@@ -39,9 +40,10 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def run(arguments: argparse.Namespace) -> None:
+    encryption = arguments.encryption or ("tls" if arguments.transport == "nbd" else "none")
     options = Options(
         arguments.deb,
-        arguments.encryption or ("tls" if arguments.transport == "nbd" else "none"),
+        for_option(encryption),
         arguments.transport,
         arguments.disk_mib,
         arguments.volume_mib,

@@ -8,7 +8,8 @@ from pathlib import Path
 from tools.cluster.checks import require
 from tools.cluster.cluster import SETTINGS, Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
-from tools.cluster.hosts import MIB, SETTINGS_FILE, Hosts
+from tools.cluster.deviations import DEFAULTS, Deviations
+from tools.cluster.hosts import MIB, Hosts
 from tools.cluster.writer import last_acknowledged
 from tools.demo.narrator import Narrator
 from tools.lab.guest import Disk, Guest
@@ -27,20 +28,18 @@ COMMAND_LIMIT_S = 180
 @dataclass(frozen=True)
 class Options:
     debs: Sequence[Path]
-    encryption: str = "tls"
+    deviations: Deviations = DEFAULTS
     transport: str = "nbd"
     disk_mib: int = 256
     volume_mib: int = 32
     generous_timeouts: bool = False
-    one_manager: bool = False
 
 
 class Scenario:
-    """`victim` is the host that loses power: the leading manager, unless it is the only one. `head`
-    is another host, where the volume is used."""
+    """`victim` is the leading manager, which loses power. The volume is used on `head`."""
 
-    victim: str
-    head: str
+    victim = MANAGER
+    head = HOSTS[-1]
     writer: Writer
 
     def __init__(self, lab: Lab, options: Options) -> None:
@@ -69,8 +68,6 @@ class Scenario:
 
         def prepare(guest: Guest) -> None:
             self.hosts.prepare(guest, settings, self.options.generous_timeouts)
-            if guest.name != MANAGER and not self.options.one_manager:
-                guest.put(SETTINGS_FILE, settings.encode())
 
         disks = {name: [Disk("d1", self.options.disk_mib * MIB)] for name in HOSTS}
         self.cluster.lab.up(disks, self.options.debs, prepare)
@@ -78,11 +75,9 @@ class Scenario:
     def create_cluster(self) -> None:
         self.narrator.step("Create a cluster and enrol the disks")
         init = f"vastskyctl cluster init --name demo {self.hosts.addresses(MANAGER)}"
-        if self.options.encryption != "tls":
-            init += f" --data-encryption {self.options.encryption}"
         if self.options.transport != "nbd":
             init += f" --transport {self.options.transport}"
-        self.type(MANAGER, init + " --one-manager" * self.options.one_manager)
+        self.type(MANAGER, " ".join((init, *self.options.deviations.options())))
         token = self.cluster.ctl("cluster token").stdout.strip()
         shown = f"{token[:12]}..."
         self.narrator.lines(f"{MANAGER}# vastskyctl cluster token\n{shown}")
@@ -95,7 +90,7 @@ class Scenario:
             self.narrator.lines(f"{name}# vastskyctl join {shown} {self.hosts.addresses(name)}")
         self.hosts.each(join, HOSTS[1:])
         # The last disk is enrolled after the volume exists, so that the leader stores a replica.
-        self.enrol(HOSTS if self.options.one_manager else HOSTS[:COPIES])
+        self.enrol(HOSTS[:COPIES])
 
     def enrol(self, names: Sequence[str]) -> None:
         first = self.cluster[MANAGER]
@@ -106,12 +101,7 @@ class Scenario:
     def create_volume(self) -> None:
         self.narrator.step("Create a volume with two replicas, and mount it")
         self.type(MANAGER, f"vastskyctl volume create {VOLUME} {self.options.volume_mib}M")
-        if self.options.one_manager:
-            self.victim = min(self.replica_hosts() - {MANAGER})
-            (self.head,) = set(HOSTS) - {MANAGER, self.victim}
-        else:
-            self.victim, self.head = MANAGER, HOSTS[-1]
-            self.enrol([self.head])
+        self.enrol([self.head])
         self.type(MANAGER, f"vastskyctl volume attach {VOLUME} {self.head}")
         self.type(self.head, f"mkfs.ext4 -q -b 4096 {DEVICE} && mount {DEVICE} {FOLDER}")
         self.cluster.healthy(VOLUME)
@@ -129,11 +119,9 @@ class Scenario:
         self.narrator.lines(f"{self.writer.count()} writes acknowledged so far")
 
     def cut_power(self) -> None:
-        role = ", the leading manager" * (self.victim == MANAGER)
-        self.narrator.step(f"Cut the power of {self.victim}{role}")
-        if self.victim == MANAGER:
-            require(self.cluster.await_managers(len(HOSTS)) == MANAGER, "another manager leads")
-            self.hosts.manager = self.head
+        self.narrator.step(f"Cut the power of {self.victim}, the leading manager")
+        require(self.cluster.await_managers() == self.victim, "another manager leads")
+        self.hosts.manager = self.head
         self.cluster[self.victim].kill()
         eventually("the host is reported unreachable", lambda: self.hosts.online() < len(HOSTS), 60)
         self.type(self.hosts.manager, "vastskyctl status")

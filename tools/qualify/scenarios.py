@@ -18,7 +18,7 @@ FEATURES = {
     ],
     "TLS by default": [
         "../smoke/test_smoke_lab.py",
-        "test_transports_lab.py::test_volumes_outlast_the_loss_of_a_storage_host",
+        "deviating/test_transports_lab.py::test_volumes_outlast_the_loss_of_a_storage_host",
         "apart/test_site_lab.py",
     ],
     "backups": ["apart/test_site_lab.py", "alone/test_standby_lab.py"],

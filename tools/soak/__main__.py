@@ -4,7 +4,7 @@ encrypted, write-back and shared volumes are written.
 The cluster recovers, and the data is verified, after every one or two faults; with --rude, after
 three minutes of overlapping faults. At the end, every leg must hold all acknowledged writes, and
 deleting the volumes must leave nothing behind. No write may take more than 30 s, not counting the
-time without a head, a quorum or a needed manager.
+time without a head, a quorum or a needed majority of the managers. Elections do count.
 """
 
 import argparse
@@ -22,6 +22,7 @@ from pathlib import Path
 
 from tools.cluster.checks import CheckError, require
 from tools.cluster.cluster import Cluster, eventually, make_cluster
+from tools.cluster.deviations import for_option
 from tools.cluster.hosts import MANAGER
 from tools.cluster.pauses import LIMIT_S as WRITE_LIMIT_S
 from tools.cluster.pauses import divide
@@ -62,7 +63,7 @@ class Soak:
         self._started_s = time.monotonic()
         self._stop_watching = threading.Event()
         self._unanswered: list[str] = []
-        self._timeline = Timeline()
+        self._timeline = Timeline(cluster.hosts.managers)
         self._periods: dict[str, Period] = {}
         self.counts: Counter[str] = Counter()
 
@@ -101,10 +102,11 @@ class Soak:
 
     def _view(self) -> None:
         """Records the in-sync sets, and when hosts serve again."""
+        heads = itertools.cycle(self._cluster.hosts.heads)
         while not self._stop_watching.wait(VIEW_PAUSE_S):
-            asked_s = time.monotonic()
-            with contextlib.suppress(LabError):  # the manager is down
-                volumes = self._cluster.hosts.look(views.VolumeList, "ListVolumes").volumes
+            asked_s, hosts = time.monotonic(), self._cluster.hosts.on(next(heads))
+            with contextlib.suppress(LabError):  # it is down, or reaches no leader
+                volumes = hosts.look(views.VolumeList, "ListVolumes").volumes
                 self._timeline.add_views(asked_s, time.monotonic(), volumes)
 
     def _watch(self) -> None:
@@ -177,7 +179,7 @@ class Soak:
         def disks_are_online() -> bool:
             return {disk.state for disk in self._cluster.hosts.disks()} == {"online"}
 
-        self._cluster.online(LIMIT_S)
+        self._cluster.await_managers(LIMIT_S)
         eventually("all disks are online", disks_are_online, LIMIT_S)
         self._volumes.verify()
         self._log("  recovered and verified")
@@ -206,7 +208,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 30))
     parser.add_argument("--rude", action="store_true", help="let faults overlap")
     parser.add_argument("--deb", type=Path, nargs="+", required=True)
-    parser.add_argument("--encryption", choices=["tls", "none"], default="none")
+    parser.add_argument("--encryption", choices=["tls", "none"], default="tls")
     options = parser.parse_args()
     print(f"seed {options.seed}", flush=True)
     signal.signal(signal.SIGTERM, terminate)
@@ -214,8 +216,8 @@ def main() -> int:
     LOGS.mkdir(parents=True)
     with Lab(f"chaos-{options.seed}") as lab:
         try:
-            encryption = options.encryption
-            cluster = make_cluster(lab, options.deb, encryption=encryption, disk_mib=DISK_MIB)
+            deviations = for_option(options.encryption)
+            cluster = make_cluster(lab, options.deb, deviations=deviations, disk_mib=DISK_MIB)
             cluster.cache_on_fast_disks()
             soak = Soak(cluster, options.seed)
             soak.run(options.seconds, rude=options.rude)

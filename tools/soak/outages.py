@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from tools.cluster.hosts import MANAGER
 from tools.cluster.pauses import Missing, Outage
 from vastskyd.model.api.views import SegmentView, VolumeView
 from vastskyd.model.cluster.records import AttachmentState, CacheMode, LegState
@@ -27,6 +26,7 @@ class Period:
 
 @dataclass
 class Timeline:
+    managers: tuple[str, ...]
     periods: list[Period] = field(default_factory=list)
     _times_s: list[float] = field(default_factory=list)
     _views: list[Mapping[str, VolumeView]] = field(default_factory=list)
@@ -59,10 +59,15 @@ class Timeline:
             return Missing.HEAD
         if any(len(_in_sync(each) - down) < (each.data_legs or 1) for each in segments):
             return Missing.QUORUM
-        if MANAGER not in down:
+        absent = down.intersection(self.managers)
+        if 2 * len(absent) < len(self.managers):
             return None
         # Only a manager lets a dropped leg return.
-        since_s = min(p.began_s for p in self.periods if p.host == MANAGER and p.ended_s > at_s)
+        starts_s = sorted(
+            min(p.began_s for p in self.periods if p.host == host and p.ended_s > at_s)
+            for host in absent
+        )
+        since_s = starts_s[len(self.managers) // 2]
         lost = self._down(volume.head, since_s, at_s)
         is_needed = any(len(_in_sync(s) - lost) < _without_commit(volume, s) for s in segments)
         return Missing.MANAGER if is_needed else None

@@ -52,7 +52,8 @@ class Volumes:
 
     def create(self) -> None:
         key = self._ctl("cluster key create").encode()
-        self._cluster[OTHER_HEAD].run("vastskyctl cluster key load", LIMIT_S, stdin=key)
+        for head in self._cluster.hosts.managers[1:]:
+            self._cluster[head].run("vastskyctl cluster key load", LIMIT_S, stdin=key)
         for name, kind in KINDS.items():
             self._ctl(f"volume create {name} {kind.options}")
             self._ctl(f"volume attach {name} {kind.head}")

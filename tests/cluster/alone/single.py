@@ -43,8 +43,7 @@ class Single(Cluster):
         single = cls(lab, hosts)
         partition = single._make_partition()
         single._make_file()
-        init = f"cluster init --single --data-encryption none {hosts.addresses(ONE)}"
-        single.ctl(init + hosts.one_manager())
+        hosts.init("--single")
         whole = [lab[ONE].disk_link(name) for name in WHOLE]
         paths = (*whole, partition, IMAGE)
         eventually("all are offered", lambda: set(paths) <= single.offered_names(), 60)
@@ -78,7 +77,7 @@ class Single(Cluster):
         for name in names:
             self[name].run(f"vastskyctl join {token} {self.hosts.addresses(name)}", 60)
             self.hosts.heads = (*self.hosts.heads, name)
-        self.online()
+        self.await_managers()
         for name in names:
             path = self[name].disk_link("nvme0")
             enrol = f"vastskyctl disk enrol {path}"

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tools.cluster.cluster import SETTINGS, eventually
+from tools.cluster.cluster import SETTINGS, Cluster, eventually
 from tools.cluster.hosts import Hosts
 from tools.lab.guest import Disk, Guest
 from tools.lab.lab import Lab
@@ -28,17 +28,12 @@ def lab(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Lab]:
     with Lab() as lab:
         plan = {name: [Disk("k", 96 * MIB, sector_bytes=4096)] for name in (ONE, *OTHERS)}
         plan["store1"].append(Disk("p", 256 * MIB))
-        hosts, settings = Hosts(lab, heads=(ONE,)), SETTINGS.format(rebuild_delay_s=30)
+        hosts, settings = Hosts(lab, (ONE,), OTHERS), SETTINGS.format(rebuild_delay_s=30)
         lab.up(plan, debs, lambda guest: hosts.prepare(guest, settings))
         guest = lab[ONE]
-        both = {
-            name: f"--address {lab[name].address('A')} --address {lab[name].address('B')}"
-            for name in plan
-        }
-        guest.run(f"vastskyctl cluster init --data-encryption none {both[ONE]}", 90)
-        for name in OTHERS:
-            token = shown(guest, "cluster token --role storage")["token"]
-            lab[name].run(f"vastskyctl join {token} {both[name]}", 90)
+        hosts.init()
+        hosts.join_all()
+        Cluster(lab, hosts).await_managers()
         disks = [f"{name}:{lab[name].disk_link(disk.name)}" for name in plan for disk in plan[name]]
         eventually("the disks are there", lambda: offered(guest) >= set(disks), 90)
         guest.run(f"vastskyctl disk enrol {' '.join(disks)}", 120)

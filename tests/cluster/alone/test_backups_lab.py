@@ -40,7 +40,7 @@ class Site(Single):
     sums: dict[str, str]
 
     def init(self) -> None:
-        self.ctl(f"cluster init --single --data-encryption none {self.hosts.addresses(ONE)}", 120)
+        self.ctl(f"cluster init --single {self.hosts.addresses(ONE)}", 120)
         paths = [self[ONE].disk_link(name) for name in DISKS]
         eventually("the disks are offered", lambda: set(paths) <= self.offered_names(), 60)
         self.ctl(f"disk enrol {' '.join(paths)}", 90)

@@ -21,7 +21,7 @@ def test_rebalancing_and_a_change_of_class(lab_template: None, debs: tuple[Path,
         plan = {MANAGER: [Disk(name, 128 * MIB) for name in (*OLD, *NEW)]}
         lab.up(plan, debs, lambda guest: hosts.prepare(guest, ""))
         cluster, guest = Cluster(lab, hosts), lab[MANAGER]
-        cluster.ctl(f"cluster init --single --data-encryption none {hosts.addresses(MANAGER)}", 90)
+        cluster.ctl(f"cluster init --single {hosts.addresses(MANAGER)}", 90)
         enrol(guest, *OLD)
         writers = {}
         for name in ("idle", "used"):

@@ -38,7 +38,7 @@ def checksum(guest: Guest) -> str:
 
 
 def found_cluster(hosts: Hosts, guest: Guest) -> None:
-    options = f"--single --data-encryption none {hosts.addresses(guest.name)}"
+    options = f"--single {hosts.addresses(guest.name)}"
     sh(guest, f"mkdir -p /srv/nas; vastskyctl cluster init {options}")
     for disk in ("nvme0", "nvme1"):
         enrol = f"vastskyctl disk enrol {guest.disk_link(disk)}"

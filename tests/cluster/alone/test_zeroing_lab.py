@@ -43,7 +43,7 @@ def test_creation_on_zeroed_space_writes_only_metadata(
         links = [guest.disk_link(name) for name in DISKS]
         for link in links:
             guest.run(f"dd if=/dev/urandom of={link} bs=1M seek={OLD_DATA_MIB} count=1 conv=fsync")
-        cluster.ctl(f"cluster init --single --data-encryption none {hosts.addresses(MANAGER)}", 90)
+        cluster.ctl(f"cluster init --single {hosts.addresses(MANAGER)}", 90)
         enrol(guest, *DISKS)
 
         for size_mib in SIZES_MIB:

@@ -1,4 +1,4 @@
-"""A cluster of its own for these tests, with encrypted volumes."""
+"""A cluster of its own for these tests, with the default timeouts."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,4 +12,4 @@ from tools.lab.lab import Lab
 @pytest.fixture(scope="package")
 def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
     with Lab() as lab:
-        yield make_cluster(lab, debs, stores=("store1", "store2"), encryption="tls")
+        yield make_cluster(lab, debs, stores=("store1", "store2"))

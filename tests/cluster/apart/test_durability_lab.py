@@ -12,12 +12,14 @@ import pytest
 from tests.cluster.volume_fixtures import ADDRESS, connect
 from tools.cluster import fua_writer
 from tools.cluster.cluster import make_cluster
+from tools.cluster.deviations import OTHER_TRANSPORTS
 from tools.cluster.hosts import DISKS, MANAGER, PROGRAMS
 from tools.cluster.shares import NETWORK, NFS, SMB, LabShare, wait_until_served
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
 
+DEVIATIONS = OTHER_TRANSPORTS
 HEAD, STORE = "head2", "store1"
 WRITER = f"{PROGRAMS}/fua_writer.py"
 
@@ -27,7 +29,13 @@ def cluster(lab_template, debs):
     """One copy per volume, so that no metadata write of md flushes a disk."""
     with Lab() as lab:
         made = make_cluster(
-            lab, debs, stores=(STORE,), disk_mib=512, volatile=True, generous_timeouts=True
+            lab,
+            debs,
+            stores=(STORE,),
+            disk_mib=512,
+            volatile=True,
+            generous_timeouts=True,
+            deviations=DEVIATIONS,
         )
         for name in (MANAGER, STORE):
             lab[name].put(WRITER, Path(fua_writer.__file__).read_bytes())

@@ -14,12 +14,16 @@ import pytest
 
 from tools.cluster import writer
 from tools.cluster.cluster import NOTES, WRITER_LIMIT_S, Cluster, eventually, make_cluster
+from tools.cluster.deviations import Deviations
 from tools.cluster.hosts import MANAGER, PROGRAMS, STORES
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
 
 pytestmark = pytest.mark.lab
 
+DEVIATIONS = Deviations(
+    one_manager="the test measures a head that also does all of the manager's work"
+)
 HEAD = MANAGER
 JOB_S = 900
 KINDS = {
@@ -109,7 +113,7 @@ def lab():
 @pytest.fixture(scope="module")
 def full(lab, debs):
     made = make_cluster(
-        lab, debs, heads=(HEAD,), encryption="tls", disk_mib=2048, rebuild_delay_s=3600
+        lab, debs, heads=(HEAD,), deviations=DEVIATIONS, disk_mib=2048, rebuild_delay_s=3600
     )
     cluster = FullHead(lab, made.hosts)
     cluster.cache_on_fast_disks()

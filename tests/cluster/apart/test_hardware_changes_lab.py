@@ -17,7 +17,7 @@ def test_renumber_reinstall_and_enlarge(lab_template, debs):
     with Lab() as lab:
         hosts = Hosts(lab, heads=(MANAGER,), stores=(STORE,))
         lab.up({name: [Disk(DISK, 96 * MIB)] for name in (MANAGER, STORE)}, debs, hosts.prepare)
-        unite(hosts, DISK, "tls")
+        unite(hosts, DISK)
         cluster, store = Cluster(lab, hosts), lab[STORE]
         join = f"vastskyctl join {hosts.ask(requests.Token, 'cluster token').token}"
         with cluster.new_volume("data", 16, MANAGER) as device:

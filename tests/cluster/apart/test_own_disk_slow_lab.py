@@ -34,7 +34,7 @@ def test_memory_pressure_reboot_and_power_cut(lab_template, debs):
         hosts = Hosts(lab, heads=(MANAGER,), stores=(HEAD,))
         slow = Disk(DISK, 320 * MIB, flush_ms=20, volatile=True)
         lab.up({MANAGER: [Disk(DISK, 320 * MIB)], HEAD: [slow]}, debs, hosts.prepare)
-        unite(hosts, DISK, "tls")
+        unite(hosts, DISK)
         cluster, head = Cluster(lab, hosts), lab[HEAD]
         assert [disk.node for disk in hosts.disks() if disk.slow_flush] == [HEAD]
         for name, size in (("own", "64M"), ("swap", "160M")):

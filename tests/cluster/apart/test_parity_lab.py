@@ -22,6 +22,7 @@ from tests.cluster.matrix import STILL_S
 from tests.lab.fixtures import PASSED
 from tools.cluster import parity
 from tools.cluster.cluster import Cluster, Writer, enrol, eventually, unite
+from tools.cluster.deviations import Deviations
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.disks import Disk
 from tools.lab.guest import Guest
@@ -34,6 +35,10 @@ from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES, SECTOR_BYTES
 
 pytestmark = pytest.mark.lab
 
+DEVIATIONS = Deviations(
+    one_manager="the tests lose two hosts at once, and the only database",
+    no_tls="whole legs are rebuilt, and emulated AES carries 7 MB/s",
+)
 FOUNDERS, FOURTH = (MANAGER, "head2", "head3"), "head4"
 DISK = "nvme0"
 # The emptiest hosts get the journals, so the manager gets none.
@@ -59,7 +64,7 @@ class Site:
             self._lab = Lab()
             hosts = Hosts(self._lab, heads=FOUNDERS, stores=())
             self._lab.up(PLAN, self._debs, hosts.prepare)
-            unite(hosts, DISK)
+            unite(hosts, DISK, DEVIATIONS)
             self._cluster = Cluster(self._lab, hosts)
         return self._cluster
 

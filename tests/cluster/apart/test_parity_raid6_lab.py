@@ -27,7 +27,7 @@ def cluster(
         lab.up({MANAGER: [Disk(name) for name in DISKS]}, debs, hosts.prepare)
         made = Cluster(lab, hosts)
         # --single keeps legs apart by disk.
-        made.ctl(f"cluster init --single --data-encryption none {hosts.addresses(MANAGER)}", 90)
+        made.ctl(f"cluster init --single {hosts.addresses(MANAGER)}", 90)
         enrol(lab[MANAGER], *DISKS)
         yield made
         if not request.node.stash.get(PASSED, False):

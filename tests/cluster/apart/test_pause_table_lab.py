@@ -1,6 +1,6 @@
 """The longest write after each common event, with six volumes and the default timeouts.
 
-The head has no disk. The only manager is also one of three storage hosts. Each test adds its
+The head has no disk. The leader is also one of three storage hosts. Each test adds its
 figures to build/matrix.jsonl before it checks them, and the data is verified after the last one.
 """
 
@@ -13,6 +13,7 @@ import pytest
 from tests.cluster.matrix import HEAD, REBOOT_S, RESTART_S, record
 from tools.cluster.cluster import Cluster, Writer, enrol, eventually, is_settled
 from tools.cluster.hosts import MANAGER, MIB, Hosts
+from tools.cluster.leaders import make_etcd_leader, make_leader
 from tools.cluster.pauses import LIMIT_S
 from tools.lab.disks import Disk
 from tools.lab.lab import Lab
@@ -97,9 +98,9 @@ def _make_cluster(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
     plan = {name: [] if name == HEAD else [Disk(DISK, 384 * MIB)] for name in hosts.heads + STORES}
     lab.up(plan, debs, lambda guest: hosts.prepare(guest, generous=False))
     cluster = Cluster(lab, hosts)
-    cluster.ctl(f"cluster init --one-manager --data-encryption none {hosts.addresses(MANAGER)}", 90)
+    hosts.init()
     hosts.join_all()
-    cluster.online()
+    cluster.await_managers()
     cluster.cache_on_fast_disks()
     hosts.each(lambda guest: enrol(guest, DISK), (MANAGER, *STORES))
     eventually("all disks are zeroed", lambda: sum(map(is_settled, hosts.disks())) == 3, 120)
@@ -122,6 +123,8 @@ def site(running: Site) -> Site:
     for name in running.cluster.all:
         if not running.cluster[name].is_running:
             running.cluster.power_on(name)
+    make_leader(running.cluster, MANAGER)
+    make_etcd_leader(running.cluster, MANAGER)
     running.await_redundancy()
     return running
 
@@ -135,9 +138,8 @@ def test_restart_of_each_daemon(site: Site) -> None:
     assert before - site.connections() == set()
 
 
-@pytest.mark.parametrize("host", [STORES[0], MANAGER], ids=["storage", "manager"])
+@pytest.mark.parametrize("host", [STORES[0], MANAGER], ids=["storage", "leader"])
 def test_planned_reboot(site: Site, host: str) -> None:
-    assert len(site.cluster.hosts.look(views.ClusterStatus, "Status").managers) <= 1
     with site.measuring(f"table-reboot-{host}", REBOOT_S, WRITE_BACK_REBOOT_S):
         site.cluster.reboot(host)
         site.await_redundancy()
@@ -146,6 +148,13 @@ def test_planned_reboot(site: Site, host: str) -> None:
 def test_power_cut_of_a_storage_host(site: Site) -> None:
     with site.measuring("table-power-cut", CRASH_S):
         site.cluster[_host_of_two_copies(site)].kill()
+
+
+def test_power_cut_of_the_leader(site: Site) -> None:
+    """The worst case: it also leads etcd, and has one of a volume's two copies."""
+    assert any(MANAGER in site.cluster.stores_of(name) for name in ("two", "other", "thin"))
+    with site.measuring("table-leader-power-cut", LIMIT_S):
+        site.cluster[MANAGER].kill()
 
 
 @pytest.mark.qemu

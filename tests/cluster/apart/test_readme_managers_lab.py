@@ -46,7 +46,7 @@ def test_writes_continue_without_the_leader(lab_template: None, debs: tuple[Path
         assert LEADER in cluster.stores_of(name)
         cluster.ctl(f"volume attach {name} {HEAD}", 180)
         writer = Writer(lab[HEAD], f"/dev/vastsky/{name}", "readme").begin()
-        assert cluster.await_managers(len(HOSTS)) == LEADER
+        assert cluster.await_managers() == LEADER
         assert not hosts.look(views.ClusterStatus, "Status").blocking_manager
         writer.goes_on()
         lab[LEADER].kill()

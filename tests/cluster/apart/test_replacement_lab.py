@@ -44,7 +44,6 @@ def resyncs(site: Cluster) -> list[int]:
 
 
 def test_all_hosts_are_replaced_and_the_cluster_is_restarted(site: Cluster) -> None:
-    site.ctl("cluster set" + "".join(f" --manager {name}" for name in OLD), 400)
     site.ctl(f"volume create both 16M --copies 3 --shared --attach {MANAGER}", 120)
     join(site, USER, USER)
     site.hosts.manager = USER  # where commands run

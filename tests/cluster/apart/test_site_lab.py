@@ -104,9 +104,8 @@ def site(lab, debs):
     hosts = Ipv6Hosts(lab, heads=NAMES, stores=())
     plan = {name: [Disk(DISK, 512 * MIB, volatile=True)] for name in NAMES}
     lab.up(plan, debs, hosts.prepare)
-    unite(hosts, DISK, encryption="tls")
+    unite(hosts, DISK)
     made = Site(lab, hosts)
-    made.ctl(f"cluster set --manager {' --manager '.join(NAMES)}", JOB_S)
     made.create_volumes()
     made.schedule_backups()
     made.start_writers()  # last, so that the share's announcements do not hide a failed discovery

@@ -10,11 +10,13 @@ import pytest
 from tests.cluster.volume_fixtures import stands_alone
 from tools.bench.jobs import counts
 from tools.cluster.cluster import Cluster, eventually, make_cluster
+from tools.cluster.deviations import Deviations
 from tools.lab.lab import Lab
 from vastskyd.model.units import KIB, MIB
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
+DEVIATIONS = Deviations(no_tls="the volumes are large, and emulated AES carries 7 MB/s")
 HEAD = "head1"
 STORES = ("store1", "store2")
 DEVICE = "/dev/vastsky/data"
@@ -28,7 +30,13 @@ QUIET_POLLS = 5
 def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
     with Lab() as lab:
         yield make_cluster(
-            lab, debs, heads=(HEAD,), stores=STORES, disk_mib=1536, generous_timeouts=True
+            lab,
+            debs,
+            heads=(HEAD,),
+            stores=STORES,
+            disk_mib=1536,
+            generous_timeouts=True,
+            deviations=DEVIATIONS,
         )
 
 

@@ -17,18 +17,27 @@ from tests.cluster.apart.write_back_fixtures import (
     verify,
 )
 from tools.cluster.cluster import Cluster, eventually, make_cluster
+from tools.cluster.deviations import Deviations
 from tools.cluster.hosts import DISKS, MANAGER
 from tools.lab.guest import Result
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
 
+DEVIATIONS = Deviations(one_manager="the manager must survive the loss of all other hosts")
+
 
 @pytest.fixture(scope="module")
 def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
     with Lab() as lab:
         yield make_cluster(
-            lab, debs, stores=STORES, rebuild_delay_s=1800, flush_ms=20, volatile=True
+            lab,
+            debs,
+            stores=STORES,
+            rebuild_delay_s=1800,
+            flush_ms=20,
+            volatile=True,
+            deviations=DEVIATIONS,
         )
 
 

@@ -13,12 +13,14 @@ from tests.cluster.apart.write_back_fixtures import (
     verify,
 )
 from tools.cluster.cluster import Cluster, unite
+from tools.cluster.deviations import Deviations
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.disks import Disk
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
 
+DEVIATIONS = Deviations(one_manager="the manager must survive the loss of all other hosts")
 DISK, SLOW, FAST = "nvme0", "store1", "store2"
 
 
@@ -30,7 +32,7 @@ def start(lab, debs, slow, fast):
     plan[slow] = [Disk(DISK, 128 * MIB, flush_ms=20, volatile=True)]
     plan[fast] = [Disk(DISK, 128 * MIB, volatile=True)]
     lab.up(plan, debs, hosts.prepare)
-    unite(hosts, DISK, "tls")
+    unite(hosts, DISK, DEVIATIONS)
     assert [disk.node for disk in hosts.disks() if disk.slow_flush] == [slow]
     return Cluster(lab, hosts)
 

@@ -33,7 +33,6 @@ def cluster(version: str, debs: tuple[Path, ...], lab_template: None) -> Iterato
             released,
             heads=(HEAD,),
             stores=STORES,
-            encryption="tls",
             disk_mib=192,
             generous_timeouts=True,
         )
@@ -52,7 +51,8 @@ def test_a_cluster_is_upgraded_host_by_host(
         if history.RELEASES[version].level < 3:  # their clusters trust storage hosts
             cluster["store1"].run(token, LIMIT_S)
             cluster.ctl("cluster set --no-trust-storage-hosts")
-        assert "neither a head" in cluster["store1"].run(token, LIMIT_S, check=False).stderr
+        if "store1" not in cluster.hosts.managers:
+            assert "neither a head" in cluster["store1"].run(token, LIMIT_S, check=False).stderr
         # A storage host is lost: its leg is failed, reconnected and resynchronized.
         cluster["store1"].kill()
         writer.goes_on()
@@ -72,7 +72,7 @@ def upgrade(cluster: Cluster, version: str, debs: tuple[Path, ...], writer: Writ
     for host in ORDER:
         cluster.lab.install(debs, [host])
         writer.goes_on()
-        cluster.online()
+        cluster.await_managers()
         cluster.healthy("data")
         if host == HEAD:  # the manager's host
             eventually("status names the old host", lambda: f"{version} on store2" in status(), 60)

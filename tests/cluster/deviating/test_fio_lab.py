@@ -4,10 +4,12 @@ import pytest
 
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.copies import compare_copies
+from tools.cluster.deviations import OTHER_TRANSPORTS
 from vastskyd.model.cluster.records import Transport
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
+DEVIATIONS = OTHER_TRANSPORTS
 HEAD = "head2"
 NAME = "checked"
 FIO = (

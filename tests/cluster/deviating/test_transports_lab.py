@@ -4,9 +4,11 @@ import pytest
 
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
+from tools.cluster.deviations import OTHER_TRANSPORTS
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
+DEVIATIONS = OTHER_TRANSPORTS
 HEAD = "head2"
 # Each prints a line for a connection.
 CONNECTIONS = {

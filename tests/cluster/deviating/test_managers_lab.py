@@ -6,10 +6,12 @@ import pytest
 
 from tests.cluster.apart.security_fixtures import has_other_ca, trusted
 from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.cluster.deviations import Deviations
 from tools.cluster.hosts import MANAGER
 
 pytestmark = [pytest.mark.lab, pytest.mark.usefixtures("empty")]
 
+DEVIATIONS = Deviations(one_manager="the test chooses the managers, and then returns to one")
 OTHER = "head2"
 THIRD = "store3"
 # The hosts are emulated on two cores, where all takes some ten times as long. With the lab's
