@@ -83,7 +83,11 @@ AREAS = {
     "managers": Area(
         "vastskyd/manager/ vastskyd/store/ vastsky-etcd",
         "/test_managers_ /test_readme_managers_ /test_matrix_manager_ /test_site_"
-        " /test_replacement_ /test_matrix_only_manager_ /test_lost_database_",
+        " /test_replacement_ /test_matrix_only_manager_",
+    ),
+    "recovery": Area(
+        "recover manager/rebuild/ supervisor.py node/managers.py bootstrap.py from_disks",
+        "/test_readme_recovery_ /test_readme_reinstallation_ /test_lost_database_",
     ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
     "systemd": Area(

@@ -81,6 +81,7 @@ class Lab:
         self.folder = labs_dir() / self.name
         self.segments = Segments(namespace_name(self.name))
         self.guests: dict[str, Guest] = {}
+        self._templates: dict[str, Template] = {}
 
     def __enter__(self) -> Lab:
         return self
@@ -131,7 +132,7 @@ class Lab:
             self.segments.up(len(wanted))
             for number, name in enumerate(wanted):
                 self._add(name, number, wanted[name], templates[kernels[name]])
-            self.each(lambda guest: self._restore(guest, templates[kernels[guest.name]], prepare))
+            self.each(lambda guest: self._restore(guest, prepare))
         except BaseException:
             self.down()
             raise
@@ -156,11 +157,19 @@ class Lab:
         guest = template.guest(name, number, copy_of(template, folder), self.segments)
         for disk in disks:
             guest.add_disk(disk)
-        self.guests[name] = guest
+        self.guests[name], self._templates[name] = guest, template
 
-    def _restore(
-        self, guest: Guest, template: Template, prepare: Callable[[Guest], None] | None
+    def reinstall(
+        self, names: Sequence[str], prepare: Callable[[Guest], None] | None = None
     ) -> None:
+        """Cuts the power of these hosts, and starts them with new system disks, as `up` does."""
+        for name in names:
+            self[name].kill()
+            copy_of(self._templates[name], self[name].folder)
+        self.each(lambda guest: self._restore(guest, prepare), names)
+
+    def _restore(self, guest: Guest, prepare: Callable[[Guest], None] | None) -> None:
+        template = self._templates[guest.name]
         template.start_copy(guest)
         guest.personalise(self.hosts_file())
         guest.wait_disks(60)

@@ -8,7 +8,7 @@ from fnmatch import fnmatch
 from itertools import chain
 
 from tools.lab.kernels import BACKPORTS, STABLE, UML
-from tools.qualify.scenarios import FEATURES, FULL_HEAD, MIXED_KERNELS
+from tools.qualify.scenarios import FEATURES, FULL_HEAD, MIXED_KERNELS, PROCEDURES
 from tools.qualify.scheduler import Job
 from tools.qualify.shares import SHARED_CLUSTER, file_of, guest_share, uses_shared_cluster
 from tools.releases.history import RELEASES
@@ -41,7 +41,7 @@ def select(inventory: Inventory, scenario: str) -> list[str]:
 
 def fixed_tests(inventory: Inventory) -> set[str]:
     """Returns the guest tests of every run."""
-    scenarios = [MIXED_KERNELS, FULL_HEAD, *chain(*FEATURES.values())]
+    scenarios = [MIXED_KERNELS, FULL_HEAD, *PROCEDURES, *chain(*FEATURES.values())]
     tests = {test for scenario in scenarios for test in select(inventory, scenario)}
     versions = tuple(f"[{version}]" for version in UPGRADED_RELEASES)
     tests |= {test for test in inventory if test.startswith(UPGRADES) and test.endswith(versions)}

@@ -41,5 +41,12 @@ FEATURES = {
 }
 """For each line of the README's feature list: scenarios with a fault and a verifying writer."""
 
+PROCEDURES = [
+    "apart/test_readme_managers_lab.py",
+    "apart/test_readme_recovery_lab.py",
+    "apart/test_readme_reinstallation_lab.py",
+]
+"""The guide's procedures on the README's cluster."""
+
 MIXED_KERNELS = "apart/test_mixed_kernels_lab.py"
 FULL_HEAD = "apart/test_full_head_lab.py"

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.apart.readme_fixtures import follow_readme
 from tools.cluster.cluster import Cluster, make_cluster
 from tools.lab.lab import Lab
 
@@ -13,3 +14,10 @@ from tools.lab.lab import Lab
 def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
     with Lab() as lab:
         yield make_cluster(lab, debs, stores=("store1", "store2"))
+
+
+@pytest.fixture
+def readme(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
+    """The README's hosts, with its volume mounted on the first."""
+    with Lab() as lab:
+        yield follow_readme(lab, debs)

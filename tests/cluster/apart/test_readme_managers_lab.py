@@ -1,56 +1,97 @@
-"""After the README's commands on three hosts, the leader's power cut blocks no other host."""
+"""After the README's commands on three hosts, any one can fail or be rebooted."""
 
 import re
-from pathlib import Path
+from concurrent.futures import Future
+from functools import partial
 
 import pytest
 
-from tools.cluster.cluster import Cluster, Writer
-from tools.cluster.hosts import MIB, Hosts
-from tools.lab.guest import Disk
-from tools.lab.lab import Lab
+from tests.cluster.apart.readme_fixtures import (
+    FIRST,
+    HOSTS,
+    LIMIT_S,
+    ROOT,
+    check_whole,
+    mount,
+    write_file,
+)
+from tools.cluster.cluster import Cluster, Writer, eventually
+from tools.lab.guest import Result
 from vastskyd.model.api import views
+from vastskyd.model.cluster.jobs import JobKind
 
 pytestmark = pytest.mark.lab
 
-README = Path(__file__).parents[3] / "README.md"
-HOSTS = LEADER, HEAD, _ = ("host1", "host2", "host3")
+HEAD = HOSTS[1]
 # With the lab's dead_after_s, etcd's election and the lease take up to 40 s.
 DECIDED_S = 100
 
 
-def follow_readme(lab: Lab) -> None:
-    """Runs the commands without a pause, with the lab's addresses and disks."""
-    disk = lab[LEADER].run(["realpath", lab[LEADER].disk_link("d1")]).stdout.strip()
-    token = ""
-    for host, line in re.findall(r"^(host\d)# (.*?)(?: +#.*)?$", README.read_text(), re.M):
-        command = re.sub(r"192\.0\.2\.\d+", lab[host].address("A"), line)
-        for shown, real in (("vsky1-...", token), ("/dev/nvme0n1", disk), ("100G", "32M")):
-            command = command.replace(shown, real)
-        output = lab[host].run(["bash", "-c", command], 180).stdout
-        if command.endswith("cluster token"):
-            token = output.strip()
+def test_writes_continue_without_the_leader(readme: Cluster) -> None:
+    # Legs go to the emptiest disks, so the leader gets one of the first or the second volume.
+    for name in ("first", "second"):
+        readme.ctl(f"volume create {name} 32M", LIMIT_S)
+        if FIRST in readme.stores_of(name):
+            break
+    assert FIRST in readme.stores_of(name)
+    readme.ctl(f"volume attach {name} {HEAD}", LIMIT_S)
+    writer = Writer(readme[HEAD], f"/dev/vastsky/{name}", "readme").begin()
+    assert not readme.hosts.status().blocking_manager
+    writer.goes_on()
+    readme[FIRST].kill()
+    writer.goes_on(limit_s=DECIDED_S)
+    writer.end()
+    writer.verify()
+    assert readme.hosts.ask(views.ClusterStatus, "status", HEAD, 90).manager != FIRST
 
 
-def test_writes_continue_without_the_leader(lab_template: None, debs: tuple[Path, ...]) -> None:
-    with Lab() as lab:
-        hosts = Hosts(lab, heads=HOSTS, stores=())
-        lab.up({name: [Disk("d1", 256 * MIB)] for name in HOSTS}, debs, hosts.prepare)
-        cluster = Cluster(lab, hosts)
-        follow_readme(lab)
-        # Legs go to the emptiest disks, so the leader gets one of the first or the second volume.
-        for name in ("first", "second"):
-            cluster.ctl(f"volume create {name} 32M", 180)
-            if LEADER in cluster.stores_of(name):
-                break
-        assert LEADER in cluster.stores_of(name)
-        cluster.ctl(f"volume attach {name} {HEAD}", 180)
-        writer = Writer(lab[HEAD], f"/dev/vastsky/{name}", "readme").begin()
-        assert cluster.await_managers() == LEADER
-        assert not hosts.look(views.ClusterStatus, "Status").blocking_manager
-        writer.goes_on()
-        lab[LEADER].kill()
-        writer.goes_on(limit_s=DECIDED_S)
-        writer.end()
-        writer.verify()
-        assert hosts.ask(views.ClusterStatus, "status", HEAD, 90).manager != LEADER
+def changes_of_managers(cluster: Cluster) -> set[str]:
+    jobs = cluster.hosts.look(views.JobList, "ListJobs").jobs
+    return {job.id for job in jobs if job.kind is JobKind.MANAGE}
+
+
+def test_a_rolling_reboot_keeps_three_managers(readme: Cluster) -> None:
+    """As in the guide's loop, each command starts while the previous host is still down."""
+    guide = (ROOT / "docs/guide/maintenance.md").read_text()
+    (maintain,) = re.findall(r"(vastskyctl .*) && ssh \$host systemctl reboot", guide)
+    files, changes = write_file(readme[FIRST], "before"), changes_of_managers(readme)
+    assert changes
+    previous = None
+    for name in HOSTS:
+        command = readme[HOSTS[-1]].begin(f"host={name}; {maintain}", 3 * LIMIT_S)
+        if previous:
+            eventually(f"{name} waits", partial(is_waiting, readme, command), LIMIT_S)
+            readme.power_on(previous)
+        assert f"{name} can be switched off" in command.result().stdout
+        assert set(readme.hosts.on(name).status().managers) == set(HOSTS)
+        readme[name].shutdown(LIMIT_S)
+        previous = name
+    readme.power_on(HOSTS[-1])
+    readme.attached("data")
+    assert mount(readme[FIRST]) == files
+    check_whole(readme, readme[FIRST], files)
+    assert changes_of_managers(readme) == changes
+
+
+def is_waiting(cluster: Cluster, command: Future[Result]) -> bool:
+    assert not command.done(), f"two managers would be off: {command.result()}"
+    jobs = cluster.hosts.on(HOSTS[-1]).look(views.JobList, "ListJobs").jobs
+    return any(job.kind is JobKind.MAINTAIN and job.state == "running" for job in jobs)
+
+
+def test_a_damaged_etcd_member_is_rebuilt(readme: Cluster) -> None:
+    """Its vote then elects the next leader."""
+    database = "/var/lib/vastsky-etcd/member/snap/db"
+    readme[HEAD].run(
+        "systemctl stop vastsky-etcd"
+        f" && dd if=/dev/urandom of={database} bs=8k count=1 conv=notrunc,nocreat"
+        " && systemctl start --no-block vastsky-etcd",
+        LIMIT_S,
+    )
+    eventually("it is reported", lambda: readme.hosts.status().managers_down == (HEAD,), LIMIT_S)
+    is_active = partial(readme[HEAD].run, "systemctl is-active vastsky-etcd")
+    eventually("the member runs", is_active, LIMIT_S)
+    readme.await_managers()
+    readme.await_no_problems()
+    readme[FIRST].kill()
+    eventually("another leads", lambda: readme.hosts.on(HEAD).status().manager != FIRST, DECIDED_S)

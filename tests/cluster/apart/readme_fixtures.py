@@ -1,0 +1,83 @@
+"""The README's three hosts, set up by the commands that it prints."""
+
+import re
+from pathlib import Path
+
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.copies import compare_copies
+from tools.cluster.hosts import MIB, Hosts
+from tools.lab.guest import Disk, Guest
+from tools.lab.lab import Lab
+
+ROOT = Path(__file__).parents[3]
+HOSTS = ("host1", "host2", "host3")
+FIRST = HOSTS[0]
+VOLUME, DEVICE, FOLDER = "data", "/dev/vastsky/data", "/srv"
+LIMIT_S = 240
+SETTLED_S = 90
+
+
+def follow_readme(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
+    """Runs the commands without a pause, with the lab's addresses and disks."""
+    hosts = Hosts(lab, heads=HOSTS, stores=())
+    lab.up({name: [Disk("d1", 256 * MIB)] for name in HOSTS}, debs, hosts.prepare)
+    disk = lab[FIRST].run(["realpath", lab[FIRST].disk_link("d1")]).stdout.strip()
+    token, readme = "", (ROOT / "README.md").read_text()
+    for host, line in re.findall(r"^(host\d)# (.*?)(?: +#.*)?$", readme, re.M):
+        command = re.sub(r"192\.0\.2\.\d+", lab[host].address("A"), line)
+        for shown, real in (("vsky1-...", token), ("/dev/nvme0n1", disk), ("100G", "32M")):
+            command = command.replace(shown, real)
+        output = lab[host].run(command, LIMIT_S).stdout
+        if command.endswith("cluster token"):
+            token = output.strip()
+    cluster = Cluster(lab, hosts)
+    assert cluster.await_managers() == FIRST
+    return cluster
+
+
+def administer(guest: Guest, words: str, *, succeeds: bool = True) -> str:
+    """Runs vastskyctl, and returns its output on one line. A failed test shows the dialogue."""
+    done = guest.run(f"vastskyctl {words}", LIMIT_S, check=False)
+    output = done.stdout + done.stderr
+    print(f"{guest.name}# vastskyctl {words}\n{output}")
+    assert not done.timed_out
+    assert (done.exit == 0) == succeeds, output
+    return " ".join(output.split())
+
+
+def write_file(guest: Guest, name: str) -> str:
+    """Writes a new file to the mounted volume, and returns the checksums of all its files."""
+    write = f"dd if=/dev/urandom of={FOLDER}/{name}.bin bs=256k count=4 conv=fsync"
+    guest.run(f"mountpoint {FOLDER} && {write} && sync -f {FOLDER}", LIMIT_S)
+    return checksums(guest)
+
+
+def checksums(guest: Guest, folder: str = FOLDER) -> str:
+    return guest.run(f"cd {folder} && sha256sum *.bin", LIMIT_S).stdout
+
+
+def mount(guest: Guest, device: str = DEVICE, folder: str = FOLDER) -> str:
+    """Mounts a volume, and returns the checksums of its files."""
+    guest.run(f"mount {device} {folder}", LIMIT_S)
+    return checksums(guest, folder)
+
+
+def _has_one_leader(cluster: Cluster) -> bool:
+    views = [cluster.hosts.on(name).status() for name in HOSTS]
+    return len({(view.cluster, view.manager, view.managers) for view in views}) == 1
+
+
+def check_whole(cluster: Cluster, head: Guest, files: str) -> None:
+    """Waits for one healthy cluster with three managers, whose volume is attached only on `head`,
+    and has these files on both legs."""
+    cluster.await_managers(SETTLED_S)
+    cluster.healthy(VOLUME, limit_s=SETTLED_S)
+    cluster.await_no_problems(SETTLED_S)
+    eventually("all hosts have the same leader", lambda: _has_one_leader(cluster), SETTLED_S)
+    for name in HOSTS:
+        assert administer(cluster[name], "cluster token").count("vsky1-")
+        has_device = cluster[name].run(f"test -b {DEVICE}", check=False).exit == 0
+        assert has_device == (name == head.name)
+    head.run(f"umount {FOLDER} && e2fsck -fn {DEVICE}", LIMIT_S)
+    compare_copies(cluster.hosts, head.name, HOSTS, 2)
+    assert mount(head) == files
