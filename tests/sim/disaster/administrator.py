@@ -229,7 +229,8 @@ class Administrator:
         command, heads = suggested.command, self._online
         if command.startswith("volume rename"):
             return command.replace("NAME", f"kept{self._world.now_s():.0f}")
-        for name in self._ledger.named_in(f"{command} {suggested.line}")[:1]:
+        names = self._ledger.named_in(f"{command} {suggested.line}")
+        for name in (names or re.findall(r"standby head for ([\w-]+)", suggested.line))[:1]:
             command = command.replace("NAME", name)
             heads = [each for each in heads if each not in self._ledger.heads_of(name)] or heads
         return command.replace("HEAD", self._rng.choice(heads))
