@@ -176,7 +176,8 @@ def test_packages_depend_on_the_same_version(packages: dict[str, Package]) -> No
 def test_only_vastskyd_is_ever_started_or_stopped(packages: dict[str, Package]) -> None:
     """The export units are the data path, and no upgrade may touch them."""
     for package in packages.values():
-        touched = set(re.findall(r"[\w@.-]+\.(?:service|target|socket|slice)\b", package.scripts))
+        commands = re.sub(r"cat >&2 <<END\n.*?\nEND\n", "", package.scripts, flags=re.S)
+        touched = set(re.findall(r"[\w@.-]+\.(?:service|target|socket|slice)\b", commands))
         assert touched == TOUCHED_UNITS.get(package.name, set())
     script = packages["vastskyd"].scripts
     assert "_dh_action=restart" in script
