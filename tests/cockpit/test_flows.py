@@ -378,7 +378,8 @@ def test_choose_three_managers(host: SimulatedHost, show: Show) -> None:
     page.click("host3", css="label")
     page.shows("vastskyctl cluster set --manager host1 --manager host2 --manager host3")
     page.click("Save")
-    page.shows("The managers are now host1, host2, host3")
+    # The notification appears only if the job ends within 3 s.
+    page.texts("tbody td:nth-child(3)", ["manager, storage, head"] * 3)
     assert len(host.do(managers)) == 3
 
 
