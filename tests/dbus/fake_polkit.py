@@ -21,6 +21,7 @@ class FakePolkit:
         self.cancelled: list[str] = []
         self.answer = (False, False)  # allowed, and allowed with a password
         self.says: dict[str, str] = {}  # details of the answer
+        self.denied_name: str | None = None  # denied, whatever `answer` is
         self.silent = False  # does not answer
         self.error = ""
         self.wrong = False
@@ -58,4 +59,5 @@ class FakePolkit:
             return Message.new_error(call, self.error, "no")
         if self.wrong:
             return Message.new_method_return(call, "b", [True])
-        return Message.new_method_return(call, "(bba{ss})", [[*self.answer, self.says]])
+        answer = (False, False) if details.get("name", "") == self.denied_name else self.answer
+        return Message.new_method_return(call, "(bba{ss})", [[*answer, self.says]])

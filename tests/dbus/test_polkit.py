@@ -9,6 +9,7 @@ from dbus_next.aio.message_bus import MessageBus
 from dbus_next.constants import MessageFlag
 from dbus_next.message import Message
 from dbus_next.signature import Variant
+from msgspec.structs import replace
 
 from tests.dbus.client_bus import ClientBus
 from tests.dbus.fake_cluster import FakeCluster
@@ -16,11 +17,14 @@ from tests.dbus.fake_polkit import FakePolkit
 from tests.dbus.policy_fixtures import ACTIONS, placeholders
 from tests.waiting import until
 from vastskyd.dbus import authorization
-from vastskyd.dbus.interfaces import INTERFACES, MANAGER, OF_KIND
+from vastskyd.dbus.interfaces import INTERFACES, MANAGER, OF_KIND, method_for
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
 from vastskyd.dbus.polkit_actions import Action
 from vastskyd.dbus.server import DbusServer, serve
 from vastskyd.model.api import requests
+from vastskyd.model.api.classification import CLASSES
+from vastskyd.model.ids import NodeId
+from vastskyd.model.record import Record
 
 DENIED = f"{BUS_NAME}.Error.Denied"
 VOLUME = ObjectRef(Kind.VOLUME, "data").path
@@ -103,17 +107,17 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "LoadKey", "sa{sv}", ["key", {}], "manage-cluster", {}),
     (ROOT, "SetStorageTrust", "ba{sv}", [True, {}], "manage-cluster", {}),
     (ROOT, "SetDefaultCopies", "xa{sv}", [3, {}], "change-cluster", {}),
-    (ROOT, "CreatePolicy", "a{sv}a{sv}", [{"name": Variant("s", "p")}, {}], "change-cluster", {}),
-    (ROOT, "DeletePolicy", "sa{sv}", ["p", {}], "change-cluster", {"name": "p"}),
-    (ROOT, "SetDefaultCache", "sa{sv}", ["write-back", {}], "change-cluster", {}),
     (
         ROOT,
-        "CreateSnapshotGroup",
-        "assa{sv}",
-        [["data", "log"], "monday", {}],
-        "change-volume",
-        {"name": "data, log"},
+        "CreatePolicy",
+        "a{sv}a{sv}",
+        [{"name": Variant("s", "nas")}, {}],
+        "change-cluster",
+        NAS,
     ),
+    (ROOT, "DeletePolicy", "sa{sv}", ["p", {}], "change-cluster", {"name": "p"}),
+    (ROOT, "SetDefaultCache", "sa{sv}", ["write-back", {}], "change-cluster", {}),
+    (ROOT, "CreateSnapshotGroup", "assa{sv}", [["data", "empty"], "s", {}], "change-volume", DATA),
     (ROOT, "Rebalance", "a{sv}", [{}], "change-cluster", {}),
     (ROOT, "RevokeTokens", "a{sv}", [{}], "manage-nodes", {}),
     (ROOT, "RenewCa", "a{sv}", [{}], "manage-cluster", {}),
@@ -149,7 +153,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "SetProtected", "ba{sv}", [False, {}], "change-volume", DATA),
     (VOLUME, "SetShared", "ba{sv}", [True, {}], "change-volume", DATA),
     (VOLUME, "SetStandby", "asa{sv}", [["m1"], {}], "change-volume", DATA),
-    (VOLUME, "Replace", "sa{sv}", ["new", {}], "change-volume", DATA),
+    (VOLUME, "Replace", "sa{sv}", ["empty", {}], "change-volume", DATA),
     (VOLUME, "Rename", "sa{sv}", ["new", {}], "change-volume", DATA),
     (VOLUME, "Grow", "ta{sv}", [1 << 30, {}], "change-volume", DATA),
     (VOLUME, "SetCopies", "xa{sv}", [3, {}], "change-volume", DATA),
@@ -227,6 +231,81 @@ async def test_each_change_needs_its_polkit_action(
     polkit.answer = (True, False)
     assert (await ask(bus, path, member, signature, body)).error_name is None
     assert len(cluster.changes()) == 1
+
+
+async def send(bus: MessageBus, request: Record) -> Message:
+    interface, method = method_for(type(request))
+    kinds = [kind for kind, each in OF_KIND.items() if each is interface]
+    path = ObjectRef(kinds[0], method.name_of(request)).path if kinds else ROOT
+    body = method.call_body(request, Variant)
+    return await ask(bus, path, method.name, method.in_signature, body)
+
+
+ID, REPLACED_ID, UNKNOWN_ID = "a" * 24, "b" * 24, "c" * 24
+NAMED: list[tuple[Record, str]] = [
+    (requests.ReplaceVolume(volume="data", replacement="hr"), "data hr"),
+    (requests.ReplaceVolume(volume="data", replacement=ID), "data hr"),
+    (requests.CreateSnapshotGroup(volumes=("data", ID, "empty")), "data hr empty"),
+    (requests.RenameVolume(volume="data", name="new"), "data new"),
+    (requests.CloneVolume(volume="data", name="new"), "data new"),
+    (requests.RestoreBackup(backup="gone", name="new"), "new gone"),
+    (requests.RestoreBackup(backup=f"{ID}@1", name="new"), "new hr@1"),
+    (requests.RestoreBackup(backup=REPLACED_ID, name="new"), f"new {REPLACED_ID}"),
+    (requests.DeleteBackup(backup=f"{UNKNOWN_ID}@1"), f"{UNKNOWN_ID}@1"),
+    (requests.VerifyBackups(volume=ID), "hr"),
+    (requests.ListBackups(volume=ID), "hr"),
+    (requests.AdoptStore(name="s", address="", index="i", sets=("1=a", f"2={ID}")), "s i a hr"),
+    (requests.DeleteStore(store=ID), "media"),
+    (requests.ReplaceNode(node=NodeId("store2"), successor="m1"), "store2 m1"),
+]
+
+
+async def test_each_named_object_needs_the_permission(
+    bus: MessageBus, polkit: FakePolkit, cluster: FakeCluster
+) -> None:
+    several = {kind for kind, row in CLASSES.items() if len(row.subjects) > 1}
+    assert several - {type(request) for request, _ in NAMED} == {requests.EnrolDisk}  # NODE:PATH
+    cluster.volumes += (
+        replace(cluster.volumes[0], id=ID, name="hr", identity=ID),
+        replace(cluster.volumes[0], id=REPLACED_ID, name="old", identity=UNKNOWN_ID),
+    )
+    polkit.answer = (True, False)
+    for request, names in NAMED:
+        cluster.asked.clear()
+        for polkit.denied_name in names.split():
+            reply = await send(bus, request)
+            assert (reply.error_name, cluster.changes()) == (DENIED, ()), request
+            assert names == polkit.denied_name or f"{polkit.denied_name}: " in reply.body[0]
+        polkit.denied_name, polkit.asked = None, []
+        assert (await send(bus, request)).error_name is None
+        assert [details["name"] for _, _, details, _ in polkit.asked] == names.split()
+
+
+async def test_volumes_in_arguments_are_replaced_by_their_ids(
+    bus: MessageBus, polkit: FakePolkit, cluster: FakeCluster
+) -> None:
+    polkit.answer = (True, False)
+    await send(bus, requests.ReplaceVolume(volume="data", replacement="empty"))
+    await send(bus, requests.CreateSnapshotGroup(volumes=("data", "empty")))
+    assert [details["object"] for _, _, details, _ in polkit.asked] == ["v1", "v2"] * 2
+    assert requests.ReplaceVolume(volume="v1", replacement="v2") in cluster.wanted
+    assert requests.CreateSnapshotGroup(volumes=("v1", "v2")) in cluster.wanted
+
+
+async def test_call_without_valid_subjects_is_refused(
+    bus: MessageBus, polkit: FakePolkit, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    polkit.answer = (True, False)
+    monkeypatch.delitem(CLASSES, requests.RenewCa)
+    for request, error in (
+        (requests.RenewCa(), "Denied"),
+        (requests.CreateSnapshotGroup(volumes=()), "Invalid"),
+        (requests.CreateSnapshotGroup(volumes=("data",) * 1000), "Invalid"),
+        (requests.ReplaceVolume(volume="data", replacement=""), "NotFound"),
+        (requests.ReplaceVolume(volume="data", replacement="none"), "NotFound"),
+    ):
+        assert (await send(bus, request)).error_name == f"{BUS_NAME}.Error.{error}"
+    assert not cluster.changes()
 
 
 async def test_destroy_data_alone_gives_no_access(bus: MessageBus, polkit: FakePolkit) -> None:

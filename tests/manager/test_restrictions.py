@@ -12,6 +12,7 @@ from vastskyd.manager.features.restrictions import RESTRICTED, RESTRICTIONS
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.api import requests
+from vastskyd.model.api.classification import CLASSES
 from vastskyd.model.api.methods import ADMIN_METHODS
 from vastskyd.model.cluster.backups import BackupAccess, BackupTask, Operation, Origin, Work
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
@@ -19,7 +20,7 @@ from vastskyd.model.cluster.pools import Replacement
 from vastskyd.model.cluster.records import AttachmentState
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.stores import INDEX, KeyPair, StorePart, StoreSettings
-from vastskyd.model.errors import BusyError, ConflictError, VastskyError
+from vastskyd.model.errors import BusyError, ConflictError, DeniedError, VastskyError
 from vastskyd.model.ids import JobId, VolumeId
 
 OTHER_ID = VolumeId("b" * 24)
@@ -70,16 +71,18 @@ ALLOWED_IN = {
     """,
     f"{IN_USE} deleted": "delete_snapshot detach_volume",
     IN_USE: """
-        add_share_user adopt_store attach_snapshot attach_volume clone_volume create_backup
-        create_snapshot delete_share detach_snapshot failover_volume grow_volume move_volume
+        add_share_user attach_snapshot attach_volume clone_volume create_backup
+        create_snapshot detach_snapshot failover_volume grow_volume move_volume
         remove_share_user scrub_volume set_backup_schedule set_for_guest set_local_copy set_share
         set_share_password set_shared set_snapshot_schedule set_standby set_volume_cache
         create_snapshot_group set_protected unshare_volume
     """,
+    "backing-up store attached-store": "adopt_store delete_share",
+    "backing-up": "replace_volume",
     "backing-up store": "roll_back_volume",
     "backing-up standby updating protected": "rename_volume",
     "backing-up protected": """
-        compact_volume replace_volume serve_mount serve_volume share_volume stop_serving
+        compact_volume serve_mount serve_volume share_volume stop_serving
     """,
     "standby replacement deleted": "delete_volume",
 }
@@ -142,6 +145,11 @@ def test_every_request_is_classified() -> None:
         expected[name] = expected[name] | {"importing"}
     found = {name: {each for each in STATES if not refusal(each, name)} for name in CHANGES}
     assert found == expected
+
+
+def test_unclassified_request_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delitem(CLASSES, requests.RenewCa)
+    assert isinstance(refusal("protected", "renew_ca"), DeniedError)
 
 
 def test_every_restriction_has_a_state() -> None:

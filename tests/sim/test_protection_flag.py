@@ -15,10 +15,12 @@ from tests.sim.shares import new_share
 from tests.sim.sharing import TWO_HOSTS
 from vastskyd.drivers.csi.service import status_of
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.units import MIB
 
 DELETE = requests.DeleteVolume(volume="v")
+FORMAT = requests.ServeMount(volume="v", mkfs=True)
 
 
 async def protect(cluster: SimCluster, name: str = "v", *, protected: bool = True) -> None:
@@ -50,13 +52,50 @@ async def test_destructive_requests_are_refused_until_cleared(cluster: SimCluste
         requests.DeleteVolume(volume=cluster.state_of("v").id, when_unused=True),
         requests.RollBackVolume(volume="v", snapshot="s"),
         requests.ReplaceVolume(volume="v", replacement="c"),
+        requests.ReplaceVolume(volume="c", replacement="v"),
+        requests.AdoptStore(name="s", address="192.0.2.9/24", index="c", sets=("1=v",)),
+        requests.SetVolume(volume="v", add_labels=(INCOMPLETE_IMPORT,)),
+        FORMAT,
     )
     await cluster.do(requests.SetVolume(volume="v", protected=False))
-    await protect(cluster, "c")
     await cluster.ask(requests.ReplaceVolume(volume="v", replacement="c"))
-    await refused(cluster, DELETE)
-    await protect(cluster, protected=False)
     await cluster.do(DELETE)
+
+
+@stores.simulated(hosts=2)
+async def test_only_a_new_volume_is_formatted(cluster: SimCluster) -> None:
+    await create(cluster, protected=True)
+    await cluster.ask(FORMAT)
+    await cluster.attach(head="n1")
+    await cluster.until("it is formatted", 60, lambda: cluster.state_of("v").serving.mount.created)
+    await cluster.ask(FORMAT)
+    await cluster.detach()
+    await cluster.ask(requests.StopServing(volume="v"))
+    await protect(cluster, protected=False)
+    await cluster.ask(FORMAT)
+    await protect(cluster)
+    assert not cluster.state_of("v").serving.mount.create
+
+
+@stores.simulated(hosts=2)
+async def test_protected_index_protects_the_whole_store(cluster: SimCluster) -> None:
+    await cluster.do(stores.new_store())
+    await cluster.do(requests.AddStoreSet(store="media", size_bytes=128 * MIB))
+    await protect(cluster, "media-index")
+    await refused(
+        cluster,
+        stores.removal(1, force=True),
+        requests.DeleteStore(store="media"),
+        requests.DeleteStore(store="media", keep_volumes=True),
+        requests.RollBackVolume(volume="media-set-1", snapshot="s"),
+        requests.ScrubVolume(volume="media-set-1", keep="n1"),
+    )
+    await cluster.do(stores.removal(2))  # a drain keeps the objects
+    await protect(cluster, "media-index", protected=False)
+    job = await cluster.start_job(stores.removal(1, force=True))
+    await protect(cluster, "media-index")
+    assert "media-index is protected" in (await cluster.job(job)).message
+    await refused(cluster, stores.removal(1))
 
 
 @stores.simulated(hosts=2)
@@ -78,6 +117,7 @@ async def test_one_protected_set_keeps_its_store(cluster: SimCluster) -> None:
     await protect(cluster, "media-set-1")
     deletion = requests.DeleteStore(store="media")
     await refused(cluster, deletion, stores.removal(1, force=True))
+    await refused(cluster, requests.RollBackVolume(volume="media-index", snapshot="s"))
     await protect(cluster, "media-set-1", protected=False)
     job = await cluster.start_job(deletion)
     await protect(cluster, "media-set-1")

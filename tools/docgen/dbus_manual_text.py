@@ -95,9 +95,10 @@ may ask for a password. If polkit is not running, only root may change anything.
 A host with only the storage role may only enrol its own disks, unless SetStorageTrust was called.
 
 Rules can use three details: *method* is the method's name, *object* the object's id, and *name* its
-name, which the password dialogue shows. Methods of Manager have no *object*, and a *name* only if
-they take one. A name in a path is replaced by the id
-before polkit is asked, so the call always changes the object that was authorized.
+name, which the password dialogue shows. polkit is asked about each object that a call names, and
+about a new name; all must be allowed. Stores, the volumes that they adopt, backups, targets,
+policies and new names have no *object*, and calls about the whole cluster have no *name* either.
+With *object*, the call changes that object even if another one has taken its name meanwhile.
 """
 
 FILES = """\

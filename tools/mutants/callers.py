@@ -13,6 +13,13 @@ _STORAGE = "tests/sim/test_storage_host_access.py"
 
 MUTANTS = (
     mutant(
+        "only-the-first-subject",
+        "the right to one volume gives access to another that the request names",
+        "vastskyd/dbus/authorization.py",
+        ("for details in subjects:", "for details in subjects[:1]:"),
+        "tests/dbus/test_polkit.py::test_each_named_object_needs_the_permission",
+    ),
+    mutant(
         "storage-hosts-are-trusted",
         "a storage host changes the cluster",
         "vastskyd/manager/supervisor.py",

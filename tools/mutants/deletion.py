@@ -11,6 +11,20 @@ def _mutant(name: str, off: str, file: str, change: tuple[str, str], test: str) 
 
 MUTANTS = (
     mutant(
+        "set-of-a-protected-store",
+        "a set is removed by force although its store's index is protected",
+        "vastskyd/manager/features/restrictions.py",
+        ("if is_named and row.destroys(request, store.index):", "if False:"),
+        "tests/sim/test_protection_flag.py::test_protected_index_protects_the_whole_store",
+    ),
+    mutant(
+        "mkfs-on-a-protected-volume",
+        "a protected volume with a damaged superblock is formatted",
+        "vastskyd/model/api/classification.py",
+        ("(_VOLUME, _may_format)", "(_VOLUME, _never)"),
+        "tests/sim/test_protection_flag.py::test_destructive_requests_are_refused_until_cleared",
+    ),
+    mutant(
         "deletion-under-cut-off-head",
         "a volume is deleted although its head may only be cut off with the legs",
         "vastskyd/manager/commands/volumes.py",
@@ -35,7 +49,7 @@ MUTANTS = (
         "deletion-of-a-protected-volume",
         "a protected volume is deleted or rolled back",
         "vastskyd/manager/features/restrictions.py",
-        ("if volume.protected and not is_spare else", "if False else"),
+        ("return volume.protected and not is_spare", "return False"),
         "tests/sim/test_protection_flag.py::test_destructive_requests_are_refused_until_cleared",
     ),
     _mutant(

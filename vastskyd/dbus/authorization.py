@@ -143,13 +143,16 @@ class Authorizer:
         return uid in self._trusted
 
     async def authorize(
-        self, caller: str, uid: int, action: Action, details: Details, *, interactive: bool
+        self, caller: str, uid: int, action: Action, subjects: list[Details], *, interactive: bool
     ) -> None:
-        """Raises DeniedError if polkit does not allow the action to the connection `caller`."""
-        verdict = await self._authority.check(caller, action, details, interactive=interactive)
-        if verdict is not Verdict.ALLOWED:
-            log.warning("%s by uid %d refused", action.id, uid)
-            raise _denied(action, verdict, interactive=interactive)
+        """Raises DeniedError unless the connection `caller` may act on all of the subjects."""
+        for details in subjects:
+            verdict = await self._authority.check(caller, action, details, interactive=interactive)
+            if verdict is not Verdict.ALLOWED:
+                log.warning("%s by uid %d refused", action.id, uid)
+                error = _denied(action, verdict, interactive=interactive)
+                which = f"{details['name']}: " if len(subjects) > 1 else ""
+                raise type(error)(which + error.message, hint=error.hint)
 
     async def uid(self, caller: str) -> int:
         """Returns the user id of the connection `caller`. The bus never reuses connection names."""

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from vastskyd.dbus.authorization import Authorizer, Details, clean_detail
+from vastskyd.dbus.authorization import Authorizer
 from vastskyd.dbus.backend import Cluster
 from vastskyd.dbus.change_signals import ChangeSignals
 from vastskyd.dbus.errors import ProtocolError, internal_error
@@ -22,6 +22,7 @@ from vastskyd.dbus.introspection import object_xml, parent_xml, root_xml
 from vastskyd.dbus.job_objects import JobTracker
 from vastskyd.dbus.message_bus import Message, MessageFlag, Variant, error_reply
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef, display_name, ref_of
+from vastskyd.dbus.subjects import describe, resolve_arguments
 from vastskyd.dbus.variants import members
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import FailedError, UnreachableError, VastskyError
@@ -134,44 +135,36 @@ class Service:
     async def _authorize(self, method: Method, ref: ObjectRef | None, call: Message) -> Record:
         """Returns the call's request if the caller may send it.
 
-        The request then has the object's id instead of its name, because another object could get
-        the name while polkit asks for a password.
+        The request then has ids instead of names, because another object could get a name while
+        polkit asks for a password.
         """
-        caller = call.sender or ""
         parsed = method.parse(call.body, "" if ref is None else ref.name)
-        uid = await self.authorizer.uid(caller)
+        request, uid = parsed.request, await self.authorizer.uid(caller := call.sender or "")
         if not self.authorizer.trusts(uid):
-            object_id, details = await self._resolve(method, ref, parsed.request)
-            parsed = method.parse(call.body, object_id)
+            own = []
+            if ref is not None:
+                object_id, name = await self._resolve(method, ref)
+                parsed = method.parse(call.body, object_id)
+                own.append(describe(object_id, name))
+            request, others = await resolve_arguments(self.cluster, method, parsed.request)
+            subjects = [each | {"method": method.name} for each in [*own, *others] or [{}]]
             may_ask = bool(call.flags & MessageFlag.ALLOW_INTERACTIVE_AUTHORIZATION)
-            details["method"] = method.name
-            for action in method.actions_for(parsed.request):
+            for action in method.actions_for(request):
                 await self.authorizer.authorize(
-                    caller, uid, action, details, interactive=may_ask and not parsed.silent
+                    caller, uid, action, subjects, interactive=may_ask and not parsed.silent
                 )
         log.info("%s of %s by uid %d", method.name, call.path, uid)
-        if isinstance(parsed.request, requests.ChangeRequest):
-            return msgspec.structs.replace(parsed.request, asked_by=self._user(uid))
-        return parsed.request
+        if isinstance(request, requests.ChangeRequest):
+            return msgspec.structs.replace(request, asked_by=self._user(uid))
+        return request
 
-    async def _resolve(
-        self, method: Method, ref: ObjectRef | None, request: Record
-    ) -> tuple[str, Details]:
-        """Returns the object's id and its description for polkit.
-
-        A disk that is not enrolled has no id, and keeps its name.
-        """
-        if ref is None:
-            members = ("store", "name", "backup", "volume")
-            names = [getattr(request, each, None) for each in members]
-            names.append(", ".join(getattr(request, "volumes", ())))
-            name = next(filter(None, names), getattr(request, "name", None))
-            return "", {} if name is None else {"name": clean_detail(name)}
+    async def _resolve(self, method: Method, ref: ObjectRef) -> tuple[str, str]:
+        """Returns the object's id and name. A disk that is not enrolled has only a name."""
         if len(method.target) > 1:
-            return ref.name, _details(ref.name, ref.name)
+            return ref.name, ref.name
         record = await self._record(ref)
         there = ref_of(record) or ref
-        return there.name, _details(there.name, display_name(record) or there.name)
+        return there.name, display_name(record) or there.name
 
     def _user(self, uid: int) -> str:
         name = f"uid {uid}" if uid else "root"
@@ -226,10 +219,6 @@ class Service:
         if call.member == "Set":
             raise ProtocolError("PropertyReadOnly", f"{name} is read-only")
         return "v", [values[name]]
-
-
-def _details(object_: str, name: str) -> Details:
-    return {"object": clean_detail(object_), "name": clean_detail(name)}
 
 
 def _no_object(path: str) -> ProtocolError:

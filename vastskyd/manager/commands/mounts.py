@@ -37,6 +37,17 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     context.event(Severity.INFO, "volume-served", volume.id, message)
 
 
+def cancel_mkfs(context: PlanningContext, volume: Volume) -> None:
+    """Withdraws a `mkfs` that waits for the next attach of a volume that may have data."""
+    serving = volume.serving
+    if serving is None or serving.kind is not ServiceKind.MOUNT or serving.mount is None:
+        return
+    if serving.mount.create and volume.epoch and not (volume.protected or volume.user_attachment()):
+        mount = msgspec.structs.replace(serving.mount, create=False)
+        context.records.update(volume, serving=msgspec.structs.replace(serving, mount=mount))
+        context.warnings.append(f"the pending --mkfs of volume {volume.name} is cancelled")
+
+
 def check_kind(volume: Volume, kind: ServiceKind) -> None:
     """Raises ConflictError if the volume is already served in another way."""
     if volume.serving is None or volume.serving.kind is kind:

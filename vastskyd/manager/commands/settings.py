@@ -9,6 +9,7 @@ from vastskyd.manager.commands.caches import check_cache
 from vastskyd.manager.commands.copies import check_layout
 from vastskyd.manager.commands.growth import check_head_release
 from vastskyd.manager.commands.keys import check_key
+from vastskyd.manager.commands.mounts import cancel_mkfs
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.placement import check_local_copy, check_volume_class
 from vastskyd.manager.commands.service_checks import check_service_head
@@ -101,6 +102,8 @@ def set_shared(context: PlanningContext, request: requests.SetShared) -> None:
 
 
 def set_protected(context: PlanningContext, request: requests.SetProtected) -> None:
+    if request.protected:
+        cancel_mkfs(context, context.records.volume(request.volume))
     what = " is protected" if request.protected else " is no longer protected"
     _set(context, request.volume, "protection-set", what, protected=request.protected)
 

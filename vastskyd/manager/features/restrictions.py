@@ -7,11 +7,13 @@ import msgspec
 
 from vastskyd.manager.features.backups import guards as backups
 from vastskyd.manager.features.objects import guards as stores
+from vastskyd.manager.features.objects.state import all_stores, store_of
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api import requests as r
+from vastskyd.model.api.classification import Subject, class_of
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import protection_error
@@ -56,16 +58,35 @@ def _deleted(_context: PlanningContext, volume: Volume) -> ConflictError | None:
     return ConflictError(message, hint=hint) if volume.deleting else None
 
 
-def _protected(_context: PlanningContext, volume: Volume) -> VastskyError | None:
+def _is_protected(volume: Volume) -> bool:
     """Of the two volumes in a compaction, only the one that has the name counts."""
     is_spare = volume.deleting or (volume.replaces and volume.replaces.name != volume.name)
-    return protection_error(volume.name) if volume.protected and not is_spare else None
+    return volume.protected and not is_spare
 
 
-def _keeps_data(request: r.ChangeRequest) -> bool:
-    if isinstance(request, r.ScrubVolume):
-        return not request.keep
-    return not isinstance(request, r.DeleteVolume | r.RollBackVolume)
+def _endangered(context: PlanningContext, request: r.ChangeRequest) -> Iterator[Volume]:
+    """Yields the volumes whose protection rules the request out."""
+    row, records = class_of(request), context.records
+    for volume in filter(None, map(records.find_volume, request.named_volumes())):
+        if row.destroys(request, volume):
+            yield volume
+            yield from stores.dependent_parts(context, volume)
+    for member, subject in row.subjects.items():
+        for store in all_stores(records) if subject is Subject.STORE else ():
+            is_named = getattr(request, member) in (store.id, store.name)
+            if is_named and row.destroys(request, store.index):
+                yield store.index
+
+
+def _check_protection(context: PlanningContext, request: r.ChangeRequest) -> None:
+    for volume in filter(_is_protected, _endangered(context, request)):
+        error = protection_error(volume.name)
+        if isinstance(request, r.ReplaceVolume | r.RollBackVolume | r.ScrubVolume | r.ServeMount):
+            is_renamed = isinstance(request, r.ReplaceVolume)
+            name = context.records.volume(request.volume).name if is_renamed else volume.name
+            again = f"`vastskyctl volume set {name} --protect`"
+            raise ConflictError(error.message, hint=f"{error.hint}; afterwards, run {again}")
+        raise error
 
 
 def _incomplete(_context: PlanningContext, volume: Volume) -> ConflictError | None:
@@ -83,7 +104,6 @@ def _ignores_contents(request: r.ChangeRequest) -> bool:
 
 
 RESTRICTIONS: Final = (
-    Restriction(_protected, _keeps_data, prevents_deletion=True),
     Restriction(backups.being_restored, _only(r.VerifyBackups)),
     Restriction(
         backups.not_promoted,
@@ -114,6 +134,7 @@ RESTRICTIONS: Final = (
 
 
 def _check_request(context: PlanningContext, request: r.ChangeRequest) -> None:
+    _check_protection(context, request)
     for volume in filter(None, map(context.records.find_volume, request.named_volumes())):
         for row in RESTRICTIONS:
             if not row.allows(request) and (error := row.error(context, volume)):
@@ -122,6 +143,12 @@ def _check_request(context: PlanningContext, request: r.ChangeRequest) -> None:
 
 
 def _check_deletion(context: PlanningContext, volume: Volume) -> None:
+    store = store_of(context.records, volume)
+    own = store and store.set_on(volume.id)
+    # Unlike a drained set, one that is removed by force still has objects of its store.
+    affected = [volume, store.index] if store and own and own.forced else [volume]
+    for each in filter(_is_protected, affected):
+        raise protection_error(each.name)
     for row in RESTRICTIONS:
         if row.prevents_deletion and (error := row.error(context, volume)):
             raise error

@@ -38,6 +38,14 @@ def in_attached_store(context: PlanningContext, volume: Volume) -> ConflictError
     return None
 
 
+def dependent_parts(context: PlanningContext, volume: Volume) -> list[Volume]:
+    """Returns the volumes of a store that lose objects with this one: a set's index, which stands
+    for the whole store, or all sets of an index."""
+    if (store := store_of(context.records, volume)) is None:
+        return []
+    return store.volumes(context.records) if volume.id == store.id else [store.index]
+
+
 def check_adopted(store: Store) -> None:
     """Raises ConflictError while a volume of the store may hold other data."""
     if store.settings.adopted:

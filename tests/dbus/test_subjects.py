@@ -1,0 +1,52 @@
+"""Every request that needs a permission is classified, and so is each of its text members."""
+
+import msgspec
+
+from vastskyd.dbus.interfaces import INTERFACES
+from vastskyd.dbus.variants import members, signature
+from vastskyd.model.api import requests
+from vastskyd.model.api.classification import CLASSES, Subject
+from vastskyd.model.api.methods import ADMIN_REQUESTS
+
+METHODS = [method for each in INTERFACES for method in each.methods if method.action]
+
+VALUES = """
+    add add_labels address addresses asked_by after at at_name cache content copies_apart disk_class
+    dns_names encryption gateway idempotency_key index_url initiators key key_id labels layout
+    networks owner password rack reason remove remove_labels remove_nfs roles secret time_zone token
+    transport units url
+"""
+PLACES = "head heads keep near standby target"
+PARTS_OF_THE_SUBJECT = """
+    bucket buckets snapshot user AddStoreKey.name CreateSnapshot.name RemoveStoreKey.name
+"""
+NEED_CONTROL_OF_THE_CLUSTER = "abandon cluster managers peers InitCluster.node JoinCluster.node"
+
+
+def test_every_request_with_a_permission_is_classified() -> None:
+    changes = {each for each in ADMIN_REQUESTS if issubclass(each, requests.ChangeRequest)}
+    assert set(CLASSES) == changes | {each.request for each in METHODS}
+    for method in METHODS:
+        assert set(method.target) <= set(CLASSES[method.request].subjects), method.name
+
+
+def test_no_other_member_names_an_object() -> None:
+    others = f"{VALUES} {PLACES} {PARTS_OF_THE_SUBJECT} {NEED_CONTROL_OF_THE_CLUSTER}".split()
+    unclassified = {
+        f"{kind.__name__}.{name}"
+        for kind, row in CLASSES.items()
+        for name, member in members(kind).items()
+        if signature(member.type, name) in ("s", "as") and name not in (*row.subjects, *others)
+    }
+    assert not unclassified.difference(others)
+
+
+def test_restrictions_see_every_volume_that_is_authorized() -> None:
+    for kind, row in CLASSES.items():
+        names = [m for m, each in row.subjects.items() if each in (Subject.VOLUME, Subject.ADOPTED)]
+        lists = {"volumes": ("volumes",), "sets": ("1=sets",)}
+        given = {each.name: "" for each in msgspec.structs.fields(kind) if each.required}
+        if names:
+            request = kind(**given | {name: lists.get(name, name) for name in names})
+            assert isinstance(request, requests.ChangeRequest)
+            assert list(request.named_volumes()) == names
