@@ -13,6 +13,5 @@
     </p>
   </description>
   <extends>org.cockpit_project.cockpit</extends>
-  <url type="homepage">https://vastsky.org/</url>
   <launchable type="cockpit-manifest">vastsky</launchable>
 </component>

@@ -11,6 +11,10 @@ _FENCE = re.compile(r"^(```.*?^```\n)", re.M | re.S)
 _NESTED_FENCE = re.compile(r"^   ```\w*\n(.*?)^   ```\n|^   (?=\S)|^     (?=\S)", re.M | re.S)
 _HEADING = re.compile(r'<h\d id="(.+?)">(.*?)<a class="headerlink".*?</h\d>', re.S)
 
+_CHANGELOG = Path(__file__).parents[1] / "debian/changelog"
+_CHANGELOG_MARK = "<!-- The HTML manual replaces the rest of this page with the entries. -->"
+_RELEASE = re.compile(r"^vastskyd \((.+?)\).*?\n(.*?)^ -- .*?>  \w+, (\d+ \w+ \d+)", re.M | re.S)
+
 _sections: list[tuple[str, str, str]] = []
 
 
@@ -28,12 +32,25 @@ def on_config(config: Any) -> None:
 
 
 def on_page_markdown(markdown: str, **_: Any) -> str:
+    if _CHANGELOG_MARK in markdown:
+        return markdown.partition(_CHANGELOG_MARK)[0] + _changelog()
     parts = _FENCE.split(markdown)
     for number in range(0, len(parts), 2):
         parts[number] = _NESTED_FENCE.sub(_indent_list_item, parts[number])
         if markdown.startswith("% "):  # a man page, whose sections are top-level headings
             parts[number] = re.sub(r"^(?=#{1,2} )", "#", parts[number], flags=re.M)
     return re.sub(r"\A% (\S+).*", r"# \1", "".join(parts))
+
+
+def _changelog() -> str:
+    """Converts Debian's changelog, which is plain text with two levels of lists, to Markdown."""
+    sections = []
+    for version, changes, date in _RELEASE.findall(_CHANGELOG.read_text()):
+        unwrapped = re.sub(r"\n {4,}(?!- )(?=\S)", " ", changes)
+        items = re.sub(r"^  \* ", "- ", unwrapped, flags=re.M)
+        escaped = re.sub(r"[\\`*_\[]", r"\\\g<0>", html.escape(items, quote=False))
+        sections.append(f"## {version}\n\n{date}\n{escaped}")
+    return "".join(sections)
 
 
 def _indent_list_item(found: re.Match[str]) -> str:

@@ -3,8 +3,7 @@ Version:        0.7.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: self-healing mirrored volumes
 License:        GPL-2.0-or-later
-URL:            https://vastsky.org/
-Source0:        %{url}releases/%{name}-%{version}.tar.gz
+Source0:        %{name}-%{version}.tar.gz
 BuildArch:      noarch
 
 BuildRequires:  gettext
@@ -295,10 +294,10 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
-* Thu Dec 31 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.7.0-1
+* Thu Dec 31 2026 vastskyd maintainers - 0.7.0-1
 - Raise the peer protocol to level 5
 
-* Wed Dec 30 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.6.0-1
+* Wed Dec 30 2026 vastskyd maintainers - 0.6.0-1
 - Read "From 0.5.0" in the upgrade guide
 - Fix data loss in scrubs, database rebuilds, deferred deletions and clock steps
 - Keep standby volumes current after a compaction; add volume replace
@@ -313,7 +312,7 @@ done
 - Include the manual as searchable HTML
 - Raise the peer protocol to level 4
 
-* Mon Dec 28 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.5.0-1
+* Mon Dec 28 2026 vastskyd maintainers - 0.5.0-1
 - Read "From 0.4.0" in the upgrade guide: some fixes need a manual step
 - Fix the loss of acknowledged writes on shared volumes and clones with QEMU 10
 - Fix wrong parity after a layout change, and data loss in S3 requests
@@ -327,7 +326,7 @@ done
 - Restrict hosts that have only the storage role in new clusters
 - Add virtual-hosted addresses, POST uploads, policies and Object Lock to S3
 
-* Sun Dec 27 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.4.0-1
+* Sun Dec 27 2026 vastskyd maintainers - 0.4.0-1
 - Add RAID 5 and RAID 6 across hosts, with online widening and conversion
 - Add S3 object stores, in the cluster or standalone
 - Zero free space in the background, so that volumes are created at once
@@ -340,10 +339,10 @@ done
 - Extend the Cockpit module, and rewrite the manual, help and messages
 - Hosts of 0.2.0, 0.3.0 and this release work side by side
 
-* Thu Dec 24 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.3.0-1
+* Thu Dec 24 2026 vastskyd maintainers - 0.3.0-1
 - Add snapshots, clones, thin volumes, the mirror layout and volume rename
 - Add several managers, XML-RPC, metrics and a page for Cockpit
 - Hosts of 0.2.0 and of this release work side by side
 
-* Mon Nov 30 2026 vastskyd maintainers <vastskyd@vastsky.org> - 0.2.0-1
+* Mon Nov 30 2026 vastskyd maintainers - 0.2.0-1
 - First package for Fedora

@@ -54,7 +54,12 @@ def test_lintian_finds_nothing(debs: tuple[Path, ...]) -> None:
     version = re.findall(r"(\d+)\.(\d+)", tool("lintian", "--version"))[0]
     if tuple(map(int, version)) < (2, 118):
         found = [line for line in found if not any(tag in line for tag in OUTGROWN)]
-    assert found == []
+    if warnings := [line for line in found if "appstream-metadata-validation-failed" in line]:
+        # AppStream 1.0 asks for a home page, which the project does not have.
+        metainfo = ROOT / "packaging/org.vastsky.cockpit.metainfo.xml"
+        said = tool("appstreamcli", "validate", "--no-net", metainfo, may_fail=True)
+        assert re.findall(r"^[EW]: \S+ (\S+)", said, re.M) == ["url-homepage-missing"]
+    assert found == warnings
 
 
 def test_nothing_is_overridden() -> None:

@@ -1,5 +1,6 @@
 """The HTML manual in vastskyd-doc, opened from its files."""
 
+import html
 import os
 import re
 from pathlib import Path
@@ -26,6 +27,16 @@ def test_every_page_is_converted(site: Path) -> None:
         assert page.count("<pre>") >= len(re.findall(r"^ *```", markdown, re.M)) / 2, source
         assert page.count("<table>") == len(re.findall(r"^\|---", markdown, re.M)), source
         assert page.count("<ol>") == len(re.findall(r"^1\. ", markdown, re.M)), source
+
+
+def test_changelog_has_every_release_and_change(site: Path) -> None:
+    source = (ROOT / "packaging/debian/changelog").read_text()
+    page = (site / "reference/changelog.html").read_text().partition("<h1")[2]
+    releases = re.findall(r"^vastskyd \((.+?)\)", source, re.M)
+    assert re.findall(r'<h2 id="\d+">([\d.]+)', page) == releases
+    changes = re.findall(r"^(?:  \*|    -) (.+(?:\n    (?!- ).+)*)", source, re.M)
+    shown = [html.unescape(item).split() for item in re.findall(r"<li>([^<]+)", page)]
+    assert shown == [change.split() for change in changes]
 
 
 def test_links_resolve_and_nothing_is_loaded_from_the_network(site: Path) -> None:
