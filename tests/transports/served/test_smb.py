@@ -1,35 +1,33 @@
 """A share's Samba settings, and the real smbd started by the commands of vastsky-smb@.service."""
 
 import re
-import shlex
-import socket
 import string
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.requirements import require_program
-from tests.transports.served.namespace import Namespace, namespace
+from tests.transports.served.server_fixtures import (
+    ALICE,
+    BOB,
+    DIRECTORY,
+    FILES,
+    VERSIONS,
+    Server,
+    listing,
+    serving,
+)
 from tests.transports.served.smb_fixtures import ADDRESS, ID, INJECTIONS, shared
-from tests.units.unit_fixtures import UNITS
-from tests.waiting import HANG_LIMIT_S, block_until
+from tests.waiting import block_until
 from vastskyd.model.cluster.serving import NfsNetwork, ShareUser
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.nt_hash import nt_hash
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import smb
-from vastskyd.transports.served.directory import Applied, SettingsDirectory
-
-DIRECTORY = f"/run/vastsky/served/{ID}"
-FILES = "/srv/vastsky/docs/files"
-VERSIONS = f"/srv/vastsky/.versions/{ID}"
-ALICE = ShareUser("alice", 200_001, nt_hash("first"))
-BOB = ShareUser("bob", 2_000_000_000, nt_hash("second"))
 
 
 @pytest.mark.parametrize("text", INJECTIONS)
@@ -88,94 +86,10 @@ def test_samba_parses_accepted_names_as_names(
     assert accounts == ["root", "nobody", user]
 
 
-class Server:
-    """Does what systemd does for the unit, but of the sandbox only the mounts."""
-
-    def __init__(self, host: Namespace) -> None:
-        self.host = host
-        text = (UNITS / "vastsky-smb@.service").read_text().replace("\\\n", " ")
-        self._unit = text.replace("%t", "/run").replace("%i", ID)
-        assignments = (shlex.split(each)[0] for each in self._values("Environment"))
-        self._environment = dict(each.split("=", 1) for each in assignments) | {"NAME": "docs"}
-
-    def _values(self, key: str) -> list[str]:
-        return re.findall(rf"^{key}=(.*)", self._unit, re.MULTILINE)
-
-    def _commands(self, key: str) -> Iterator[list[str]]:
-        assignments = [f"{name}={value}" for name, value in self._environment.items()]
-        for line in self._values(key):
-            templates = map(string.Template, shlex.split(line))
-            words = (each.substitute(self._environment) for each in templates)
-            unshare = ("unshare", "--mount", "--propagation=slave")
-            yield [*unshare, "sh", "-ec", self._sandbox(), "-", "env", *assignments, *words]
-
-    def _write(self, volume: ServedVolume) -> None:
-        directory = SettingsDirectory(self.host.path(DIRECTORY))
-        directory.save(Applied(volume, complete=False), smb.settings(volume, DIRECTORY))
-
-    def _sandbox(self) -> str:
-        """Returns a script that runs its arguments with the unit's view of /etc, /run and /srv."""
-        lines = ["mount --rbind / /mnt"]
-        for each in " ".join(self._values("TemporaryFileSystem")).split():
-            lines.append(f"mount -t tmpfs -o mode=755 none /mnt{each.partition(':')[0]}")
-        for key, access in (("BindPaths", "rw"), ("BindReadOnlyPaths", "ro")):
-            for each in " ".join(self._values(key)).split():
-                source, _, target = each.partition(":")
-                lines.append(f"mkdir -p /mnt{target or source}")
-                lines.append(f"mount --rbind -o {access} {source} /mnt{target or source}")
-        return "\n".join([*lines, 'exec chroot /mnt "$@"'])
-
-    def start(self, volume: ServedVolume, notifications: Path) -> None:
-        runtime = " ".join(f"/run/{each}" for each in self._values("RuntimeDirectory")[0].split())
-        self.host.sh(f"""
-            for each in /run /srv /var; do mount -t tmpfs -o mode=755 none $each; done
-            mount --make-shared /srv
-            mkdir -p {runtime} /run/systemd/notify /run/systemd/journal {FILES} {VERSIONS}
-            chmod 777 {FILES}; chgrp {smb.GROUP_ID} {FILES}/..; chmod 710 {FILES}/..
-            ip link add name service type veth peer name other
-            ip address add {ADDRESS}/24 dev service
-        """)
-        self._write(volume)
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
-            systemd.bind(str(notifications))
-            systemd.settimeout(HANG_LIMIT_S)
-            (words,) = self._commands("ExecStart")
-            self.host.start("env", f"NOTIFY_SOCKET={notifications}", *words)
-            while b"READY=1" not in systemd.recv(4096):
-                pass
-        # smbd reports that it is ready a few system calls before it listens.
-        block_until(lambda: self.host.sh("ss -Hltn sport 445"))
-        self.host.sh("ip link set other up; ip link set service up")
-
-    def reload(self, volume: ServedVolume) -> None:
-        self._write(volume)
-        for words in self._commands("ExecReload"):
-            self.host.run(*words)
-
-    def _client(self, login: str) -> list[str]:
-        return ["smbclient", "-s", "/dev/null", "-U", login, f"//{ADDRESS}/docs"]
-
-    def ask(self, login: str, commands: str) -> str:
-        return self.host.run(*self._client(login), "-c", commands, check=False).stdout
-
-    def session(self, login: str) -> subprocess.Popen[str]:
-        return self.host.start("stdbuf", "-oL", *self._client(login))
-
-
 @pytest.fixture
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    require_program("smbd", "samba samba-vfs-modules")
-    require_program("smbclient", "smbclient")
-    with namespace() as host:
-        started = Server(host)
-        started.start(shared(ALICE, BOB), tmp_path_factory.mktemp("smb") / "notify")
+def server() -> Iterator[Server]:
+    with serving(shared(ALICE, BOB)) as started:
         yield started
-
-
-def listing(session: subprocess.Popen[str]) -> str:
-    """Returns the last line that `ls` prints."""
-    session.stdin.write("ls\n")
-    return next(line for line in session.stdout if re.search("blocks available|NT_STATUS", line))
 
 
 @pytest.mark.long

@@ -260,6 +260,45 @@ def test_only_supported_snapshots_are_mounted(head, device, kind):
     assert head.path("/run/tried").exists() == is_mounted == (kind == "ext4")
 
 
+def adopt(head, device, contents):
+    head.sh(f"mkdir -p /run/old/state; cd /run/old; {contents}; mkfs.ext4 -q -d . {device}")
+    head.configure(SHARE, device)
+    return head.step("mount_start")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "name", ["state/history", "state/nfs/a", "state/nfs", "state/spare-4", "state/other", "files"]
+)
+def test_a_volume_that_uses_a_shares_names_is_refused_unchanged(head, device, name):
+    assert "rename it" in adopt(head, device, f"install -D /etc/passwd {name}")
+    head.sh(f"diff -r -x lost+found /run/old {MOUNT}")
+    assert head.sh(f"stat -c %a {MOUNT}") == "755\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "contents",
+    [
+        f"echo {'f' * 24}.3 >history; echo records >nfs/main.sqlite",
+        "touch history spare-2; truncate -s 256K spare-1; echo ::1 1 ::1 1 >connections",
+    ],
+    ids=["clone", "interrupted"],
+)
+def test_the_state_of_another_share_is_replaced(head, device, contents):
+    assert adopt(head, device, f"(cd state; mkdir nfs; {contents})") == ""
+    assert head.sh(f"cd {MOUNT}/state; ls nfs; cat history") == f"{SHARE.history}\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("journal", ["has_journal", "^has_journal"])
+def test_the_journal_of_a_share_is_committed_every_second(head, device, journal):
+    head.sh(f"mkfs.ext4 -q -O {journal} {device}")
+    head.configure(SHARE, device)
+    assert head.step("mount_start") == ""
+    assert ("commit=1" in head.sh(f"grep {MOUNT} /proc/mounts")) == (journal == "has_journal")
+
+
 FILL_BLOCKS = (
     "for n in 1M 4k 1k; do dd if=/dev/zero of=$n bs=$n oflag=append conv=notrunc || :; done"
 )

@@ -31,6 +31,14 @@ def test_damaged_lines_are_skipped(tmp_path: Path) -> None:
     assert tickle.load(str(tmp_path)) == valid
 
 
+@pytest.mark.parametrize("name", [tickle.FILE_NAME, f"{tickle.FILE_NAME}.new"])
+def test_a_services_own_file_is_not_replaced(tmp_path: Path, name: str) -> None:
+    (tmp_path / name).write_text("mine")
+    with pytest.raises(FileExistsError):
+        tickle.store(str(tmp_path), [connection(1)])
+    assert (tmp_path / name).read_text() == "mine"
+
+
 def test_links_and_fifos_are_replaced_without_being_used(tmp_path: Path) -> None:
     (tmp_path / "other").write_text("::1 1 ::1 1\n")
     (tmp_path / f"{tickle.FILE_NAME}.new").symlink_to("other")

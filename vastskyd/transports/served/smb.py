@@ -34,7 +34,8 @@ def settings(volume: ServedVolume, directory: str) -> dict[str, str]:
         raise InvalidError(f"the path {directory!r} has special characters")
     return {
         "etc/smb.conf": _section("global", _server_options(volume.volume, f"{directory}/samba"))
-        + _section(volume.name, _share_options(volume, share)),
+        + _section(volume.name, _share_options(volume, share))
+        + "include = /etc/volume.conf\n",  # written by steps.bash
         "smbpasswd": "".join(map(_password_entry, share.users)),
         "etc/passwd": _account("root", 0, 0)
         + _account("nobody", 65534, 65534)
@@ -111,7 +112,10 @@ def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
         "inherit permissions": "yes",
         "map archive": "no",
         "acl allow execute always": "yes",
-        "vfs objects": "shadow_copy2",
+        "vfs objects": "shadow_copy2 syncops",
+        # syncops flushes a file when it is closed, because ext4's `sync` omits a larger size. So
+        # does `strict allocate` in Linux 6.12. `dirsync` covers the directories.
+        "syncops:onmeta": "no",
         "shadow:mountpoint": MOUNT,
         "shadow:snapdir": f"{MOUNT_ROOT}/.versions/{volume.volume}",
         "shadow:format": "%Y%m%d-%H%M%S",

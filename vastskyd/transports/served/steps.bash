@@ -45,7 +45,7 @@ mount_start() {
         [[ ! -L ${MOUNT%/*} && ! -L ${MOUNT%/*/*} ]] ||
             fail "the path ${MOUNT%/*} contains a symbolic link; replace it with a bind mount"
         prepare_file_system
-        [[ -z $SMB_GROUP || $TYPE != ext? ]] || reserve_blocks
+        [[ -z $SMB_GROUP ]] || tune_for_share
         # smbd's sandbox needs the directory of the versions even while there are none.
         mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
         : >"$SETTINGS/mounted"
@@ -103,10 +103,19 @@ prepare_file_system() {
 
 probe() { blkid --probe --output export "$DEVICE"; }
 
-# If nfsdcld cannot write its records, NFS clients lose their locks in a failover.
-reserve_blocks() {
-    [[ ! $(tune2fs -l "$DEVICE") =~ "Reserved block count:"\ +0 ]] ||
-        tune2fs -r 256 "$DEVICE" || true
+# `sync` does not cover every change of an inode (ext4_setattr in fs/ext4/inode.c).
+tune_for_share() {
+    local superblock
+    case $TYPE in
+    xfs) MOUNT_OPTIONS+=,wsync ;;
+    btrfs) MOUNT_OPTIONS+=,commit=1 ;;
+    *)
+        superblock=$(tune2fs -l "$DEVICE") || true
+        [[ $superblock != *has_journal* ]] || MOUNT_OPTIONS+=,commit=1
+        # If nfsdcld cannot write its records, NFS clients lose their locks in a failover.
+        [[ ! $superblock =~ "Reserved block count:"\ +0 ]] || tune2fs -r 256 "$DEVICE" || true
+        ;;
+    esac
 }
 
 # Reserved blocks do not help if root has filled the share, if it lacks inodes, or on XFS and Btrfs.
@@ -159,11 +168,28 @@ change_owner() {
         find "$MOUNT" -mindepth 1 -maxdepth 1 -exec chown -hR "--from=$1" "$2" {} +
 }
 
-prepare_share() {
-    local directory
-    for directory in files state state/nfs state/history; do
-        [[ ! -L $MOUNT/$directory ]] || fail "$MOUNT/$directory is a symbolic link"
+# An adopted volume may use a share's names for its own data.
+check_share_names() {
+    local name history='' own advice="mount /dev/vastsky/$NAME, rename it, and adopt the volume again"
+    advice="run \`vastskyctl share delete $NAME --keep-volume\`, $advice"
+    for name in files state state/nfs state/history; do
+        [[ ! -L $MOUNT/$name ]] || fail "$MOUNT/$name is a symbolic link"
     done
+    for name in files state; do
+        [[ ! -e $MOUNT/$name || -d $MOUNT/$name ]] ||
+            fail "the volume's \`$name\` is not a directory; $advice"
+    done
+    [[ ! -f $MOUNT/state/history ]] || read -r -n 64 history <"$MOUNT/state/history" || true
+    [[ -d $MOUNT/state && $history != "$HISTORY" && ! $history =~ ^[0-9a-f]{24}\.[0-9]+$ ]] || return 0
+    # The exceptions are what an interrupted prepare_share leaves.
+    own=$(find "$MOUNT/state" -mindepth 1 -maxdepth 1 ! -empty ! -name 'connections*' \
+        ! \( -name 'spare-[1-4]' -size 262144c \) -print -quit)
+    [[ -z $own ]] || fail "the volume has its own directory \`state\`, which a share would overwrite;" \
+        "$advice"
+}
+
+prepare_share() {
+    check_share_names
     # SMB users must pass through the top directory; the head's own users must not.
     if [[ $(stat -c %u:%g:%a "$MOUNT") != "0:$SMB_GROUP:710" ]]; then
         must "restrict $MOUNT" install -d -o 0 -g "$SMB_GROUP" -m 710 "$MOUNT"
@@ -178,6 +204,14 @@ prepare_share() {
         printf '%s\n' "$HISTORY" >"$MOUNT/state/history"
         sync "$MOUNT/state/history"
     fi
+    [[ -d $SETTINGS/etc ]] || mkdir "$SETTINGS/etc"
+    volume_smb_options >"$SETTINGS/etc/volume.conf"
+}
+
+# Prints the part of smb.conf that depends on the file system.
+volume_smb_options() {
+    is_mounted "$MOUNT"
+    [[ ${BASH_REMATCH[1]} != btrfs ]] || echo "syncops:onmeta = yes" # Btrfs ignores dirsync
 }
 
 mount_reload() {

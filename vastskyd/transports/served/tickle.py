@@ -68,16 +68,23 @@ def _opened(path: str, flags: int, directory: int | None = None) -> Iterator[int
         os.close(descriptor)
 
 
-def load(directory: str) -> set[Connection]:
-    """Returns the recorded connections. Damaged lines are skipped."""
+def _read(directory: str, name: str) -> bytes:
     try:
         with (
             _opened(directory, os.O_DIRECTORY) as parent,
-            _opened(FILE_NAME, os.O_RDONLY, parent) as file,
+            _opened(name, os.O_RDONLY, parent) as file,
         ):
-            content = os.read(file, CONNECTIONS_MAX * _LINE_BYTES_MAX)
+            return os.read(file, CONNECTIONS_MAX * _LINE_BYTES_MAX)
     except OSError:
-        return set()
+        return b""
+
+
+def load(directory: str) -> set[Connection]:
+    """Returns the recorded connections. Damaged lines are skipped."""
+    return _connections(_read(directory, FILE_NAME))
+
+
+def _connections(content: bytes) -> set[Connection]:
     found = set()
     for line in content.splitlines()[:CONNECTIONS_MAX]:
         with suppress(ValueError, OSError):
@@ -105,6 +112,10 @@ def store(directory: str, connections: Iterable[Connection]) -> None:
         for local, local_port, remote, remote_port in sorted(connections)
     )
     temporary = f"{FILE_NAME}.new"
+    for name in (FILE_NAME, temporary):
+        # A crash can leave zeros.
+        if (present := _read(directory, name).strip(b"\0")) and not _connections(present):
+            raise FileExistsError(f"{name} belongs to another program")
     with _opened(directory, os.O_DIRECTORY) as parent:
         with suppress(FileNotFoundError):
             os.unlink(temporary, dir_fd=parent)
