@@ -1,9 +1,14 @@
 """Every request that needs a permission is classified, and so is each of its text members."""
 
+from unittest.mock import Mock
+
 import msgspec
 
 from vastskyd.dbus.interfaces import INTERFACES
 from vastskyd.dbus.variants import members, signature
+from vastskyd.manager.commands.table import commands
+from vastskyd.manager.features.restrictions import INTERNAL
+from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.model.api import requests
 from vastskyd.model.api.classification import CLASSES, Subject
 from vastskyd.model.api.methods import ADMIN_REQUESTS
@@ -28,6 +33,11 @@ def test_every_request_with_a_permission_is_classified() -> None:
     assert set(CLASSES) == changes | {each.request for each in METHODS}
     for method in METHODS:
         assert set(method.target) <= set(CLASSES[method.request].subjects), method.name
+
+
+def test_every_command_of_the_manager_is_classified_or_internal() -> None:
+    handled = set(commands(Mock())).union(*(each.commands for each in EXTENSIONS))
+    assert handled.difference(CLASSES) == set(INTERNAL)
 
 
 def test_no_other_member_names_an_object() -> None:

@@ -18,6 +18,11 @@ from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.errors import BusyError, ConflictError, VastskyError
+from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates
+from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
+
+# Only daemons send these, and they name no volume.
+INTERNAL: Final = (IssueCertificate, KeepCa, NoteCertificates, NoteManagers, NoteManagerStep)
 
 _Allows = Callable[[r.ChangeRequest], bool]
 
@@ -134,6 +139,8 @@ RESTRICTIONS: Final = (
 
 
 def _check_request(context: PlanningContext, request: r.ChangeRequest) -> None:
+    if isinstance(request, INTERNAL):
+        return
     _check_protection(context, request)
     for volume in filter(None, map(context.records.find_volume, request.named_volumes())):
         for row in RESTRICTIONS:
