@@ -15,7 +15,8 @@ import {
 const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
 
-const NFS_OPTIONS = ["ro", "no_root_squash"];
+const NFS_OPTIONS = ["ro", "no_root_squash", "all_squash", "insecure"];
+const NO_ACCESS = { address: "", nfs: "", smb: false, time_machine: false, head: "" };
 const UID = /^\d{1,10}$/;
 
 // NFS networks are typed as for vastskyctl: NETWORK[,OPTION]...
@@ -23,11 +24,14 @@ const nfsEntries = text => text.split(/\s+/).map(each => each.replace(/,$/, ""))
 const unknownOption = text =>
     nfsEntries(text).flatMap(each => each.split(",").slice(1)).find(each => !NFS_OPTIONS.includes(each));
 
-const parseNfs = text => nfsEntries(text).map(each => each.split(",")).map(([network, ...options]) =>
-    ({ network, read_only: options.includes("ro"), root_squash: !options.includes("no_root_squash") }));
+const parseNfs = text => nfsEntries(text).map(each => each.split(",")).map(([network, ...options]) => ({
+    network, read_only: options.includes("ro"), root_squash: !options.includes("no_root_squash"),
+    ...api.compact({ all_squash: options.includes("all_squash"), insecure: options.includes("insecure") }),
+}));
 
-const nfsText = ({ network, read_only, root_squash }) =>
-    [network, read_only && "ro", !root_squash && "no_root_squash"].filter(Boolean).join(",");
+const nfsText = ({ network, read_only, root_squash, all_squash, insecure }) =>
+    [network, read_only && "ro", !root_squash && "no_root_squash", all_squash && "all_squash", insecure && "insecure"]
+        .filter(Boolean).join(",");
 
 const accessFields = ({ nfs }) => [
     {
@@ -38,17 +42,18 @@ const accessFields = ({ nfs }) => [
         name: "nfs", label: _("NFS client networks"), normalize: nfsNetworks,
         help: _("Separated by spaces, such as 192.0.2.0/24 198.51.100.0/24,ro. Leave it empty for no NFS."),
         error: unknownOption(nfs) !== undefined &&
-            _("Separate networks by spaces. The options after a comma are ro and no_root_squash."),
+            _("Separate networks by spaces. The options after a comma are ro, no_root_squash, all_squash and insecure."),
     },
     { name: "smb", label: _("Serve over SMB"), kind: "checkbox", help: _("Clients log in as one of the share's users.") },
+    { name: "time_machine", label: _("Time Machine (preview)"), kind: "checkbox", help: _("Needs SMB, and excludes NFS.") },
 ];
 
 const isAccessValid = ({ address, nfs, smb }) =>
     address.trim() && (smb || nfsEntries(nfs).length > 0) && unknownOption(nfs) === undefined;
 
-const accessArguments = ({ address, nfs, smb, head }) => [
+const accessArguments = ({ address, nfs, smb, time_machine, head }) => [
     "--address", address.trim() || "ADDRESS", ...repeatOption("--nfs", nfsEntries(nfs)), ...(smb ? ["--smb"] : []),
-    ...(head ? ["--head", head] : []),
+    ...(time_machine ? ["--time-machine"] : []), ...(head ? ["--head", head] : []),
 ];
 
 export const automaticHeadField = heads => ({
@@ -61,7 +66,7 @@ export async function create() {
     openDialog({
         title: _("Create a share"),
         button: _("Create"),
-        values: { name: "", size: "", address: "", nfs: "", smb: false, head: "", ...defaults, thin: false, encrypt: false },
+        values: { name: "", size: "", ...NO_ACCESS, ...defaults, thin: false, encrypt: false },
         intro: () => h("p", null, _("Creates a volume with an ext4 file system, and serves it over NFS, SMB or both.")),
         fields: values => [
             { name: "name", label: _("Name"), error: nameError(values.name) },
@@ -73,9 +78,9 @@ export async function create() {
             encryptField(),
         ],
         valid: values => NAME.test(values.name) && parseSize(values.size) > 0 && isAccessValid(values),
-        request: ({ name, size, address, nfs, smb, head, thin, encrypt, ...layout }) => ({
+        request: ({ name, size, address, nfs, smb, time_machine, head, thin, encrypt, ...layout }) => ({
             object: ROOT, member: "CreateShare", signature: "sts", values: [name, parseSize(size), address.trim()],
-            options: api.compact({ nfs: parseNfs(nfs), smb, head, ...layoutOptions(layout), thin, encrypt }),
+            options: api.compact({ nfs: parseNfs(nfs), smb, time_machine, head, ...layoutOptions(layout), thin, encrypt }),
         }),
         command: ({ name, size, thin, encrypt, ...others }) => [
             "share", "create", name || "NAME", sizeArgument(size), ...accessArguments(others),
@@ -91,15 +96,15 @@ export async function adopt(volume) {
     openDialog({
         title: format(_("Share volume $0"), volume.name),
         button: _("Start sharing"),
-        values: { address: "", nfs: "", smb: false, head: "" },
+        values: { ...NO_ACCESS },
         intro: () => [
             h("p", null, _("The volume needs a file system, and must not be mounted. Clients see only its directory “files”.")),
             h("p", null, _("The root directory of the file system permanently gets the owner root and the mode 0710.")),
         ],
         fields: values => [...accessFields(values), !volume.head && automaticHeadField(heads)],
         valid: isAccessValid,
-        request: ({ address, nfs, smb, head }) =>
-            volumeRequest(volume, "Share", "s", [address.trim()], { nfs: parseNfs(nfs), smb, head }),
+        request: ({ address, nfs, smb, time_machine, head }) =>
+            volumeRequest(volume, "Share", "s", [address.trim()], { nfs: parseNfs(nfs), smb, time_machine, head }),
         command: values => ["share", "adopt", volume.name, ...accessArguments(values)],
         success: () => format(_("Created share $0"), volume.name),
         goTo: () => ["shares", volume.name],
@@ -111,7 +116,7 @@ export async function configure(share) {
     const heads = (await listHeads()).filter(each => each.id !== share.head);
     const before = {
         address: share.address, nfs: share.nfs.map(nfsText).join(" "), smb: share.smb, gateway: share.gateway,
-        standby: share.standby,
+        standby: share.standby, time_machine: Boolean(share.time_machine),
     };
     const changes = values => Object.fromEntries(Object.entries(values)
         .map(([name, value]) => [name, typeof value === "string" ? value.trim() : value])
@@ -138,10 +143,11 @@ export async function configure(share) {
 
 const listArguments = (name, values) => values.length ? repeatOption(`--${name}`, values) : [`--no-${name}`];
 
-const setArguments = ({ address, nfs, smb, gateway, standby }) => [
+const setArguments = ({ address, nfs, smb, time_machine, gateway, standby }) => [
     address !== undefined && ["--address", address || "ADDRESS"],
     nfs !== undefined && listArguments("nfs", nfsEntries(nfs)),
     smb !== undefined && [smb ? "--smb" : "--no-smb"],
+    time_machine !== undefined && [time_machine ? "--time-machine" : "--no-time-machine"],
     gateway !== undefined && ["--gateway", gateway],
     standby !== undefined && listArguments("standby", standby),
 ].filter(Boolean).flat();
@@ -192,7 +198,7 @@ const openPasswordDialog = spec => openDialog({
 export const addUser = share => openPasswordDialog({
     title: format(_("Add a user to share $0"), share.name),
     button: _("Add"),
-    values: { user: "", password: "", repeated: "", uid: "" },
+    values: { user: "", password: "", repeated: "", uid: "", read_only: false },
     intro: () => h("p", null, _("The user exists only in this share, and only for SMB.")),
     fields: values => [
         { name: "user", label: _("User name") },
@@ -201,11 +207,16 @@ export const addUser = share => openPasswordDialog({
             name: "uid", label: _("User ID (optional)"), help: _("The owner of the user's files, as NFS clients see it."),
             error: values.uid && !UID.test(values.uid) && _("Enter a number."),
         },
+        { name: "read_only", label: _("Read only"), kind: "checkbox" },
     ],
     valid: values => values.user && isPasswordValid(values) && (!values.uid || UID.test(values.uid)),
-    request: ({ user, password, uid }) =>
-        ({ ...volumeRequest(share, "AddShareUser", "ss", [user, password]), options: { uid: uid ? Number(uid) : null } }),
-    command: ({ user, uid }) => ["share", "user", "add", share.name, user || "USER", ...(uid ? ["--uid", uid] : [])],
+    request: ({ user, password, uid, read_only }) => ({
+        ...volumeRequest(share, "AddShareUser", "ss", [user, password]),
+        options: { uid: uid ? Number(uid) : null, read_only: read_only || null },
+    }),
+    command: ({ user, uid, read_only }) => [
+        "share", "user", "add", share.name, user || "USER", ...(uid ? ["--uid", uid] : []), ...(read_only ? ["--read-only"] : []),
+    ],
     success: ({ user }) => format(_("Added user $0"), user),
 });
 

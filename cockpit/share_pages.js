@@ -21,7 +21,8 @@ const _ = cockpit.gettext;
 export const shareLink = name => link(["shares", name], {}, name);
 
 const ip = share => share.address.split("/")[0];
-const protocols = share => [share.nfs.length > 0 && "NFS", share.smb && "SMB"].filter(Boolean).join(", ");
+const protocols = share =>
+    [share.nfs.length > 0 && "NFS", share.smb && "SMB", share.time_machine && "Time Machine"].filter(Boolean).join(", ");
 const freeSpace = share => share.used_bytes + share.free_bytes > 0 && usageCell(share.used_bytes, share.free_bytes);
 
 const COLUMNS = [
@@ -99,16 +100,20 @@ const mountCard = share => card(_("Mount commands"), { key: "mount" }, h("div", 
     [_("Linux, SMB"), share.smb_source && copyable(`mount -t cifs -o hard,nostrictsync,username=USER ${share.smb_source} /mnt`, "SMB")],
     ["Windows", share.smb && copyable(`net use Z: \\\\${uncHost(ip(share))}\\${share.name} /user:USER`, "Windows")])));
 
+const ACCESS_COLUMN = { title: _("Access"), cell: each => each.read_only ? _("Read only") : _("Read and write") };
+
 const NFS_COLUMNS = [
     { title: _("Network"), cell: each => each.network },
-    { title: _("Access"), cell: each => each.read_only ? _("Read only") : _("Read and write") },
+    ACCESS_COLUMN,
     { title: _("Root on clients"), cell: each => each.root_squash ? _("Mapped to nobody") : _("Has root's rights") },
+    { title: _("Other options"), cell: each => ["all_squash", "insecure"].filter(name => each[name]).join(", ") },
 ];
 
 function usersCard(share) {
     const columns = [
         { title: _("User name"), sortBy: user => user.name, cell: user => user.name },
         { title: _("User ID"), sortBy: user => user.uid, cell: user => String(user.uid) },
+        ACCESS_COLUMN,
         {
             title: "",
             cell: ({ name }) => h("div", { class: "actions" },

@@ -23,7 +23,7 @@ export const nfsNetworks = text => networks(text).toLowerCase()
     .replace(/(\S)\(([^()]*)\)/g, (_all, last, options) => `${last}${/\br[ow]\b/.test(options) ? "" : ",ro"},${options}`)
     .replace(/\s*[,;]\s*(?=\d|[\da-f]*:)/g, " ")
     .replace(/,\s+/g, ",")
-    .replace(/,(rw|root_squash|sync|no_subtree_check)\b/g, "");
+    .replace(/,(rw|root_squash|no_all_squash|secure|sync|no_subtree_check)\b/g, "");
 
 export const lowerCase = text => text.trim().toLowerCase();
 

@@ -261,9 +261,10 @@ def test_every_change_has_a_dry_run() -> None:
               ("volume", "take"), ("volume", "leave"), ("volume", "import"),
               ("cluster", "key", "create"), ("cluster", "key", "load")}  # fmt: skip
     reads = {"status", "top", "list", "show", "explain", "wait", "events", "changes", "export"}
-    reads |= {"report", "ca", "locate"}
+    reads |= {"report", "ca", "locate", "sessions"}
     acts = {path for path in _commands(main) if path[-1] not in reads}
     without_key = {("share", "user", "add"), ("share", "user", "password")}  # test_share.py
+    without_key.add(("share", "disconnect"))  # test_share.py
     without_key.add(("objects", "key", "add"))  # test_objects.py
     without_key.add(("cluster", "rebalance"))  # test_placement.py
     covered = {path for path in acts for each in DRY_RUNS if tuple(each[: len(path)]) == path}
@@ -731,7 +732,7 @@ WITHOUT_WATCH = {("config", "show"), ("job", "wait"), ("backup", "list"), ("top"
 
 @pytest.mark.parametrize("path", sorted(set(_commands(main)) - WITHOUT_WATCH), ids=" ".join)
 def test_read_only_commands_have_watch(path: tuple[str, ...]) -> None:
-    reads = path[-1] in ("list", "show", "status")
+    reads = path[-1] in ("list", "show", "status", "sessions")
     options = {name for param in _command(path).params for name in param.opts}
     assert ("--watch" in options) == (reads and path != ("job", "show"))
     assert "--json" in options

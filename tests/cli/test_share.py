@@ -35,6 +35,11 @@ LAN = "192.0.2.0/24"
              volume="data", add_nfs=(views.NfsAccess(network=LAN),), remove_nfs=("10.0.0.1",))),
         ("set data --no-nfs --smb", requests.SetShare(volume="data", nfs=(), smb=True)),
         ("set data --no-smb --gateway=", requests.SetShare(volume="data", smb=False, gateway="")),
+        (f"adopt data --address {ADDRESS} --time-machine",
+         requests.ShareVolume(volume="data", address=ADDRESS, smb=True, time_machine=True)),
+        (f"set data --no-time-machine --nfs {LAN},insecure,all_squash",
+         requests.SetShare(volume="data", time_machine=False,
+                           nfs=(views.NfsAccess(network=LAN, all_squash=True, insecure=True),))),
         ("delete data --yes", requests.DeleteShare(volume="data")),
         ("delete data --yes --keep-volume", requests.UnshareVolume(volume="data")),
         ("user remove data bob", requests.RemoveShareUser(volume="data", user="bob")),
@@ -57,6 +62,8 @@ def test_usage_errors_send_nothing(run: Run, cluster: FakeCluster) -> None:
         "set data",
         f"set data --no-nfs --add-nfs {LAN}",
         "delete data",
+        "disconnect data --yes",
+        "disconnect data --user alice",
     ):
         assert run("share", *line.split()).exit_code == 2, line
     assert not cluster.wanted
@@ -138,3 +145,13 @@ def test_completion(cluster: FakeCluster) -> None:
     argument = click.Argument(["name"])
     assert share_names(context, argument, "d") == ["data"]
     assert share_user_names(context, argument, "") == ["alice"]
+
+
+def test_sessions_are_listed_and_ended(run: Run, cluster: FakeCluster) -> None:
+    listed = run("share", "sessions", "data").output
+    assert listed.splitlines()[-1].split()[:4] == ["alice", "192.0.2.7", "write", "write"]
+    assert "would end 1" in run("share", "disconnect", "data", "--path", "a", "--dry-run").output
+    assert not any(isinstance(each, requests.EndShareSessions) for each in cluster.asked)
+    ended = run("share", "disconnect", "data", "--path", "a", "--yes").output
+    assert ended == "ended 1 session with 1 open file\n"
+    assert cluster.wanted[-1] == requests.EndShareSessions(volume="data", path="a")

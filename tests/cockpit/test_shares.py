@@ -49,7 +49,8 @@ def test_life_of_a_share(host: SimulatedHost, show: Show) -> None:
     page.shows("The passwords differ")
     page.fill("Repeat the password", "first secret")
     page.fill("User ID", "1001")
-    assert_command(page, "share user add docs alice --uid 1001")
+    page.find("dialog label", "Read only").click()
+    assert_command(page, "share user add docs alice --uid 1001 --read-only")
     page.click("Add")
     page.click("Change password: alice")
     page.fill("Password", "second secret")
@@ -58,6 +59,7 @@ def test_life_of_a_share(host: SimulatedHost, show: Show) -> None:
     page.click("Change")
     page.click("Settings")
     (user,) = serving(host, "docs").share.users
+    assert user.read_only
     assert (user.name, user.uid, user.nt_hash) == ("alice", 1001, nt_hash("second secret"))
 
     page.fill("NFS client networks", " ")

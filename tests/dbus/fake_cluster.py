@@ -206,6 +206,9 @@ STORE_STATISTICS = views.StoreStatistics(parts=(
         id=1, head="m1", epoch=1, clock_s=10.0, free_bytes=GIB, items=81220, used_bytes=3 * GIB
     ),
 ))  # fmt: skip
+SESSIONS = views.ShareSessionList(
+    (views.ShareSession("alice", "192.0.2.7", 1, (views.ShareOpenFile("a", True, True),)),)
+)
 VERSIONS = views.ObjectVersionList(versions=(
     views.ObjectVersion(
         version_id="60a1", time_s=1.7e9, name="original", size_bytes=GIB,
@@ -418,6 +421,8 @@ class FakeCluster:
             requests.ListShares: lambda: views.ShareList(shares=(self.share,)),
             requests.ListStores: lambda: views.StoreList(stores=(self.store,)),
             requests.ShowStoreStatistics: lambda: STORE_STATISTICS,
+            requests.ListShareSessions: lambda: SESSIONS,
+            requests.EndShareSessions: lambda: SESSIONS,
             requests.LocateObject: lambda: VERSIONS,
             requests.UnshareVolume: requests.Done,
             requests.RemoveBackupTarget: requests.Done,

@@ -181,6 +181,8 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "DeleteShare", "a{sv}", [{}], "destroy-data", DATA),
     (VOLUME, "AddShareUser", "ssa{sv}", ["alice", "secret", {}], "manage-shares", DATA),
     (VOLUME, "SetSharePassword", "ssa{sv}", ["alice", "secret", {}], "manage-shares", DATA),
+    (VOLUME, "ListShareSessions", "a{sv}", [{}], "manage-shares", DATA),
+    (VOLUME, "EndShareSessions", "a{sv}", [{}], "manage-shares", DATA),
     (VOLUME, "RemoveShareUser", "sa{sv}", ["alice", {}], "manage-shares", DATA),
     (VOLUME, "Compact", "a{sv}", [{}], "change-volume", DATA),
     (VOLUME, "Clone", "sa{sv}", ["vm17", {}], "create-volume", DATA),

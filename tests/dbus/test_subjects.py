@@ -24,6 +24,7 @@ VALUES = """
 PLACES = "head heads keep near standby target"
 PARTS_OF_THE_SUBJECT = """
     bucket buckets snapshot user AddStoreKey.name CreateSnapshot.name RemoveStoreKey.name
+    client EndShareSessions.path ListShareSessions.path
 """
 NEED_CONTROL_OF_THE_CLUSTER = "abandon cluster managers peers InitCluster.node JoinCluster.node"
 
@@ -56,7 +57,7 @@ def test_restrictions_see_every_volume_that_is_authorized() -> None:
         names = [m for m, each in row.subjects.items() if each in (Subject.VOLUME, Subject.ADOPTED)]
         lists = {"volumes": ("volumes",), "sets": ("1=sets",)}
         given = {each.name: "" for each in msgspec.structs.fields(kind) if each.required}
-        if names:
+        if names and not issubclass(kind, requests.SessionRequest):  # these change no record
             request = kind(**given | {name: lists.get(name, name) for name in names})
             assert isinstance(request, requests.ChangeRequest)
             assert list(request.named_volumes()) == names

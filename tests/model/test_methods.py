@@ -40,6 +40,7 @@ METHODS_BY_ANSWER = {
     "Revision": "show_revision",
     "ServedAt": "serve_volume",
     "ShareList": "list_shares",
+    "ShareSessionList": "end_share_sessions list_share_sessions",
     "StoreList": "list_stores",
     "StoreStatistics": "show_store_statistics",
     "Token": "create_token",

@@ -60,6 +60,17 @@ VOLUME_METHODS = (
         Action.MANAGE_SHARES, raises=(ConflictError, NotFoundError),
     ),
     Method(
+        "ListShareSessions", requests.ListShareSessions,
+        "Returns the share's SMB sessions and their open files.",
+        Action.MANAGE_SHARES, raises=(ConflictError, NotFoundError, UnreachableError),
+    ),
+    Method(
+        "EndShareSessions", requests.EndShareSessions,
+        "Closes the connections of the selected SMB sessions, and returns the sessions that have"
+        " ended. At least one option is required.",
+        Action.MANAGE_SHARES, raises=(ConflictError, NotFoundError, UnreachableError),
+    ),
+    Method(
         "RemoveShareUser", requests.RemoveShareUser,
         "Removes an SMB user from the share. The user's files stay.",
         Action.MANAGE_SHARES, raises=(ConflictError, NotFoundError),

@@ -9,6 +9,7 @@ import msgspec
 
 from vastskyd import __version__
 from vastskyd.head.gateways import query_gateway
+from vastskyd.head.share_sessions import find_sessions
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import NodeId
@@ -169,6 +170,8 @@ class NodeAgent:
             case peer_requests.MeasureLoad() if peer in self._managers.hosts:
                 disks = self._reported["storage"][0].disks if "storage" in self._reported else ()
                 return await measure_load(self._node, head, disks, self._kernel, self._clock)
+            case peer_requests.FindSessions() if peer in self._managers.hosts:
+                return await find_sessions(head, request, self._kernel.volume_target)
             case peer_requests.ReadGateway() | peer_requests.FindVersions() if (
                 peer in self._managers.hosts
             ):

@@ -8,6 +8,7 @@ from typing import Protocol
 
 import msgspec
 
+from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import VolumeId
@@ -68,6 +69,14 @@ class VolumeTarget(Protocol):
     async def locate(self, volume: VolumeId, bucket: str, key: str) -> tuple[LocatedVersion, ...]:
         """Asks the volume's gateway for the versions of an object, for at most 10 s. Raises
         NotFoundError for a missing bucket, and DeviceError if there is no answer."""
+
+    async def sessions(self, volume: VolumeId) -> list[tuple[int, ShareSession]]:
+        """Returns the SMB sessions, each with the server process of its connection. Raises
+        DeviceError if the server does not answer."""
+
+    async def end_sessions(self, volume: VolumeId, processes: set[int]) -> None:
+        """Closes these connections, and returns when their files are free. Raises DeviceError if
+        that takes too long, as while the volume's I/O is held."""
 
     async def missing_packages(self) -> dict[str, str]:
         """Maps each of "nfs", "smb", "objects" and "index" whose server is not installed to the

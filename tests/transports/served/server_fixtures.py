@@ -24,6 +24,7 @@ from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import plan
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
+from vastskyd.transports.served.systemd import inside
 
 DIRECTORY = f"/run/vastsky/served/{ID}"
 FILES = "/srv/vastsky/docs/files"
@@ -141,6 +142,11 @@ class Server:
         self._write(volume)
         for words in self._commands("ExecReload"):
             self.host.run(*words)
+
+    async def run_in(self, unit: str, command: tuple[str, ...]) -> str:
+        """Stands in for `Systemd`."""
+        pid = int(self.host.path(f"{DIRECTORY}/samba/smbd.pid").read_text())
+        return self.host.sh(f"{shlex.join((*inside(pid), *command))} 2>/dev/null")
 
     def _client(self, login: str) -> list[str]:
         return ["smbclient", "-s", "/dev/null", "-U", login, f"//{ADDRESS}/docs"]

@@ -32,7 +32,7 @@ def is_durable(server: Server, options: str) -> bool:
 
 @pytest.mark.parametrize("mkfs", ["", "mkfs.xfs -q", "mkfs.btrfs -q"], ids=["ext4", "xfs", "btrfs"])
 def test_each_acknowledged_change_survives(mkfs: str) -> None:
-    with serving(shared(ALICE), mkfs) as server:
+    with serving(shared(ALICE, streams=True), mkfs) as server:
         if "xfs" not in mkfs:  # a periodic commit would hide a loss
             server.host.sh(f"mount -o remount,sync,commit=600 {server.device} {FILES}/..")
         client, lost = Client(server.host, "alice%first"), []

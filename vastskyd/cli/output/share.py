@@ -4,11 +4,12 @@ import shlex
 from itertools import compress
 
 import click
+from msgspec.structs import asdict
 
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import cell, has_screen, paint, print_properties, say
 from vastskyd.model.api import views
-from vastskyd.model.cluster.serving import mount_point
+from vastskyd.model.cluster.serving import NfsNetwork, mount_point
 from vastskyd.model.cluster.shares import nfs_text
 from vastskyd.model.units import format_size
 
@@ -40,7 +41,7 @@ def _used(share: views.ShareView) -> str:
 
 
 def show_share(share: views.ShareView) -> None:
-    networks = (nfs_text(each.network, each.read_only, each.root_squash) for each in share.nfs)
+    networks = (nfs_text(NfsNetwork(**asdict(each))) for each in share.nfs)
     print_properties(
         ("Share", share.name),
         ("State", paint(share.state)),
@@ -56,6 +57,7 @@ def show_share(share: views.ShareView) -> None:
         ("Clients", str(share.clients)),
         ("NFS", " ".join(networks) or "off"),
         ("SMB", "on" if share.smb else "off"),
+        ("Time Machine", "on" if share.time_machine else ""),
         ("Users", ", ".join(user.name for user in share.users)),
     )
     if not share.head and share.state == "stopped":
@@ -65,8 +67,27 @@ def show_share(share: views.ShareView) -> None:
 
 
 def show_users(found: views.ShareUserList) -> None:
-    rows = [(user.name, str(user.uid)) for user in found.users]
-    print_table((Column("USER"), Column("UID")), rows)
+    """Omits ACCESS unless it differs from the default, for scripts that read two columns."""
+    count = 3 if any(user.read_only for user in found.users) else 2
+    rows = [
+        (user.name, str(user.uid), "read-only" if user.read_only else "read-write")
+        for user in found.users
+    ]
+    columns = (Column("USER"), Column("UID"), Column("ACCESS"))
+    print_table(columns[:count], [row[:count] for row in rows])
+
+
+def show_sessions(found: views.ShareSessionList) -> None:
+    rows: list[tuple[str, ...]] = []
+    for each in found.sessions:
+        files = [
+            ("write" if file.writing else "read", "write" if file.denies_writes else "", file.path)
+            for file in each.files
+        ]
+        rows += [(each.user, each.client, *file) for file in files or [("", "", "")]]
+    print_table(tuple(map(Column, ("USER", "CLIENT", "ACCESS", "DENIES", "FILE"))), rows)
+    if found.truncated:
+        say("The list is incomplete; narrow it with --user, --client or --path.")
 
 
 def show_started(share: views.ShareView, *, adopted: bool) -> None:
@@ -93,6 +114,11 @@ def _show_mounting(share: views.ShareView) -> None:
     say("\nTo mount it:")
     for system, command in commands:
         click.echo(cell(f"  {system:<7}  {command}"))
+    if share.time_machine:
+        host = f"[{_ip(share)}]" if ":" in share.address else _ip(share)
+        url = shlex.quote(f"smb://USER@{host}/{share.name}")
+        say("\nTo back up a Mac to it:")
+        click.echo(cell(f"  sudo tmutil setdestination -ap {url}"))
     if share.smb and not share.users:
         say(f"\nSMB needs a user: `vastskyctl share user add {share.name} USER`")
 

@@ -57,7 +57,8 @@ def service_goal(
     # Until the manager has cleared `create`, another head could overwrite what clients write.
     objects = None if serving.mount.create else spec.objects
     if unlisted or serving.mount.create:
-        share = None if serving.share is None else Share()  # it determines the mount options
+        # It determines the options of mkfs and of the mount.
+        share = None if serving.share is None else Share(streams=serving.share.streams)
         serving = Serving(initiators=(), user="", secret="", mount=serving.mount, share=share)
     served = ServedVolume(
         spec.id,

@@ -12,6 +12,7 @@ from vastskyd.manager.features.policies import POLICIES
 from vastskyd.manager.features.reclaim.extension import RECLAIM
 from vastskyd.manager.features.restrictions import RESTRICTED
 from vastskyd.manager.features.shares.extension import SHARES
+from vastskyd.manager.features.shares.sessions import query_sessions
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.record import Record
@@ -27,6 +28,8 @@ _HeadQuery = Callable[[Callable[[], PlanningContext], Peers, Any], Awaitable[Rec
 
 HEAD_QUERIES: Final[Mapping[type[Record], _HeadQuery]] = {
     requests.ListBackups: list_backups,
+    requests.ListShareSessions: query_sessions,
+    requests.EndShareSessions: query_sessions,
     requests.LocateObject: query_store,
     requests.ShowStoreStatistics: query_store,
 }

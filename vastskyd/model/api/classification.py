@@ -85,6 +85,7 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
         r.SetStandby, r.SetVolume, r.SetVolumeCache, r.SetVolumeClass, r.SetVolumeTransport,
         r.ShareVolume, r.StopServing, r.UnshareVolume, r.UpdateStandby,
     ): RequestClass(_VOLUME, _never),
+    (r.EndShareSessions, r.ListShareSessions): RequestClass(_VOLUME, _never),
     (r.DeleteShare, r.DeleteVolume, r.RollBackVolume): RequestClass(_VOLUME, _always),
     (r.ScrubVolume,): RequestClass(_VOLUME, lambda request, _: bool(request.keep)),
     (r.ServeMount,): RequestClass(_VOLUME, _may_format),

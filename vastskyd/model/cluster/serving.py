@@ -52,19 +52,26 @@ class Mount(SparseRecord):
 class NfsNetwork(SparseRecord):
     """NFS clients that may mount a share."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"all_squash": 5, "insecure": 5}
+
     network: str
     """In canonical form, with a prefix length."""
     read_only: bool = False
     root_squash: bool = True
+    all_squash: bool = False
+    insecure: bool = False
 
 
 class ShareUser(SparseRecord):
     """An SMB account that exists only in one share."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"read_only": 5}
+
     name: str
     uid: int
     nt_hash: str
     """32 hexadecimal digits. It is as secret as the password."""
+    read_only: bool = False
 
     def __repr__(self) -> str:
         return _repr_without(self, "nt_hash")
@@ -73,9 +80,24 @@ class ShareUser(SparseRecord):
 class Share(SparseRecord):
     """The file servers of a mounted volume."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"streams": 5, "time_machine": 5}
+
     nfs: tuple[NfsNetwork, ...] = ()
     smb: bool = False
     users: tuple[ShareUser, ...] = ()
+    streams: bool = False
+    """Whether its file system may have named streams and Apple's encoding of names. A new one gets
+    them, and records that itself, so that its clones and backups are served alike."""
+    time_machine: bool = False
+
+    @property
+    def needs_level_5(self) -> bool:
+        return (
+            self.streams
+            or self.time_machine
+            or any(each.all_squash or each.insecure for each in self.nfs)
+            or any(user.read_only for user in self.users)
+        )
 
     @property
     def protocols(self) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ import zlib
 from collections.abc import Collection
 from typing import Final
 
-from vastskyd.model.cluster.serving import Share
+from vastskyd.model.cluster.serving import NfsNetwork, Share
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import volume_name
 
@@ -21,6 +21,13 @@ UID_MAX: Final = 2_000_000_000
 """Samba derives a 32-bit RID from a uid: 2 * uid + 1000."""
 AUTOMATIC_UIDS: Final = range(200_000, 500_000)
 """Neither distributions nor systemd assign these to accounts (https://systemd.io/UIDS-GIDS)."""
+NFS_OPTIONS: Final = {
+    "read_only": ("rw", "ro"),
+    "root_squash": ("no_root_squash", "root_squash"),
+    "all_squash": ("no_all_squash", "all_squash"),
+    "insecure": ("secure", "insecure"),
+}
+"""The words of exports(5) for the values False and True of each member of NfsNetwork."""
 
 # smb.conf(5), "Special sections". Samba's parser also takes "globals" for "global".
 _RESERVED_SHARES: Final = ("global", "globals", "homes", "printers")
@@ -100,13 +107,18 @@ def nfs_network(text: str) -> str:
     return str(found.network)
 
 
-def nfs_text(network: str, read_only: bool, root_squash: bool) -> str:
+def nfs_text(access: NfsNetwork) -> str:
     """Formats a network with its options as `vastskyctl share` accepts them.
 
-    >>> nfs_text("192.0.2.0/24", read_only=True, root_squash=True)
+    >>> nfs_text(NfsNetwork("192.0.2.0/24", read_only=True))
     '192.0.2.0/24,ro'
     """
-    return network + (",ro" if read_only else "") + ("" if root_squash else ",no_root_squash")
+    usual = nfs_options(NfsNetwork(network=access.network))
+    return ",".join([access.network, *(each for each in nfs_options(access) if each not in usual)])
+
+
+def nfs_options(access: NfsNetwork) -> list[str]:
+    return [words[getattr(access, member)] for member, words in NFS_OPTIONS.items()]
 
 
 def check_network_count(count: int) -> None:
@@ -124,7 +136,17 @@ def check_share(name: str, share: Share) -> None:
         raise InvalidError(
             f"a share can have at most {USERS_MAX} users", hint="remove users that are not needed"
         )
+    if share.time_machine and share.nfs:
+        raise InvalidError(
+            "a share for Time Machine cannot serve NFS, whose clients would not see its locks",
+            hint="use a separate share for Time Machine",
+        )
     for each in share.nfs:
+        if each.all_squash and not each.root_squash:
+            raise InvalidError(
+                f"network {each.network} has both all_squash and no_root_squash",
+                hint="use one of them: all_squash also applies to root",
+            )
         if nfs_network(each.network) != each.network:
             raise InvalidError(f"network {each.network} is not in canonical form")
     for user in share.users:

@@ -59,9 +59,10 @@ def adapt_request(request: Record, level: int | None) -> Any:
     """
     if level is not None and level < Cluster.ADDED["copies"]:
         request = with_fixed_copies(request)
-    for member, since in request.ADDED.items():
-        if level is not None and since > level and not _has_default(request, member):
-            raise _unknown(member)
+    for part in (request, *getattr(request, "add_nfs", ()), *(getattr(request, "nfs", ()) or ())):
+        for member, since in part.ADDED.items():
+            if level is not None and since > level and not _has_default(part, member):
+                raise _unknown(member)
     for value in msgspec.structs.astuple(request):
         if level is not None and isinstance(value, Layout) and not _knows_layout(value, level):
             raise _unknown(value)

@@ -9,6 +9,7 @@ from vastskyd.model.api.methods import ADMIN_METHODS, ADMIN_REQUESTS, Methods
 from vastskyd.model.api.requests import Done, UserRequest
 from vastskyd.model.api.statistics import VolumeStatistics
 from vastskyd.model.api.views import ClusterLoad
+from vastskyd.model.api.views.shares import ShareSessionList
 from vastskyd.model.cluster.backups import Work
 from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.identity import ManagerHost
@@ -167,6 +168,16 @@ class FoundVersions(Record):
     versions: tuple[LocatedVersion, ...]
 
 
+class FindSessions(Record):
+    """Manager to the head of a share, for a SessionRequest. Answer: ShareSessionList."""
+
+    volume: VolumeId
+    user: str = ""
+    client: str = ""
+    path: str = ""
+    end: bool = False
+
+
 class StartMember(Record):
     """Manager to node: start a member of the replicated database (etcd).
 
@@ -302,6 +313,7 @@ _NODE_METHODS: Methods = {
     "read_backups": (ReadBackups, RunStatus),
     "read_gateway": (ReadGateway, GatewayCounters),
     "find_versions": (FindVersions, FoundVersions),
+    "find_sessions": (FindSessions, ShareSessionList),
     "tell_trust": (TellTrust, Trusting),
     "start_member": (StartMember, Done),
 }

@@ -300,6 +300,17 @@ class Capability(Enum):
         roles=_MANAGER_AND_HEAD,
         volumes=lambda volume: volume.split_from,
     )
+    SHARE_OPTIONS = Row(
+        "a share with named streams, Time Machine, read-only users, `insecure` or `all_squash`",
+        "0.7.0",
+        Scope.ALL,  # storage hosts record them for a rebuild of the database
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: (
+            volume.serving and volume.serving.share and volume.serving.share.needs_level_5
+        ),
+        for_repair=False,
+    )
+    SHARE_SESSIONS = Row("listing or ending SMB sessions", "0.7.0", roles=(Role.HEAD,))
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),

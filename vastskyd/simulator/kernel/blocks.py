@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.errors import DeviceError, LateError, NotFoundError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import GRAIN_BYTES
@@ -206,6 +207,7 @@ class ServedSteps:
     cut: bool = False
     programs: list[str] = field(default_factory=list)
     starts: int = 0
+    sessions: list[tuple[int, ShareSession]] = field(default_factory=list)
     used_bytes: int = 0
 
     @property

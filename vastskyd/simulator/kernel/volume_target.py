@@ -5,6 +5,7 @@ They survive the end of vastskyd. The state is in `KernelState.served` and `Kern
 
 from contextlib import suppress
 
+from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import BusyError, DeviceError
@@ -59,6 +60,17 @@ class FakeVolumeTarget:
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         async with self._door.step("volumes.initiators"):
             return self._kernel.initiators.get(volume, ())
+
+    async def sessions(self, volume: VolumeId) -> list[tuple[int, ShareSession]]:
+        async with self._door.step("volumes.sessions"):
+            steps = self._kernel.steps.get(volume)
+            if steps is None or not steps.running:
+                raise DeviceError("the SMB server does not run")
+            return list(steps.sessions)
+
+    async def end_sessions(self, volume: VolumeId, processes: set[int]) -> None:
+        kept = [each for each in await self.sessions(volume) if each[0] not in processes]
+        self._kernel.steps[volume].sessions = kept
 
     async def missing_packages(self) -> dict[str, str]:
         self._door.check()

@@ -3,8 +3,11 @@
 from ipaddress import ip_network
 
 from vastskyd.model.cluster.serving import MOUNT_ROOT, NfsNetwork, Share
-from vastskyd.model.cluster.shares import check_share
+from vastskyd.model.cluster.shares import check_share, nfs_options
 from vastskyd.ports.volume_target import ServedVolume
+
+# For /0, nfs-utils shifts a 32-bit mask by 32 (support/export/client.c).
+_NETMASKS = {"0.0.0.0/0": "0.0.0.0/0.0.0.0", "::/0": "::/::"}
 
 
 def exports(volume: ServedVolume) -> str:
@@ -23,8 +26,5 @@ def exports(volume: ServedVolume) -> str:
 
 def _client(allowed: NfsNetwork) -> str:
     """Returns an exports(5) entry. With fsid=0, file handles do not depend on device numbers."""
-    access = "ro" if allowed.read_only else "rw"
-    squash = "root_squash" if allowed.root_squash else "no_root_squash"
-    # For /0, nfs-utils shifts a 32-bit mask by 32 (init_netmask4 in support/export/client.c).
-    network = "0.0.0.0/0.0.0.0" if allowed.network == "0.0.0.0/0" else allowed.network
-    return f"{network}({access},{squash},sync,fsid=0,no_subtree_check,sec=sys)"
+    network = _NETMASKS.get(allowed.network, allowed.network)
+    return f"{network}({','.join(nfs_options(allowed))},sync,fsid=0,no_subtree_check,sec=sys)"

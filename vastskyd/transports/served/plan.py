@@ -77,6 +77,9 @@ def outdated_units(old: ServedVolume, new: ServedVolume) -> tuple[str, ...]:
         return units(old)[1:]
     rerouted = address(old) if old.serving.gateway != new.serving.gateway else ()
     changed = [unit(step, old.volume) for step in objects.outdated_steps(old, new)]
+    # Samba chooses its modules and its locking when a client connects.
+    if len({(each.serving.share or Share()).time_machine for each in (old, new)}) > 1:
+        changed.append(unit("smb", old.volume))
     return (*(each for each in units(old) if each not in units(new) or each in changed), *rerouted)
 
 
@@ -117,6 +120,7 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "MOUNT": "" if serving.mount is None else mount_point(volume.name),
         "MOUNT_OPTIONS": _mount_options(serving.share),
         "CREATE_OPTIONS": create if mount.create else "",
+        "CREATE_STREAMS": "yes" if mount.create and serving.share and serving.share.streams else "",
         "ADOPTED_PART": "" if adopted is None else str(adopted.number),
         "OWNER": mount.owner,
         "SMB_GROUP": str(smb.GROUP_ID) if is_share else "",

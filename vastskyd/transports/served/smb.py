@@ -18,6 +18,8 @@ GROUP_ID: Final = 60999
 MOUNT: Final = "/srv/share"
 """Stands for the mount point in the unit's sandbox, where it contains only `files`."""
 
+_MODULES: Final = "shadow_copy2 syncops"
+_APPLE_MODULES: Final = "fruit streams_xattr"
 _VOLUME_ID: Final = re.compile(rf"[0-9a-f]{{{VOLUME_ID_DIGITS}}}")
 _PLAIN_PATH: Final = re.compile(r"(/[\w.+-]+)+", re.ASCII)
 
@@ -36,6 +38,7 @@ def settings(volume: ServedVolume, directory: str) -> dict[str, str]:
         "etc/smb.conf": _section("global", _server_options(volume.volume, f"{directory}/samba"))
         + _section(volume.name, _share_options(volume, share))
         + "include = /etc/volume.conf\n",  # written by steps.bash
+        "etc/streams.conf": _lines(_stream_options()),
         "smbpasswd": "".join(map(_password_entry, share.users)),
         "etc/passwd": _account("root", 0, 0)
         + _account("nobody", 65534, 65534)
@@ -73,6 +76,11 @@ def _server_options(volume: VolumeId, runtime: str) -> dict[str, str]:
         "multicast dns register": "no",
         # Clients must use only the floating address.
         "server multi channel support": "no",
+        # A client that has vanished would otherwise keep its files locked for two hours.
+        "socket options": "TCP_NODELAY TCP_KEEPIDLE=60 TCP_KEEPINTVL=10 TCP_KEEPCNT=6"
+        " TCP_USER_TIMEOUT=120000",
+        # A Mac would replace the inherited permissions according to its umask.
+        "fruit:nfs_aces": "no",
         "host msdfs": "no",
         "load printers": "no",
         "printing": "bsd",
@@ -104,6 +112,7 @@ def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
         # and root has no password. These are the SIDs of uids: Samba takes the name "none" for a
         # group.
         "valid users": " ".join(f"S-1-22-1-{user.uid}" for user in share.users) or "root",
+        "read list": " ".join(f"S-1-22-1-{user.uid}" for user in share.users if user.read_only),
         # An SMB client cannot detect that the server has lost its cache.
         "strict sync": "yes",
         "sync always": "yes",
@@ -112,7 +121,12 @@ def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
         "inherit permissions": "yes",
         "map archive": "no",
         "acl allow execute always": "yes",
-        "vfs objects": "shadow_copy2 syncops",
+        "vfs objects": f"{_APPLE_MODULES} {_MODULES}" if share.time_machine else _MODULES,
+        "fruit:time machine": "yes" if share.time_machine else "no",
+        "fruit:metadata": "stream",
+        # To other clients, names that begin with "._" are ordinary files.
+        "fruit:veto_appledouble": "no",
+        "fruit:convert_adouble": "no",
         # syncops flushes a file when it is closed, because ext4's `sync` omits a larger size. So
         # does `strict allocate` in Linux 6.12. `dirsync` covers the directories.
         "syncops:onmeta": "no",
@@ -125,8 +139,23 @@ def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
     }
 
 
+def _stream_options() -> dict[str, str]:
+    """Returns the overrides for a file system that was created with `Share.streams`. On another,
+    they would hide the names that Macs and Linux have stored with an encoded colon."""
+    return {
+        "vfs objects": f"catia {_APPLE_MODULES} {_MODULES}",
+        "fruit:encoding": "native",
+        # This sets the owner's x bit, without which Samba refuses to open a file with full access.
+        "map archive": "yes",
+    }
+
+
 def _section(name: str, options: dict[str, str]) -> str:
-    return f"[{name}]\n" + "".join(f"{key} = {value}\n" for key, value in options.items())
+    return f"[{name}]\n{_lines(options)}"
+
+
+def _lines(options: dict[str, str]) -> str:
+    return "".join(f"{key} = {value}\n" for key, value in options.items())
 
 
 def _account(name: str, uid: int, gid: int) -> str:

@@ -81,8 +81,9 @@ prepare_file_system() {
         [[ -n $CREATE_OPTIONS ]] || fail "the volume has no file system; use --mkfs for a new" \
             "volume, or \`fsck.ext4 /dev/vastsky/$NAME\` for a damaged one"
         # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
+        # Without ea_inode, all named streams of a file must fit into one block.
         must "create the file system" mkfs.ext4 -q -T default -m 0 -e remount-ro \
-            -E "$CREATE_OPTIONS" "$DEVICE"
+            ${CREATE_STREAMS:+-O ea_inode} -E "$CREATE_OPTIONS" "$DEVICE"
         TYPE=ext4
         return
     fi
@@ -196,6 +197,7 @@ prepare_share() {
     fi
     [[ -d $MOUNT/files ]] || must "create $MOUNT/files" mkdir -m 777 "$MOUNT/files"
     [[ -d $MOUNT/state ]] || must "create $MOUNT/state" mkdir -m 700 "$MOUNT/state"
+    [[ -z $CREATE_STREAMS ]] || must "mark the file system" touch "$MOUNT/state/smb-streams"
     free_spare_space || true
     # After a rollback, and in a clone, locks would refer to other data than their holders saw.
     if [[ ! -f $MOUNT/state/history || $(<"$MOUNT/state/history") != "$HISTORY" ]]; then
@@ -212,6 +214,7 @@ prepare_share() {
 volume_smb_options() {
     is_mounted "$MOUNT"
     [[ ${BASH_REMATCH[1]} != btrfs ]] || echo "syncops:onmeta = yes" # Btrfs ignores dirsync
+    [[ ! -e $MOUNT/state/smb-streams ]] || echo "include = /etc/streams.conf"
 }
 
 mount_reload() {

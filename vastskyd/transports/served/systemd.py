@@ -5,11 +5,13 @@ from collections.abc import Sequence
 import msgspec
 
 from vastskyd.kernel import subprocesses
+from vastskyd.model.errors import DeviceError
 
 # systemd continues a job that takes longer, such as a file system check. The next attempt waits
 # for the same job.
 _JOB_TIMEOUT_S = 900.0
 _QUERY_TIMEOUT_S = 60.0
+_INSIDE_S = 15
 _PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID"
 
 
@@ -45,12 +47,27 @@ class Systemd:
         """Runs a command outside vastskyd's sandbox."""
         await subprocesses.run((*subprocesses.BY_SYSTEMD, "--", *command), _QUERY_TIMEOUT_S)
 
+    async def run_in(self, unit: str, command: Sequence[str]) -> str:
+        """Returns the output of a command that sees the unit's files and network. It has almost no
+        privileges, because the unit can prepare what it reads."""
+        pid = (await self.states([unit]))[unit].pid
+        if not pid:
+            raise DeviceError(f"{unit} does not run", hint=f"`journalctl -u {unit}` has its log")
+        launcher = (*subprocesses.BY_SYSTEMD, f"--property=RuntimeMaxSec={_INSIDE_S}", "--pipe")
+        words = (*launcher, "--", *inside(pid), *command)
+        return (await subprocesses.run(words, _QUERY_TIMEOUT_S)).output
+
     async def states(self, units: Sequence[str]) -> dict[str, UnitState]:
         if not units:
             return {}
         command = ("systemctl", "show", f"--property={_PROPERTIES}", "--", *units)
         outcome = await subprocesses.run(command, _QUERY_TIMEOUT_S)
         return dict(zip(units, map(unit_state, outcome.output.split("\n\n")), strict=False))
+
+
+def inside(pid: int) -> tuple[str, ...]:
+    enter = ("nsenter", f"--target={pid}", "--mount", "--net", "--root", "--wd")
+    return (*enter, "setpriv", "--no-new-privs", "--bounding-set=-all,+kill,+setuid,+setgid")
 
 
 def unit_state(shown: str) -> UnitState:

@@ -12,12 +12,13 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.kernel.networks import networks
+from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
-from vastskyd.transports.served import clients, file_system, objects, plan
+from vastskyd.transports.served import clients, file_system, objects, plan, smb_sessions
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
@@ -121,6 +122,12 @@ class ServedVolumes:
         # vastskyd may not enter the namespace, but can read the sockets of a process in it.
         states = await self.systemd.states(plan.tickler(applied.volume))
         return next((clients.of_process(each.pid) for each in states.values() if each.pid), ())
+
+    async def sessions(self, volume: VolumeId) -> list[tuple[int, ShareSession]]:
+        return await smb_sessions.sessions(self.systemd, volume)
+
+    async def end_sessions(self, volume: VolumeId, processes: set[int]) -> None:
+        await smb_sessions.end(self.systemd, volume, processes)
 
     async def missing_packages(self) -> dict[str, str]:
         return _missing_packages()

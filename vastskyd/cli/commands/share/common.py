@@ -11,9 +11,8 @@ from vastskyd.cli.connect import Client
 from vastskyd.cli.job_wait import check_job, start_job, wait_visibly
 from vastskyd.cli.options import RequestOptions, not_empty, option
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.shares import NFS_OPTIONS
 from vastskyd.model.ids import NodeId
-
-_NFS_OPTIONS = (("rw", "ro"), ("root_squash", "no_root_squash"))
 
 share_argument = click.argument("name", callback=not_empty, shell_complete=share_names)
 
@@ -26,17 +25,19 @@ def nfs_networks(
     for text in value:
         network, *options = map(str.strip, re.sub(r"(?<=\S)\((.+)\)$", r",\1", text).split(","))
         for each in options:
-            if not any(each in pair for pair in _NFS_OPTIONS):
+            if not any(each in pair for pair in NFS_OPTIONS.values()):
                 raise click.BadParameter(
-                    f"{each!r} is not an option: use ro, rw, root_squash or no_root_squash, and"
-                    f" repeat {param.opts[0]} for each network",
+                    f"{each!r} is not an option: use ro, no_root_squash, all_squash or insecure,"
+                    f" and repeat {param.opts[0]} for each network",
                     ctx, param,
                 )  # fmt: skip
-        for pair in _NFS_OPTIONS:
+        for pair in NFS_OPTIONS.values():
             if set(pair) <= set(options):
                 raise click.BadParameter(f"use either {' or '.join(pair)}", ctx, param)
-        read_only, root_squash = "ro" in options, "no_root_squash" not in options
-        found.append(views.NfsAccess(network=network, read_only=read_only, root_squash=root_squash))
+        given = {
+            key: on in options for key, (off, on) in NFS_OPTIONS.items() if {off, on} & {*options}
+        }
+        found.append(views.NfsAccess(network=network, **given))
     return tuple(found)
 
 

@@ -24,9 +24,12 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
 
     @option("--address", field=requests.NewShare.address, required=True, metavar="ADDRESS/BITS")
     @option("--nfs", multiple=True, metavar=NETWORK, callback=nfs_networks,
-            help="Allow NFS clients in this network. The options are `ro` (read-only) and"
-            " `no_root_squash` (do not map root to nobody).")  # fmt: skip
+            help="Allow NFS clients in this network. The options are `ro` (read-only),"
+            " `no_root_squash` (do not map root to nobody), `all_squash` (map all users to nobody)"
+            " and `insecure` (allow source ports above 1023).")  # fmt: skip
     @option("--smb", field=requests.NewShare.smb, is_flag=True)
+    @option("--time-machine", is_flag=True,
+            help="Serve SMB, also for Time Machine (preview). This excludes NFS.")  # fmt: skip
     @option("--gateway", field=requests.NewShare.gateway, default="", metavar="ADDRESS")
     @head_options
     @wraps(command)
@@ -34,14 +37,16 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
         address: str,
         nfs: tuple[views.NfsAccess, ...],
         smb: bool,
+        time_machine: bool,
         gateway: str,
         heads: dict[str, object],
         **others: object,
     ) -> None:
+        smb |= time_machine
         if not (nfs or smb):
             raise click.UsageError("use --nfs NETWORK, --smb or both")
         settings = {"address": address, "nfs": nfs, "smb": smb, "gateway": gateway}
-        command(settings=settings | heads, **others)
+        command(settings=settings | heads | {"time_machine": time_machine}, **others)
 
     return with_settings
 
@@ -98,7 +103,8 @@ def adopt(name: str, settings: dict[str, Any], options: RequestOptions) -> None:
     reach it by guessing file handles. An attached volume keeps its head.
 
     The head also creates the directory `state`, and changes the file system's root to owner root,
-    group 60999 and mode 0710. Removing the share does not undo that.
+    group 60999 and mode 0710. Removing the share does not undo that. It refuses a volume that has a
+    `state` of its own.
 
     \b
     Example:

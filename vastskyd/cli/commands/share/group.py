@@ -31,7 +31,13 @@ def share() -> None:
 
 
 share.commands = LazyCommands(
-    {"create": "share.create:create", "adopt": "share.create:adopt", "user": "share.user:user"}
+    {
+        "create": "share.create:create",
+        "adopt": "share.create:adopt",
+        "user": "share.user:user",
+        "sessions": "share.sessions:sessions",
+        "disconnect": "share.sessions:disconnect",
+    }
 )
 
 
@@ -68,7 +74,7 @@ def show(name: str, watch: bool) -> None:
 @share.command("set")
 @share_argument
 @option("--nfs", multiple=True, metavar=NETWORK, callback=nfs_networks,
-        help="Replace all NFS networks. The options are `ro` and `no_root_squash`.")  # fmt: skip
+        help="Replace all NFS networks. The options are as for `share create`.")  # fmt: skip
 @option("--add-nfs", field=requests.SetShare.add_nfs, multiple=True, metavar=NETWORK,
         callback=nfs_networks)  # fmt: skip
 @option("--remove-nfs", field=requests.SetShare.remove_nfs, multiple=True, metavar=NETWORK,
@@ -76,6 +82,9 @@ def show(name: str, watch: bool) -> None:
 @option("--no-nfs", is_flag=True, help="Turn NFS off.")
 @option("--smb", is_flag=True, help="Turn SMB on.")
 @option("--no-smb", is_flag=True, help="Turn SMB off. The users are kept.")
+@option("--time-machine", is_flag=True,
+        help="Turn Time Machine support on (preview). SMB clients are disconnected.")  # fmt: skip
+@option("--no-time-machine", is_flag=True, help="Turn Time Machine support off.")
 @option("--address", field=requests.SetShare.address, metavar="ADDRESS/BITS", callback=not_empty)
 @option("--gateway", field=requests.SetShare.gateway, metavar="ADDRESS")
 @option("--standby", field=requests.SetShare.standby, multiple=True, metavar="HEAD",
@@ -90,6 +99,8 @@ def set_(
     no_nfs: bool,
     smb: bool,
     no_smb: bool,
+    time_machine: bool,
+    no_time_machine: bool,
     address: str | None,
     gateway: str | None,
     standby: tuple[str, ...],
@@ -112,12 +123,15 @@ def set_(
         raise click.UsageError("--no-nfs cannot be combined with other NFS options")
     if smb and no_smb:
         raise click.UsageError("use either --smb or --no-smb")
+    if time_machine and no_time_machine:
+        raise click.UsageError("use either --time-machine or --no-time-machine")
     request = requests.SetShare(
         volume=name,
         nfs=nfs if nfs or no_nfs else None,
         add_nfs=add_nfs,
         remove_nfs=tuple(each.network for each in remove_nfs),
         smb=smb if smb or no_smb else None,
+        time_machine=time_machine if time_machine or no_time_machine else None,
         address=address or "",
         gateway=gateway,
         standby=standby_heads(standby, no_standby),

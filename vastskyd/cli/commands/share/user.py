@@ -62,12 +62,19 @@ def list_(share: str, watch: bool) -> None:
 @click.argument("name", metavar="USER")
 @option("--uid", field=requests.AddShareUser.uid, type=click.IntRange(1, UID_MAX), metavar="N",
         default_text="derived from the name")  # fmt: skip
+@option("--read-only", field=requests.AddShareUser.read_only, is_flag=True)
 @password_file_option
 @_dry_run_option
 @no_wait_option
 @json_option
 def add(
-    share: str, name: str, uid: int | None, password_file: str | None, dry_run: bool, no_wait: bool
+    share: str,
+    name: str,
+    uid: int | None,
+    read_only: bool,
+    password_file: str | None,
+    dry_run: bool,
+    no_wait: bool,
 ) -> None:
     """Add a user to a share.
 
@@ -80,7 +87,9 @@ def add(
 
     With --json: ShareView; Job with --no-wait.
     """
-    request = requests.AddShareUser(volume=share, user=name, password=_PLACEHOLDER, uid=uid)
+    request = requests.AddShareUser(
+        volume=share, user=name, password=_PLACEHOLDER, uid=uid, read_only=read_only
+    )
     options = RequestOptions(dry_run, no_wait=no_wait)
     _send_password(request, options, password_file, f"added user {name} to share {share}")
 
@@ -98,6 +107,7 @@ def password(
     """Change a user's password.
 
     The command prompts for the password, or reads it from standard input if that is not a terminal.
+    Existing sessions continue until `share disconnect` ends them.
 
     \b
     Example:

@@ -15,10 +15,11 @@ from vastskyd.manager.commands.service_checks import (
 from vastskyd.manager.commands.service_heads import choose_heads, with_head
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, detach_volume
 from vastskyd.manager.features.shares.rules import start_share_job
-from vastskyd.manager.features.shares.state import find_share, is_share
+from vastskyd.manager.features.shares.state import check_options, find_share, is_share
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
+from vastskyd.manager.state.support import hosts_without, reported_hosts
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import NfsAccess
@@ -41,6 +42,7 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.ids import volume_name
+from vastskyd.model.state.capabilities import Capability
 
 
 def create_share(context: PlanningContext, request: requests.CreateShare) -> Job:
@@ -91,8 +93,14 @@ def _record_share(
     if not request.address:
         raise InvalidError("a share needs an address", hint="write for example 192.0.2.10/24")
     address = checked_address(context, volume, request.address)
-    share = Share(nfs=_networks(request.nfs), smb=request.smb)
+    share = Share(
+        nfs=_networks(request.nfs),
+        smb=request.smb,
+        streams=not reported_hosts(context, hosts_without(context, Capability.SHARE_OPTIONS)),
+        time_machine=request.time_machine,
+    )
     _check(volume.name, address, share)
+    check_options(context, Share(), share)
     serving = Serving(
         initiators=(),
         user="",
@@ -113,14 +121,16 @@ def _record_share(
 
 
 def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
-    volume, serving, share = find_share(context, request.volume)
+    volume, serving, old = find_share(context, request.volume)
     address = checked_address(context, volume, request.address) or serving.address
     share = msgspec.structs.replace(
-        share,
-        nfs=_changed_networks(volume, share, request),
-        smb=share.smb if request.smb is None else request.smb,
+        old,
+        nfs=_changed_networks(volume, old, request),
+        smb=old.smb if request.smb is None else request.smb,
+        time_machine=old.time_machine if request.time_machine is None else request.time_machine,
     )
     _check(volume.name, address, share)
+    check_options(context, old, share)
     gateway = serving.gateway if request.gateway is None else request.gateway
     serving = msgspec.structs.replace(
         serving, address=address, gateway=checked_gateway(address, gateway), share=share
@@ -174,11 +184,7 @@ def _changed_networks(
 def _networks(wanted: tuple[NfsAccess, ...]) -> tuple[NfsNetwork, ...]:
     check_network_count(len(wanted))
     return _in_order(
-        NfsNetwork(
-            network=nfs_network(each.network),
-            read_only=each.read_only,
-            root_squash=each.root_squash,
-        )
+        NfsNetwork(**msgspec.structs.asdict(each) | {"network": nfs_network(each.network)})
         for each in wanted
     )
 
@@ -210,9 +216,10 @@ def _check(name: str, address: str, share: Share) -> None:
 def _summary(address: str, share: Share) -> str:
     parts = [f"address {address}"]
     if share.nfs:
-        networks = (nfs_text(each.network, each.read_only, each.root_squash) for each in share.nfs)
-        parts.append(f"NFS for {' '.join(networks)}")
-    return "; ".join([*parts, "SMB"] if share.smb else parts)
+        parts.append(f"NFS for {' '.join(map(nfs_text, share.nfs))}")
+    if share.smb:
+        parts.append("SMB with Time Machine" if share.time_machine else "SMB")
+    return "; ".join(parts)
 
 
 def unshare_volume(context: PlanningContext, request: requests.UnshareVolume) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import msgspec
 
 from vastskyd.manager.features.shares.rules import start_share_job
-from vastskyd.manager.features.shares.state import find_share
+from vastskyd.manager.features.shares.state import check_options, find_share
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import AddShareUser, RemoveShareUser, SetSharePassword
 from vastskyd.model.cluster.jobs import Job
@@ -33,8 +33,11 @@ def add_user(context: PlanningContext, request: AddShareUser) -> Job:
     uid = automatic_uid(name, owners) if request.uid is None else request.uid
     if uid in owners:
         raise ConflictError(f"user {owners[uid]} has uid {uid}", hint="choose another uid")
-    user = ShareUser(name=name, uid=uid, nt_hash=nt_hash(request.password))
+    user = ShareUser(
+        name=name, uid=uid, nt_hash=nt_hash(request.password), read_only=request.read_only
+    )
     message = f"share {volume.name}: user {name} is added with uid {uid}"
+    message += ", read-only" if user.read_only else ""
     context.event(Severity.INFO, "share-user-added", volume.id, message)
     return _put(context, volume, (*share.users, user))
 
@@ -68,8 +71,9 @@ def _find_user(volume: Volume, share: Share, text: str) -> ShareUser:
 
 
 def _put(context: PlanningContext, volume: Volume, users: Iterable[ShareUser]) -> Job:
-    _, serving, share = find_share(context, volume.id)
-    share = msgspec.structs.replace(share, users=tuple(sorted(users, key=lambda user: user.name)))
+    _, serving, old = find_share(context, volume.id)
+    share = msgspec.structs.replace(old, users=tuple(sorted(users, key=lambda user: user.name)))
     check_share(volume.name, share)
+    check_options(context, old, share)
     volume = context.records.update(volume, serving=msgspec.structs.replace(serving, share=share))
     return start_share_job(context, volume)

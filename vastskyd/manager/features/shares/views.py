@@ -1,5 +1,7 @@
 """Builds the views of shares."""
 
+from msgspec.structs import asdict
+
 from vastskyd.manager.derived.health import volume_health
 from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.state.context import PlanningContext
@@ -43,12 +45,13 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
         gateway=serving.gateway,
         head=head,
         standby=tuple(each for each in volume.standby if each != head),
-        nfs=tuple(
-            NfsAccess(network=each.network, read_only=each.read_only, root_squash=each.root_squash)
-            for each in share.nfs
-        ),
+        nfs=tuple(NfsAccess(**asdict(each)) for each in share.nfs),
         smb=share.smb,
-        users=tuple(ShareUserView(name=user.name, uid=user.uid) for user in share.users),
+        time_machine=share.time_machine,
+        users=tuple(
+            ShareUserView(name=user.name, uid=user.uid, read_only=user.read_only)
+            for user in share.users
+        ),
         clients=report.clients,
         used_bytes=report.used_bytes,
         free_bytes=report.free_bytes,

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.api import views
-from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged
+from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged, UserRequest
 from vastskyd.model.api.views.shares import NfsAccess
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout, Transport
 from vastskyd.model.ids import NodeId
@@ -22,14 +22,18 @@ class ListShares(Paged):
 class NewShare(JobRequest, kw_only=True):
     """Base of the requests that start a share. It needs `nfs`, `smb` or both."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"time_machine": 5}
+
     address: str
     """The floating IP address that clients mount, with its prefix length, such as `192.0.2.10/24`.
     All of the share's heads need an interface in that network."""
     nfs: tuple[NfsAccess, ...] = ()
     """The networks that may mount the share over NFS. API: Each has `network`, and optionally
-    `read_only` and `root_squash`."""
+    `read_only`, `root_squash`, `all_squash` and `insecure`."""
     smb: bool = False
     """Serve the share to its users over SMB."""
+    time_machine: bool = False
+    """Let Macs use the share for Time Machine (preview). It needs SMB, and excludes NFS."""
     gateway: str = ""
     """The router for clients in other networks, if it is not the head's gateway in that network."""
     head: str = ""
@@ -43,7 +47,7 @@ class NewShare(JobRequest, kw_only=True):
 class CreateShare(NewShare):
     """Creates a volume with an ext4 file system, and shares it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 3, "labels": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 3, "labels": 3, **NewShare.ADDED}
 
     name: str
     """The name of the share and of its volume."""
@@ -78,6 +82,8 @@ class ShareVolume(NewShare):
 class SetShare(JobRequest):
     """Changes a share. Omitted settings stay unchanged."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"time_machine": 5}
+
     volume: str
     nfs: tuple[NfsAccess, ...] | None = None
     """Replace all NFS networks. An empty list turns NFS off."""
@@ -93,6 +99,8 @@ class SetShare(JobRequest):
     """The router for clients in other networks; empty for the head's gateway in that network."""
     standby: tuple[NodeId, ...] | None = None
     """Heads to fail over to, in order of preference. Replaces the current list."""
+    time_machine: bool | None = None
+    """Turn Time Machine support on or off. This disconnects the SMB clients."""
 
 
 class UnshareVolume(ChangeRequest):
@@ -124,9 +132,13 @@ class PasswordRequest(JobRequest):
 class AddShareUser(PasswordRequest):
     """Adds an SMB user to a share."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"read_only": 5}
+
     uid: int | None = None
     """The numeric owner of the user's files, as NFS clients see it. API: Omit it for a number that
     is derived from the name."""
+    read_only: bool = False
+    """Let the user read, but not change anything, whatever the files' permissions."""
 
 
 class SetSharePassword(PasswordRequest):
@@ -139,3 +151,26 @@ class RemoveShareUser(JobRequest):
     volume: str
     user: str
     """The user's name, which is not case-sensitive."""
+
+
+class SessionRequest(UserRequest):
+    """Base of the requests for the SMB sessions that match all given members."""
+
+    ANSWER = views.ShareSessionList
+
+    volume: str
+    user: str = ""
+    """Select the sessions of this user."""
+    client: str = ""
+    """Select the sessions from this IP address."""
+    path: str = ""
+    """Select the sessions that have this file open, or anything in this directory. The path is
+    relative to the share."""
+
+
+class ListShareSessions(SessionRequest):
+    """Lists SMB sessions and their open files."""
+
+
+class EndShareSessions(SessionRequest):
+    """Closes the connections of SMB sessions, and returns these. It needs a selection."""

@@ -11,21 +11,31 @@ from vastskyd.model.record import Record
 class NfsAccess(Record):
     """A network whose clients may mount a share over NFS."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"all_squash": 5, "insecure": 5}
+
     network: str
     """An IP network such as `192.0.2.0/24`. The longest matching prefix applies to a client."""
     read_only: bool = False
     """Whether its clients may only read."""
     root_squash: bool = True
     """Whether root on its clients is mapped to the user `nobody`."""
+    all_squash: bool = False
+    """Whether all users are mapped to `nobody`."""
+    insecure: bool = False
+    """Whether clients may use source ports above 1023, which need no privileges."""
 
 
 class ShareUserView(Record):
     """An SMB user of a share."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"read_only": 5}
+
     name: str
     """The user's name, in lower case."""
     uid: int
     """The numeric owner of the user's files."""
+    read_only: bool = False
+    """Whether the user may only read."""
 
 
 class ShareUserList(Record):
@@ -38,7 +48,7 @@ class ShareUserList(Record):
 class ShareView(Record):
     """A volume that is served over NFS or SMB."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3, "time_machine": 5}
 
     id: VolumeId
     """The id of the share's volume."""
@@ -76,6 +86,8 @@ class ShareView(Record):
     """The used space of the file system, as in df(1)."""
     free_bytes: int = 0
     """Its available space. Both are 0 if they are unknown, as while it is not mounted."""
+    time_machine: bool = False
+    """Whether Macs can use the share for Time Machine."""
 
 
 class ShareList(Record):
@@ -85,3 +97,36 @@ class ShareList(Record):
     """The shares, sorted by name."""
     next: str = ""
     """The token of the next page; empty on the last page."""
+
+
+class ShareOpenFile(Record):
+    """A file or directory that an SMB client has open."""
+
+    path: str
+    """Its path in the share."""
+    writing: bool
+    """Whether it is open for writing."""
+    denies_writes: bool
+    """Whether other SMB clients are kept from writing to it."""
+
+
+class ShareSession(Record):
+    """A user's SMB connection."""
+
+    user: str
+    """The user's name."""
+    client: str
+    """The client's IP address."""
+    open_files: int
+    """The number of open files and directories."""
+    files: tuple[ShareOpenFile, ...]
+    """The open files, sorted by path. An answer lists at most 1000 in total."""
+
+
+class ShareSessionList(Record):
+    """SMB sessions of a share."""
+
+    sessions: tuple[ShareSession, ...]
+    """At most 1000 sessions, sorted by user and client."""
+    truncated: bool = False
+    """Whether sessions or files were omitted."""

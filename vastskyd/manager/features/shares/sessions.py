@@ -1,0 +1,54 @@
+"""Forwards the requests for a share's SMB sessions to its head."""
+
+import ipaddress
+from collections.abc import Callable
+
+from vastskyd.manager.features.shares.state import find_share
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.node_status import unreachable_hint
+from vastskyd.manager.state.support import check_hosts
+from vastskyd.model.api import requests
+from vastskyd.model.errors import ConflictError, InvalidError, UnreachableError
+from vastskyd.model.protocol.peer_requests import FindSessions
+from vastskyd.model.record import Record
+from vastskyd.model.state.capabilities import Capability
+from vastskyd.ports.peers import Peers
+
+_ANSWER_S = 20.0
+_SELECTION_MAX_CHARACTERS = 4096
+
+
+async def query_sessions(
+    current: Callable[[], PlanningContext], peers: Peers, request: requests.SessionRequest
+) -> Record:
+    context = current()
+    volume, _, share = find_share(context, request.volume)
+    query = FindSessions(
+        volume=volume.id,
+        user=request.user,
+        client=request.client and _address(request.client),
+        path=request.path.replace("\\", "/").strip("/"),
+        end=isinstance(request, requests.EndShareSessions),
+    )
+    if len(query.user + query.path) > _SELECTION_MAX_CHARACTERS:
+        raise InvalidError("the user name or the path is too long")
+    if query.end and not (query.user or query.client or query.path):
+        raise InvalidError("no session is selected", hint="name a user, a client or a path")
+    on = volume.user_attachment()
+    if on is None or not share.smb:
+        raise ConflictError(
+            f"share {volume.name} does not serve SMB now",
+            hint=f"`vastskyctl share show {volume.name}` shows its state",
+        )
+    if not context.node_status[on.head].online:
+        raise UnreachableError(f"head {on.head} is unreachable", hint=unreachable_hint(on.head))
+    check_hosts(context, Capability.SHARE_SESSIONS, [on.head])
+    return await peers.call(on.head, query, _ANSWER_S)
+
+
+def _address(text: str) -> str:
+    try:
+        return str(ipaddress.ip_address(text))
+    except ValueError:
+        message = f"{text[:64]!r} is not an IP address"
+        raise InvalidError(message, hint="write for example 192.0.2.7") from None
