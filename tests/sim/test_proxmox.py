@@ -111,3 +111,61 @@ async def test_active_disk_is_activated_without_the_manager(cluster: SimCluster)
     for host, operation in (("h2", "claim"), ("h1", "migrate")):
         with pytest.raises(UnreachableError):
             await handle(SimHost(cluster, host), operation, "v")
+
+
+WORK = {
+    "snapshot": requests.CreateSnapshot(volume="v", name="b"),
+    "resize": requests.GrowVolume(volume="v", size_bytes=48 * MIB),
+    "clone": requests.CloneVolume(volume="v", name="copy"),
+    "restore": requests.CloneVolume(volume="v", snapshot="a", name="copy"),
+}
+
+
+@pytest.mark.default_cases("snapshot-head")
+@pytest.mark.parametrize("lost", ["head", "later", "user", "both"])
+@pytest.mark.parametrize("work", WORK)
+@simulated(lambda: SimCluster(1, HEADS, disk_bytes=GIB))
+async def test_no_work_waits_for_a_lost_node(cluster: SimCluster, work: str, lost: str) -> None:
+    await start_guest(cluster)
+    await cluster.ask(requests.SetLabels(volume="v", add=("proxmox=s",), remove=()))
+    if lost in ("user", "both"):
+        await call(cluster, "h3", "migrate")
+    cluster.world.hosts["h1"].unmount("v", "guest")
+    nodes = {"user": ["h3"], "both": ["h1", "h3"]}.get(lost, ["h1"])
+    for node in nodes:
+        cluster.world.power_cut(node)
+    await asyncio.sleep(10)
+    early = cluster.spawn(cluster.do(WORK[work])) if lost == "later" else None
+    await asyncio.sleep(2)
+    for node in nodes:
+        await cluster.ask(requests.FailNode(node=node))
+    await asyncio.wait_for(early or cluster.do(WORK[work]), 10)
+    for node in nodes:
+        cluster.world.power_on(node, cluster.world._factories[node])
+    await call(cluster, "h2", "claim")
+    assert await cluster.checker.read("h2", "v", 0)
+
+
+@simulated(lambda: SimCluster(1, HEADS, disk_bytes=GIB))
+async def test_lost_head_does_not_shorten_the_wait_for_another_user(cluster: SimCluster) -> None:
+    await start_guest(cluster)
+    await cluster.ask(requests.SetLabels(volume="v", add=("proxmox=s",), remove=()))
+    await call(cluster, "h3", "migrate")
+    for node in ("h1", "h3"):
+        cluster.world.power_cut(node)
+    await asyncio.sleep(10)
+    await cluster.ask(requests.FailNode(node="h1"))
+    await cluster.start_job(WORK["snapshot"])
+    await asyncio.sleep(15)
+    assert "head-fenced" not in await cluster.events()
+
+
+@simulated(lambda: SimCluster(1, HEADS, disk_bytes=GIB))
+async def test_lost_head_keeps_a_disk_that_nothing_waits_for(cluster: SimCluster) -> None:
+    await start_guest(cluster)
+    await cluster.ask(requests.SetLabels(volume="v", add=("proxmox=s",), remove=()))
+    cluster.world.power_cut("h1")
+    await asyncio.sleep(10)
+    await cluster.ask(requests.FailNode(node="h1"))
+    await asyncio.sleep(5)
+    assert "head-fenced" not in await cluster.events()

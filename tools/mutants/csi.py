@@ -70,4 +70,11 @@ MUTANTS = (
         ("if not has_driver:", "if False:"),
         f"{_FAILURES}::test_other_volumes_wait_for_their_dead_head",
     ),
+    mutant(
+        "lost-head-fences-other-users",
+        "a host that is briefly unreachable loses a shared volume whose head was declared lost",
+        _HEADS,
+        ("not all(_is_gone(", "not any(_is_gone("),
+        "tests/sim/test_proxmox.py::test_lost_head_does_not_shorten_the_wait_for_another_user",
+    ),
 )
