@@ -1,19 +1,22 @@
 """Tests the CSI driver with dead nodes, and with steps that its callers omit."""
 
 import asyncio
+import itertools
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from tests.drivers.csi_client import BLOCK, MOUNT, SHARED
+from tests.drivers.csi_client import BLOCK, MOUNT, SHARED, new_volume
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import SLOW_POLICY, Driver, restoring, run_drivers, slow_clones
 from tests.sim.sharing import HEADS, TWO_HOSTS
 from vastskyd.drivers.csi.service import status_of
 from vastskyd.model import errors
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.units import GIB, MIB
 
 
@@ -217,5 +220,65 @@ def test_claim_with_several_modes_is_shared(tmp_path: Path) -> None:
         await first.stage("static", once)
         with pytest.raises(errors.BusyError):
             await second.stage("static", once)
+
+    run_drivers(tmp_path, body, TWO_HOSTS)
+
+
+async def outcome(driver: Driver, method: str, **fields: Any) -> str:
+    try:
+        await driver(method, **fields)
+    except errors.VastskyError as error:
+        return str(status_of(method, error).name)
+    return "OK"
+
+
+@pytest.mark.default_cases("new")
+@pytest.mark.parametrize("origin", ["new", "one copy", "linear", "raid1", "mirror", "raid5"])
+def test_no_combination_of_parameters_is_retried_for_ever(tmp_path: Path, origin: str) -> None:
+    choices = {
+        "copies": ("1", "2"),
+        "layout": tuple(Layout),
+        "cache": ("write-back",),
+        **dict.fromkeys(("local-copy", "encrypt", "thin"), ("true",)),
+    }
+
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        async def ask_without_effect(request: Any, answer: Any) -> Any:
+            if not isinstance(request, requests.JobRequest):
+                return await cluster.ask(request)
+            await cluster.ask(replace(request, dry_run=True))
+            raise errors.NotFoundError("accepted")
+
+        fields = new_volume("v", BLOCK)
+        if origin == "one copy":
+            await cluster.ask(requests.SetClusterCopies(copies=1))
+        elif origin != "new":
+            await driver.create("source", parameters={"layout": origin})
+            fields["volume_content_source"] = {"volume": {"volume_id": "source"}}
+        driver.ask, seen = ask_without_effect, set()
+        for values in itertools.product(*(("", *each) for each in choices.values())):
+            parameters = {key: str(v) for key, v in zip(choices, values, strict=True) if v}
+            seen.add(await outcome(driver, "CreateVolume", parameters=parameters, **fields))
+            assert seen <= {"NOT_FOUND", "INVALID_ARGUMENT", "RESOURCE_EXHAUSTED"}, parameters
+        assert {"NOT_FOUND", "INVALID_ARGUMENT"} <= seen
+
+    run_drivers(tmp_path, body)
+
+
+def test_only_limits_that_clear_by_themselves_are_retried(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for module in ("manager.commands.snapshots", "drivers.csi.controller"):
+        monkeypatch.setattr(f"vastskyd.{module}.SNAPSHOTS_MAX", 1)
+    monkeypatch.setattr("vastskyd.manager.commands.clones.CLONES_MAX", 0)
+
+    async def body(_: SimCluster, driver: Driver, __: Driver) -> None:
+        await driver.create("v")
+        answer = await driver("CreateSnapshot", name="a", source_volume_id="v")
+        for name, code in (("a", "OK"), ("b", "RESOURCE_EXHAUSTED")):
+            assert await outcome(driver, "CreateSnapshot", name=name, source_volume_id="v") == code
+        possible = {"cache": "write-back", "local-copy": "true"}
+        clone = new_volume("copy", BLOCK, parameters=possible, **restoring(answer))
+        assert await outcome(driver, "CreateVolume", **clone) == "ABORTED"
 
     run_drivers(tmp_path, body, TWO_HOSTS)

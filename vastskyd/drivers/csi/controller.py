@@ -10,7 +10,9 @@ from vastskyd.drivers.csi.arguments import BLOCK, LIMITS, OPTIONS, Access
 from vastskyd.drivers.csi.catalog import CLUSTER_KEY, KIND_LABEL, NODE_KEY, UNFORMATTED_LABEL
 from vastskyd.drivers.csi.messages import Fields, Message
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import VolumeState
+from vastskyd.model.cluster.layouts import LAYOUTS, write_back_obstacle
+from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
+from vastskyd.model.cluster.records import DEFAULT_LAYOUT, CacheMode, VolumeState
 from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.errors import (
     BusyError,
@@ -25,6 +27,7 @@ _PAUSES_S = (0.1, 0.2, 0.4, 0.8, *[2.0] * 45)  # in all, less than the sidecars'
 _ABANDONED = "csi-abandoned"
 _BLANK = "-blank"
 """Ends the name of a snapshot that was requested before its volume was formatted."""
+_Creation = requests.CreateVolume | requests.CloneVolume
 
 
 class Controller:
@@ -40,8 +43,7 @@ class Controller:
         # The lookup comes first, because a repeated call must succeed without its source.
         if await self._catalog.find(name) is None:
             with suppress(ExistsError):
-                creation = await self._creation(request, access)
-                started = await self._host.ask(creation, requests.JobStarted)
+                started = await self._start(await self._creation(request, access))
         volume = await self._created(name, started)
         size_bytes = volume.size_bytes
         fits = wanted.required_bytes <= size_bytes <= (wanted.limit_bytes or size_bytes)
@@ -53,7 +55,39 @@ class Controller:
             fields["content_source"] = request.volume_content_source
         return {"volume": fields}
 
-    async def _creation(self, request: Message, access: Access) -> requests.JobRequest:
+    async def _start(self, creation: _Creation) -> requests.JobStarted:
+        """The manager reports both impossible settings and temporary obstacles as conflicts, which
+        Kubernetes would take for a creation in progress."""
+        try:
+            return await self._host.ask(creation, requests.JobStarted)
+        except ConflictError:
+            await self._check_settings(creation)
+            raise
+
+    async def _check_settings(self, creation: _Creation) -> None:
+        """Raises InvalidError if the settings contradict each other, the defaults or the source."""
+        if isinstance(creation, requests.CloneVolume):
+            question = requests.ListVolumes(volume=creation.volume, brief=True)
+            (source,) = (await self._host.ask(question, views.VolumeList)).volumes
+            copies, transport = creation.copies or source.copies, source.transport
+            keeps_layout = LAYOUTS[source.layout].mirrored or not creation.copies
+            layout = source.layout if keeps_layout else DEFAULT_LAYOUT
+        else:
+            status = await self._host.ask(requests.ShowStatus(brief=True), views.ClusterStatus)
+            copies, transport = creation.copies or status.default_copies, status.transport
+            layout = creation.layout
+            if creation.encrypt and not status.key_id:
+                message = "parameter encrypt: the cluster has no key for new volumes"
+                raise InvalidError(message, hint="see `vastskyctl cluster key --help`")
+        why = write_back_obstacle(layout, copies, transport)
+        if why and creation.cache is CacheMode.WRITE_BACK:
+            message = f"parameter cache: the volume cannot use write-back, because {why}"
+            raise InvalidError(message, hint="use a storage class without that parameter")
+        if creation.local_copy and LAYOUTS[layout].parity_legs:
+            message = f"parameter local-copy: layout {layout} has no complete copies"
+            raise InvalidError(message, hint="use a storage class without that parameter")
+
+    async def _creation(self, request: Message, access: Access) -> _Creation:
         options: Fields = {"copies": 0} | arguments.parse(request.parameters, OPTIONS)
         options["name"] = catalog.name_for(request.name)
         options["near"] = await self._near(request.accessibility_requirements)
@@ -215,9 +249,15 @@ class Controller:
         volume = await self._catalog.volume(request.source_volume_id)
         await self._record_handle(volume)  # a compaction also leaves snapshots behind
         name = base + _BLANK if UNFORMATTED_LABEL in volume.labels else base
-        with suppress(ExistsError):
-            creation = requests.CreateSnapshot(volume=volume.id, name=name)
-            await self._host.ask(creation, requests.JobStarted)
+        creation = requests.CreateSnapshot(volume=volume.id, name=name)
+        try:
+            with suppress(ExistsError):
+                await self._host.ask(creation, requests.JobStarted)
+        except ConflictError as error:
+            found = await self._catalog.select(volume=volume.id)
+            if any(len(each.snapshots) >= SNAPSHOTS_MAX for each in found):
+                raise NoSpaceError(error.message, hint=error.hint) from error
+            raise
         return f"{volume.id}@{name}"
 
     async def delete_snapshot(self, request: Message) -> None:

@@ -1,6 +1,7 @@
 """Decides which legs may use write-back caching."""
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.layouts import write_back_obstacle
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     CacheMode,
@@ -18,12 +19,8 @@ _WRITE_BACK = CacheMode.WRITE_BACK
 
 def volume_obstacle(volume: Volume) -> str:
     """Returns why the volume cannot use write-back; empty if it can."""
-    if volume.layout is not Layout.RAID1:
-        return f"its layout is {volume.layout}, not raid1"
-    if volume.copies < 2:
-        return "it has only one copy"
-    if volume.transport is not Transport.NBD:
-        return f"its transport is {volume.transport}, not nbd"
+    if why := write_back_obstacle(volume.layout, volume.copies, volume.transport):
+        return why
     if volume.serving is not None:
         return "it is served, and its clients would not notice lost writes after a failover"
     return ""

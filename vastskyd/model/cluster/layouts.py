@@ -99,3 +99,14 @@ def has_unsafe_transport(volume: Volume) -> bool:
 def leg_length(volume: Volume, segment: Segment) -> int:
     traits = LAYOUTS[volume.layout_of(segment)]
     return traits.extent_length(segment.length_bytes, volume.copies_of(segment))
+
+
+def write_back_obstacle(layout: Layout, copies: int, transport: Transport) -> str:
+    """Returns why a volume with these settings cannot use write-back; empty if it can."""
+    if layout is not Layout.RAID1:
+        return f"its layout is {layout}, not raid1"
+    if copies < 2:
+        return "it has only one copy"
+    if transport is not Transport.NBD:
+        return f"its transport is {transport}, not nbd"
+    return ""
