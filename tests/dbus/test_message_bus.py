@@ -19,7 +19,8 @@ from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.somebody_else import LIMIT_S
 from tests.waiting import until
-from vastskyd.dbus.message_bus import LENGTH_MAX_BYTES, BusType, MessageBus
+from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES
+from vastskyd.dbus.message_bus import BusType, MessageBus
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT
 
 PEER = "org.freedesktop.DBus.Peer"

@@ -1,3 +1,5 @@
+from io import BytesIO
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -49,12 +51,12 @@ SAVED = {
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
 def test_a_token_is_read_however_it_was_saved(how: str, encoding: str) -> None:
     assert parse_token(SAVED[how]) == TOKEN
-    lines = SAVED[how].encode(encoding).splitlines(keepends=True)
+    lines = BytesIO(SAVED[how].encode(encoding))
     assert parse_token(read_token(lines)) == TOKEN
 
 
 def test_token_input_stops_at_a_complete_token() -> None:
-    lines = iter([b"\n", *(f"{line}\n".encode() for line in WRAPPED.splitlines()), b"more"])
+    lines = BytesIO(f"\n{WRAPPED.strip()}\nmore".encode())
     assert parse_token(read_token(lines)) == TOKEN
     assert next(lines) == b"more"
 
@@ -62,13 +64,13 @@ def test_token_input_stops_at_a_complete_token() -> None:
 @pytest.mark.parametrize("nothing", ["", "\n", "\ufeff", "\u00a0\n"])
 def test_empty_input_is_reported(nothing: str) -> None:
     with pytest.raises(InvalidError, match="the text is empty") as caught:
-        parse_token(read_token([nothing.encode()]))
+        parse_token(read_token(BytesIO(nothing.encode())))
     assert "pipe" in caught.value.hint
 
 
 def test_binary_input_is_rejected() -> None:
     with pytest.raises(InvalidError, match="not text"):
-        read_token([b"\xff\xfa\xff"])
+        read_token(BytesIO(b"\xff\xfa\xff"))
 
 
 def test_every_truncated_token_is_rejected() -> None:

@@ -1,8 +1,12 @@
 """Holds the handwritten passages of org.vastsky.Vastsky1(5), in Markdown."""
 
 from vastskyd.dbus.authorization import POLKIT_TIMEOUT_S, PROMPT_TIMEOUT_S
-from vastskyd.dbus.call_limits import MAX_CALLS_EACH, MAX_CALLS_USER, MAX_CALLS_USERS
-from vastskyd.dbus.message_bus import LENGTH_MAX_BYTES
+from vastskyd.dbus.call_limits import (
+    LENGTH_MAX_BYTES,
+    MAX_CALLS_EACH,
+    MAX_CALLS_USER,
+    MAX_CALLS_USERS,
+)
 
 DESCRIPTION = """\
 **vastskyd**(8) owns the name *org.vastsky.Vastsky1* on the system bus of every host. It forwards

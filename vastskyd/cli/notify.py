@@ -20,6 +20,7 @@ POLL_S = 10.0
 LASTING_S = 60.0
 PROGRAM_LIMIT_S = 60.0
 ATTEMPT_DELAYS_S = (0.0, 10.0, 60.0, 300.0)
+_CURSOR_MAX_BYTES = 4096
 # These events begin the problem of the same kind, which may end before the next poll.
 _BEGINNINGS = ("node-unreachable", "disk-missing", "disk-slow")
 
@@ -41,8 +42,10 @@ class Notifier:
                 hint = f"convert it: `sed -i 's/\\r$//' {program}`"
                 raise InvalidError(f"{program} has Windows line endings", hint=hint)
         try:
-            if file is not None and file.exists() and (content := file.read_bytes()):
-                self._cursor = msgspec.json.decode(content, type=_Cursor)
+            if file is not None and file.exists():
+                with file.open("rb") as saved:
+                    if content := saved.read(_CURSOR_MAX_BYTES):
+                        self._cursor = msgspec.json.decode(content, type=_Cursor)
         except (OSError, msgspec.DecodeError) as error:
             message = f"cannot read the cursor in {file}: {error}"
             raise InvalidError(message, hint="name a file that does not exist yet") from None

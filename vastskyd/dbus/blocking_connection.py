@@ -14,9 +14,13 @@ from typing import Any, NamedTuple
 from jeepney import DBusAddress, HeaderFields, MessageFlag, Parser, new_method_call
 from jeepney.auth import BEGIN, Authenticator
 
+from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES
+from vastskyd.model.errors import InvalidError
+
 _DEFAULT_ADDRESS = "unix:path=/var/run/dbus/system_bus_socket"
 _BUS = "org.freedesktop.DBus"
 _RECEIVE_BYTES = 65536
+_SENDER_BYTES = 32  # the bus adds this header field to a call
 _LEAST_WAIT_S = 0.001  # 0 would disable the timeout
 
 
@@ -72,7 +76,7 @@ class BlockingConnection:
         return self._socket.fileno() < 0
 
     def call(self, call: Call, deadline_s: float) -> Reply:
-        """Returns the reply, which may be an error."""
+        """Returns the reply, which may be an error. Raises InvalidError if the call is too long."""
         self._serial += 1
         signals = deque[tuple[str, Any]](maxlen=100)  # with the sender, who may be any local user
         try:
@@ -128,6 +132,12 @@ def _serialize(call: Call, serial: int) -> bytes:
     if call.interactive:
         message.header.flags |= MessageFlag.allow_interactive_authorization
     data: bytes = message.serialise(serial)
+    # vastskyd cannot even answer a call whose header is too long.
+    if len(data) + _SENDER_BYTES > LENGTH_MAX_BYTES:
+        raise InvalidError(
+            f"the request is larger than {LENGTH_MAX_BYTES // 1024} KiB",
+            hint="use fewer or shorter arguments, or smaller files",
+        )
     return data
 
 

@@ -1,4 +1,4 @@
-"""Limits the number of concurrent calls: per connection, per user and in total."""
+"""Limits the size of calls, and their concurrency per connection, per user and in total."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -9,6 +9,7 @@ from vastskyd.dbus.errors import ProtocolError
 
 K = TypeVar("K")
 
+LENGTH_MAX_BYTES = 65536  # of calls and signals; the bus itself allows 32 MiB
 MAX_CALLS = 256
 MAX_CALLS_EACH = 32  # of one connection
 MAX_CALLS_USER = MAX_CALLS // 4

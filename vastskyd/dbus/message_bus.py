@@ -14,6 +14,7 @@ from dbus_next.constants import BusType, MessageFlag, MessageType, NameFlag, Req
 from dbus_next.message import Message
 from dbus_next.signature import SignatureTree, Variant
 
+from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES
 from vastskyd.dbus.errors import ProtocolError, name_and_text
 from vastskyd.model.errors import VastskyError
 
@@ -35,7 +36,6 @@ class _NonBlockingSocket:
             return 0
 
 
-LENGTH_MAX_BYTES = 65536  # of calls and signals; the bus itself allows 32 MiB
 _ANSWERS = (MessageType.METHOD_RETURN.value, MessageType.ERROR.value)
 _FIXED_BYTES = 16  # the part of the header that all messages have
 _LITTLE_ENDIAN = ord("l")

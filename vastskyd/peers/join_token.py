@@ -7,8 +7,7 @@ its SHA-256. Anyone who has the token can join until it expires.
 import base64
 import hashlib
 import re
-from collections.abc import Iterable
-from typing import Annotated, Final
+from typing import IO, Annotated, Final
 
 import msgspec
 
@@ -81,10 +80,10 @@ def parse_token(text: str) -> JoinToken:
     return _decode(token.removeprefix(_PREFIX))
 
 
-def read_token(lines: Iterable[bytes]) -> str:
+def read_token(source: IO[bytes]) -> str:
     """Returns the lines up to the end of a token. Raises InvalidError if they are not text."""
     content = b""
-    for line in lines:
+    while line := source.readline(_FILE_MAX_BYTES):
         content += line
         if len(content) > _FILE_MAX_BYTES or _is_complete(content):
             break

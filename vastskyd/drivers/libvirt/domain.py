@@ -6,7 +6,9 @@ from typing import NamedTuple
 from xml.etree import ElementTree
 
 from vastskyd.model.errors import InvalidError
+from vastskyd.model.units import MIB
 
+XML_MAX_BYTES = 32 * MIB
 # The links of rules.d/56-vastsky.rules, except those of snapshots and partitions.
 _LINK = re.compile(
     r"/dev/(?:vastsky/by-id/|disk/by-id/vastsky-(?:guest-)?)([0-9a-f]{24})|/dev/vastsky/([^/@]+)"
@@ -22,6 +24,8 @@ class Domain(NamedTuple):
 
 def parse_domain(text: bytes) -> Domain:
     """Raises InvalidError if the text is not a domain."""
+    if len(text) > XML_MAX_BYTES:
+        raise InvalidError(f"the XML of the domain is larger than {XML_MAX_BYTES // MIB} MiB")
     try:
         root = ElementTree.fromstring(text)  # noqa: S314 - libvirt has generated it
     except ElementTree.ParseError as error:

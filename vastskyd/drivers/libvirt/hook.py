@@ -13,7 +13,7 @@ from vastskyd.cli import exit_codes
 from vastskyd.cli.client import Client
 from vastskyd.cli.output.text import say
 from vastskyd.drivers import claims
-from vastskyd.drivers.libvirt.domain import Domain, parse_domain
+from vastskyd.drivers.libvirt.domain import XML_MAX_BYTES, Domain, parse_domain
 from vastskyd.drivers.libvirt.migrations import Migrations
 from vastskyd.drivers.local_host import LocalHost
 from vastskyd.model.errors import VastskyError
@@ -54,7 +54,7 @@ def main() -> int:
     if operation not in _OPERATIONS:
         return exit_codes.OK
     try:
-        domain = parse_domain(sys.stdin.buffer.read())
+        domain = parse_domain(sys.stdin.buffer.read(XML_MAX_BYTES + 1))
         with Client(timeout_s=_CALL_TIMEOUT_S) as client:
             asyncio.run(handle(LocalHost(client), Migrations(Path("/")), domain, operation, extra))
     except VastskyError as error:

@@ -54,6 +54,7 @@ from vastskyd.model.ids import snapshot_content, snapshot_name
 from vastskyd.model.state.capabilities import Capability
 
 EVERY_MIN_S = 60.0
+_EVERY_MAX_DAYS = 36_500
 # Deletions are not counted; there is at most one per snapshot.
 STEPS_MAX = 2 * SNAPSHOTS_MAX
 
@@ -243,7 +244,12 @@ def set_snapshot_schedule(context: PlanningContext, request: SetSnapshotSchedule
 
 
 def checked_schedule(every_s: float, keep: int) -> SnapshotSchedule | None:
-    if every_s and not EVERY_MIN_S <= every_s < float("inf"):
+    if every_s > _EVERY_MAX_DAYS * 86_400:
+        raise InvalidError(
+            "the interval between snapshots is too long",
+            hint=f"ask for {_EVERY_MAX_DAYS}d or less, or 0 for none",
+        )
+    if every_s and not every_s >= EVERY_MIN_S:  # also refuses NaN
         raise InvalidError(
             "the interval between snapshots is too short", hint="ask for 1m or more, or 0 for none"
         )

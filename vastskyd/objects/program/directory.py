@@ -16,6 +16,7 @@ from vastskyd.objects.config import AccessKey
 from vastskyd.objects.errors import ConfigError
 
 CREDENTIALS: Final = "credentials"
+_CREDENTIALS_LENGTH_MAX: Final = 1024 * 1024
 # The workers of a gateway that was killed hold the lock for a moment longer.
 _LOCK_WAIT_S: Final = 1.0
 
@@ -73,7 +74,11 @@ def read_credentials(directory: Path) -> dict[str, AccessKey]:
     path = directory / CREDENTIALS
     parser = configparser.ConfigParser(interpolation=None)
     try:
-        parser.read_string(path.read_text("utf-8-sig"))
+        with path.open(encoding="utf-8-sig") as file:
+            text = file.read(_CREDENTIALS_LENGTH_MAX + 1)
+        if len(text) > _CREDENTIALS_LENGTH_MAX:
+            raise ConfigError(f"{path} is larger than 1 MiB; delete the file to get a new key")
+        parser.read_string(text)
         if path.stat().st_mode & 0o077:
             log.warning("other users can access %s; run chmod 600 on it", path)
         keys = [_access_key(parser[profile]) for profile in parser.sections() or ["DEFAULT"]]
