@@ -7,17 +7,24 @@ import msgspec
 import pytest
 
 from vastskyd.cli.commands.cluster.group import token
+from vastskyd.cli.secrets import FILE_BYTES_MAX
 from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
-from vastskyd.dbus.call_limits import MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
+from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES, MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
+from vastskyd.drivers.libvirt.domain import XML_MAX_BYTES
 from vastskyd.head import leg_monitor
-from vastskyd.manager.commands import dispatch, join
+from vastskyd.manager.commands import dispatch, join, snapshots
+from vastskyd.manager.commands.serving import INITIATORS_MAX
+from vastskyd.manager.features.backups.commands import TARGETS_MAX
 from vastskyd.manager.features.objects import creation as store_creation
+from vastskyd.manager.features.policies import POLICIES_MAX
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.space import new_segments
 from vastskyd.manager.state.space.capacity import GUEST_DISK_MIN_BYTES, VOLUME_MIN_BYTES
 from vastskyd.manager.state.space.placement import POOL_SEGMENTS_MAX, SEGMENTS_MAX
+from vastskyd.model.api.paging import NESTED_MAX
+from vastskyd.model.api.requests import PAGE_MAX
 from vastskyd.model.cluster import network, uses
 from vastskyd.model.cluster.labels import LABELS_LENGTH_MAX, LABELS_MAX
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -27,6 +34,7 @@ from vastskyd.model.cluster.object_services import SETS_MAX
 from vastskyd.model.cluster.parity import journal_copies, journal_length
 from vastskyd.model.cluster.pools import CLONES_MAX, GROUP_MAX, SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, Layout, LegState
+from vastskyd.model.cluster.serving import UNITS_MAX
 from vastskyd.model.cluster.shares import NETWORKS_MAX, USERS_MAX
 from vastskyd.model.cluster.store_checks import KEYS_MAX
 from vastskyd.model.cluster.stores import LOCATIONS_MAX
@@ -48,10 +56,12 @@ from vastskyd.model.state.desired_state import (
 from vastskyd.model.times import format_duration
 from vastskyd.model.units import GIB, format_size
 from vastskyd.node import bootstrap
+from vastskyd.peers import join_token
 from vastskyd.peers.limits import WireLimits
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S
 from vastskyd.storage import enrolled_disks
 from vastskyd.transports.nbd import qmp_commands
+from vastskyd.xmlrpc.methods import RULES
 
 PAGE = (Path(__file__).resolve().parents[1] / "docs/reference/limits.md").read_text()
 TIMES = Config().timeouts
@@ -93,6 +103,17 @@ EXPECTED = {
     "sets per object store": str(SETS_MAX),
     "access keys per object store": str(KEYS_MAX),
     "locations per object store": str(LOCATIONS_MAX),
+    "iSCSI initiators per volume": str(INITIATORS_MAX),
+    "systemd units per served volume": str(UNITS_MAX),
+    "policies": str(POLICIES_MAX),
+    "backup targets": str(TARGETS_MAX),
+    "items per page of a list": str(PAGE_MAX),
+    "D-Bus call": f"{LENGTH_MAX_BYTES >> 10} KiB",
+    "XML-RPC call": f"{RULES.body_max >> 10} KiB",
+    "file with a password, key or certificate": f"{FILE_BYTES_MAX >> 20} MiB",
+    "text with a join token": f"{join_token._FILE_MAX_BYTES >> 10} KiB",
+    "XML of a libvirt domain": f"{XML_MAX_BYTES >> 20} MiB",
+    "snapshot interval": f"{snapshots.EVERY_MIN_S / 60:g} min to {snapshots._EVERY_MAX_DAYS:,} d",
     "heads per volume": "1",
     "hosts that use a shared volume": str(uses.USERS_MAX),
     "remote uses per head": f"{len(network.USE_PORTS):,}",
@@ -146,6 +167,7 @@ def test_limits_match_the_code() -> None:
 
 def test_numbers_in_the_notes_match_the_code() -> None:
     said = rows()
+    assert f"{NESTED_MAX:,} legs" in said["items per page of a list"][1]
     assert f"{LABELS_LENGTH_MAX} characters" in said["labels per volume"][1]
     assert f"at most {SEGMENTS_MAX} segments" in said["maximum volume size"][1]
     assert f"may have {POOL_SEGMENTS_MAX:,} segments" in PAGE

@@ -14,6 +14,7 @@ use base qw(PVE::Storage::Plugin);
 my $QUERY_S = 5; # pvestatd polls all storages in turn, every 10 s
 my $CHANGE_S = 50; # the storage lock expires after 60 s
 my $JOB_S = 600;
+my @DRIVER = qw(/usr/bin/python3 -I -m vastskyd.drivers.proxmox);
 my $DISK = qr/(vm|base)-([0-9]+)-[A-Za-z0-9._-]+/;
 my $INCOMPLETE = 'vastsky/incomplete-import'; # the label that `volume import` uses
 my $BLOCK_BYTES = 256 << 10;
@@ -40,7 +41,7 @@ my sub ctl ($limit_s, @arguments) {
 }
 
 my sub attachment (@arguments) {
-    run($JOB_S, qw(/usr/bin/python3 -I -m vastskyd.drivers.proxmox), @arguments);
+    run($JOB_S, @DRIVER, @arguments);
     return 1;
 }
 
@@ -51,13 +52,10 @@ my sub volume ($storeid, $volname, $snapshot = undef) {
     return "$storeid-$name\@" . $snapshot =~ s/\A_/0_/r;
 }
 
-my sub views ($storeid, @filter) {
-    return ctl($QUERY_S, qw(volume list), "--label=proxmox=$storeid", @filter)->{volumes}->@*;
-}
-
 my sub view ($storeid, $volname) {
     my $name = volume($storeid, $volname);
-    my ($view) = grep { $_->{name} eq $name } views($storeid, "--match=$name");
+    my $found = ctl($QUERY_S, qw(volume list), "--label=proxmox=$storeid", "--match=$name");
+    my ($view) = grep { $_->{name} eq $name } $found->{volumes}->@*;
     return $view;
 }
 
@@ -148,10 +146,12 @@ sub path ($class, $scfg, $volname, $storeid, $snapshot = undef, @) {
 
 sub list_images ($class, $storeid, $scfg, $vmid = undef, $vollist = undef, @) {
     my @images;
-    for my $view (views($storeid)) {
+    my %is_wanted = map { $_ => 1 } ($vollist // [])->@*;
+    my $found = decode_json(run($QUERY_S, @DRIVER, 'list', "--label=proxmox=$storeid"));
+    for my $view ($found->{volumes}->@*) {
         my ($name, undef, $owner) = $view->{name} =~ /\A\Q$storeid\E-($DISK)\z/ or next;
         my $volid = "$storeid:$name";
-        next if $vollist ? !grep { $_ eq $volid } @$vollist : defined $vmid && $owner ne $vmid;
+        next if $vollist ? !$is_wanted{$volid} : defined $vmid && $owner ne $vmid;
         push @images, { volid => $volid, vmid => $owner, format => 'raw', size => $view->{size_bytes} };
     }
     return \@images;

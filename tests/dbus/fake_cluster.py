@@ -8,6 +8,7 @@ import msgspec
 
 from tests.dbus.fake_backups import FIRST, NAS, SECOND
 from tests.waiting import HANG_LIMIT_S
+from vastskyd.cli.volume_lists import names_in
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
@@ -392,6 +393,7 @@ class FakeCluster:
             requests.CountVolumes: lambda: views.VolumeCounts(
                 all=2, unwell=1, attached=1, detached=1
             ),
+            requests.ListVolumeNames: lambda: names_in(self.volumes, request),
             ShowStatistics: lambda: STATISTICS,
             requests.ShowLoad: lambda: LOAD,
             requests.ListJobs: lambda: views.JobList(jobs=self.running),

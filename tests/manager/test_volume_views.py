@@ -9,13 +9,24 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.manager.reconcile_fixtures import cluster, extent_id, new_context
+from vastskyd.cli.volume_lists import names_in
+from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.derived.views import list_nodes
-from vastskyd.manager.derived.volume_views import count_volumes, list_volumes
+from vastskyd.manager.derived.volume_views import count_volumes, list_volume_names, list_volumes
+from vastskyd.manager.features.backups.extension import BACKUPS
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
-from vastskyd.model.api.requests import CountVolumes, ListNodes, ListVolumes, VolumeOrder
+from vastskyd.model.api.requests import (
+    CountVolumes,
+    ListNodes,
+    ListVolumeNames,
+    ListVolumes,
+    VolumeOrder,
+)
 from vastskyd.model.api.views import VolumeView
+from vastskyd.model.cluster.backups import BackupPlan
+from vastskyd.model.cluster.pools import Pool, Snapshot
 from vastskyd.model.cluster.records import Attachment, AttachmentState, LegState, Volume
 from vastskyd.model.errors import InvalidError, NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
@@ -166,3 +177,48 @@ def test_invalid_filters_are_refused() -> None:
         list_volumes(context, ListVolumes(head="h", detached=True))
     with pytest.raises(NotFoundError):
         list_volumes(context, ListVolumes(head="nobody"))
+
+
+def with_snapshots() -> PlanningContext:
+    """Returns four volumes with two legs and three snapshots each."""
+    names = ("a", "ab", "ba", "c")
+    context = with_volumes([(name, "", "", False, LegState.IN_SYNC, 2) for name in names])
+    taken = tuple(Snapshot(device=n, name=f"s{n}", size_bytes=512, made_s=1.0) for n in (1, 2, 3))
+    pool = Pool(device=0, last=3, mapped=True, snapshots=taken)
+    plans = (BackupPlan(target="nas", last_backup="latest"), BackupPlan(target="unused"))
+    for each in list(context.records.volumes.values()):
+        context.records.update(each, pool=pool, backups=plans, labels=(f"n={len(each.name)}",))
+    return msgspec.structs.replace(context, extensions=(BACKUPS,))
+
+
+@pytest.mark.parametrize(
+    ("first", "pages"),
+    [
+        (ListVolumes(), ["a", "ab", "ba", "c"]),
+        (ListVolumes(brief=True), ["a ab ba", "c"]),
+        (ListVolumes(brief=True, descending=True), ["c ba ab", "a"]),
+        (ListVolumes(brief=True, unwell_first=True), ["a ab ba", "c"]),
+        (ListVolumeNames(), ["a ab ba c"]),
+        (ListVolumeNames(with_snapshots=True), ["a ab", "ba c"]),
+        (ListVolumeNames(prefix="a", limit=1), ["a", "ab"]),
+        (ListVolumeNames(labels=("n=2",)), ["ab ba"]),
+    ],
+)
+def test_page_ends_at_a_number_of_parts(
+    first: ListVolumes | ListVolumeNames, pages: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("vastskyd.model.api.paging.NESTED_MAX", 5)
+    context, token = with_snapshots(), ""
+    for names in pages:
+        found = QUERIES[type(first)](context, msgspec.structs.replace(first, after=token))
+        assert [each.name for each in found.volumes] == names.split()
+        token = found.next
+    assert not token
+
+
+@pytest.mark.parametrize("snapshots", [False, True])
+def test_names_agree_with_the_full_list(snapshots: bool) -> None:
+    context, request = with_snapshots(), ListVolumeNames(prefix="a", with_snapshots=snapshots)
+    found = list_volume_names(context, request)
+    assert found == names_in(list_volumes(context, ListVolumes()).volumes, request)
+    assert found.volumes[0].last_backups == ("latest",)

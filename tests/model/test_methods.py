@@ -46,6 +46,7 @@ METHODS_BY_ANSWER = {
     "Token": "create_token",
     "VolumeBackupList": "list_backups",
     "VolumeCounts": "count_volumes",
+    "VolumeNames": "list_volume_names",
     "VolumeList": "list_volumes",
     "VolumeStatistics": "show_statistics",
 }

@@ -14,6 +14,7 @@ from pathlib import Path
 from tools.bench import (
     control,
     data_path,
+    lists,
     parity,
     partners,
     rebuild,
@@ -152,6 +153,7 @@ def main() -> int:
     options = parse_arguments()
     if options.scale:
         scale.run(options.volumes, options.nodes)
+        lists.run()
     elif options.data:
         bench = data_path.Bench(options.deb, options.rounds, options.encryption, options.extra)
         bench.run(options.disks)

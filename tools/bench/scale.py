@@ -46,6 +46,8 @@ from vastskyd.model.state.reported_state import (
     LegCondition,
     LegStatus,
     NodeReportedState,
+    PoolCondition,
+    PoolReport,
     SegmentStatus,
     StorageReportedState,
     VolumeCondition,
@@ -264,8 +266,12 @@ def volume_status(spec: VolumeSpec) -> VolumeStatus:
         )
         for segment in spec.segments
     )
+    pool = spec.pool and PoolReport(
+        step=0, condition=PoolCondition.WRITABLE, size_bytes=GIB, used_bytes=MIB,
+        map_size_bytes=GIB, map_used_bytes=MIB,
+    )  # fmt: skip
     return VolumeStatus(
-        id=spec.id, epoch=spec.epoch, condition=VolumeCondition.ACTIVE, segments=segments
+        id=spec.id, epoch=spec.epoch, condition=VolumeCondition.ACTIVE, segments=segments, pool=pool
     )
 
 
@@ -278,9 +284,9 @@ class MeasuredLoop(asyncio.SelectorEventLoop):
         self.own_s: Callable[[], float] = lambda: 0.0
 
     def _run_once(self) -> None:
-        began, own_s = time.process_time(), self.own_s()
+        began, own_s = time.thread_time(), self.own_s()
         super()._run_once()  # type: ignore[misc]
-        took_s = time.process_time() - began - (self.own_s() - own_s)
+        took_s = time.thread_time() - began - (self.own_s() - own_s)
         self.longest_s = max(self.longest_s, took_s)
 
 

@@ -55,7 +55,8 @@ releases may add some. An option that takes an integer accepts every integer typ
 
 A list returns one page of records and a token for the next page, which is passed in the option
 *after*. Records that are added or removed between two pages may be missing; all others are returned
-exactly once.
+exactly once. A page of large records may be shorter than *limit*; only an empty token marks the
+end.
 """
 
 JOBS = """\

@@ -4,11 +4,12 @@ It never starts vastskyd, and offers nothing if there is no answer within LIMIT_
 """
 
 from collections.abc import Callable, Iterable
-from itertools import chain
 from typing import Any, TypeVar
 
 import click
 
+from vastskyd.cli import connect
+from vastskyd.cli.volume_lists import ask_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.record import Record
@@ -20,11 +21,15 @@ Completer = Callable[[click.Context, click.Parameter, str], list[str]]
 
 
 def _ask(request: Record, answer: type[A]) -> A | None:
+    return _quietly(lambda client: client.ask(request, answer))
+
+
+def _quietly(ask: Callable[[connect.Client], A]) -> A | None:
     try:
         from vastskyd.cli.client import Client  # noqa: PLC0415 - slow to load
 
         with Client(timeout_s=LIMIT_S, may_start=False) as client:
-            return client.ask(request, answer)
+            return ask(client)
     except Exception:  # noqa: BLE001 - a traceback would end up in the command line
         return None
 
@@ -47,21 +52,33 @@ def _matching(
     return [name for name in names if name.startswith(incomplete) and name not in before]
 
 
+def _volumes(incomplete: str, *, with_snapshots: bool = False) -> tuple[views.VolumeName, ...]:
+    prefix = incomplete.partition("@")[0]
+    request = requests.ListVolumeNames(
+        prefix=prefix, with_snapshots=with_snapshots, limit=requests.PAGE_MAX
+    )
+    answer = _quietly(lambda client: ask_names(client, request))
+    return answer.volumes if answer else ()
+
+
+def volume_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    return _matching((each.name for each in _volumes(incomplete)), ctx, param, incomplete)
+
+
+def snapshot_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    volumes = _volumes(incomplete, with_snapshots=True)
+    names = (f"{each.name}@{snapshot}" for each in volumes for snapshot in each.snapshots)
+    return _matching(names, ctx, param, incomplete)
+
+
 def volume_and_snapshot_names(
     ctx: click.Context, param: click.Parameter, incomplete: str
 ) -> list[str]:
     """Offers volumes, and a volume's snapshots once the prefix identifies the volume."""
-    answer = _ask(requests.ListVolumes(), views.VolumeList)
-    begun = incomplete.partition("@")[0]
-    volumes = [each for each in answer.volumes if each.name.startswith(begun)] if answer else []
-    names = [each.name for each in volumes]
-    if "@" in incomplete or (incomplete and len(volumes) == 1):
-        names += [name for each in volumes for name in _snapshots_of(each)]
+    names = [] if "@" in incomplete else [each.name for each in _volumes(incomplete)]
+    if "@" in incomplete or (incomplete and len(names) == 1):
+        names += snapshot_names(ctx, param, incomplete)
     return _matching(names, ctx, param, incomplete)
-
-
-def _snapshots_of(volume: views.VolumeView) -> list[str]:
-    return [f"{volume.name}@{snapshot.name}" for snapshot in volume.snapshots]
 
 
 def snapshots_of_argument(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
@@ -91,9 +108,10 @@ def _store_completer(names: Callable[[views.StoreView], Iterable[str]]) -> Compl
     return complete
 
 
-def _latest_backups(answer: views.VolumeList) -> list[str]:
-    """Returns only the backups that the manager knows, because listing a target is too slow."""
-    return sorted({each.last_backup for volume in answer.volumes for each in volume.backups} - {""})
+def backup_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Offers only the backups that the manager knows, because listing a target is too slow."""
+    names = {name for each in _volumes("") for name in each.last_backups}
+    return _matching(sorted(names), ctx, param, incomplete)
 
 
 def _heads(answer: views.NodeList) -> list[str]:
@@ -180,13 +198,10 @@ def disks_to_enrol(ctx: click.Context, param: click.Parameter, incomplete: str) 
     return _first_matching(candidates, ctx, param, incomplete)
 
 
-volume_names = _completer(requests.ListVolumes(), lambda a: (each.name for each in a.volumes))
-snapshot_names = _completer(requests.ListVolumes(), lambda a: chain(*map(_snapshots_of, a.volumes)))
 share_names = _completer(requests.ListShares(), lambda a: (each.name for each in a.shares))
 store_names = _completer(requests.ListStores(), lambda a: (each.name for each in a.stores))
 store_key_names = _store_completer(lambda store: (key.name for key in store.keys))
 store_set_ids = _store_completer(lambda store: (str(each.id) for each in store.sets))
-backup_names = _completer(requests.ListVolumes(with_backups=True, brief=True), _latest_backups)
 backup_target_names = _completer(
     requests.ListBackupTargets(), lambda a: (each.name for each in a.targets)
 )

@@ -4,8 +4,9 @@ The dispatcher of dbus-next is not used, because it does not expose the caller, 
 callers and refuses calls without an interface name.
 """
 
+import asyncio
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from vastskyd.dbus.introspection import object_xml, parent_xml, root_xml
 from vastskyd.dbus.job_objects import JobTracker
 from vastskyd.dbus.message_bus import Message, MessageFlag, Variant, error_reply
 from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef, display_name, ref_of
+from vastskyd.dbus.replies import encode_reply
 from vastskyd.dbus.subjects import describe, resolve_arguments
 from vastskyd.dbus.variants import members
 from vastskyd.model.api import requests, views
@@ -34,6 +36,8 @@ _PROPERTIES = "org.freedesktop.DBus.Properties"
 _INTROSPECTABLE = "org.freedesktop.DBus.Introspectable"
 _OBJECT_MANAGER = "org.freedesktop.DBus.ObjectManager"
 _PEER = "org.freedesktop.DBus.Peer"
+# Clients update these answers from signals, which therefore must not overtake them.
+_BEFORE_SIGNALS = ("GetManagedObjects", "GetAll", "Get")
 
 Reply = tuple[str, list[Any]]  # signature and body
 
@@ -47,12 +51,14 @@ class Service:
     jobs: JobTracker
     changes: ChangeSignals
     authorizer: Authorizer
+    _turn: asyncio.Lock = field(default_factory=asyncio.Lock, init=False)
 
     async def reply(self, call: Message) -> Message:
         """Returns the answer or error. Raises nothing, and hides the details of internal errors."""
         try:
             kind, body = await self._route(call)
-            return Message.new_method_return(call, kind, body)
+            turn = None if call.member in _BEFORE_SIGNALS else self._turn
+            return await encode_reply(call, kind, body, turn)
         except (VastskyError, ProtocolError) as error:
             return error_reply(call, error)
         except TimeoutError:

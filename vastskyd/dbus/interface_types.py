@@ -9,6 +9,7 @@ because vastskyd itself sets it.
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cached_property
+from itertools import chain
 from typing import Any
 
 import msgspec
@@ -19,6 +20,7 @@ from vastskyd.dbus.variants import (
     OBJECT,
     Wrap,
     empty_value,
+    entries,
     member_to_dbus,
     members,
     record_in,
@@ -174,6 +176,7 @@ class Method:
         return () if self.action is None else (self.action,)
 
     def answer_body(self, answer: Record) -> list[Any]:
+        """Returns the output arguments for `encode_reply`."""
         if not isinstance(answer, self.answer):
             raise TypeError(f"{self.name} is answered by {type(answer).__name__}")
         if not self.outputs:
@@ -187,7 +190,7 @@ class Method:
                 raise NotFoundError(f"there is no such {self.outputs[0][0]}")
             return [_path(found[0]) if self.returns_path else _with_path(found[0])]
         if self.out_signature == "a{sv}":
-            return [record_out(answer)]
+            return [answer]
         return [_with_path(getattr(answer, name)) for name, _ in self.outputs]
 
     # --- in the client ---
@@ -237,13 +240,11 @@ def _path(record: Record | None) -> str:
 
 
 def _with_path(value: Any) -> Any:
-    """Converts a value, and adds its path to each record that describes an object."""
+    """Adds its path to each record that describes an object."""
     if isinstance(value, tuple):
         return [_with_path(item) for item in value]
-    if not isinstance(value, Record):
-        return value_to_dbus(value)
-    ref = ref_of(value)
-    return record_out(value) | ({} if ref is None else {OBJECT: variant("o", ref.path)})
+    ref = ref_of(value) if isinstance(value, Record) else None
+    return value if ref is None else chain(entries(value), [(OBJECT, "o", ref.path)])
 
 
 class Property(msgspec.Struct, frozen=True):

@@ -56,6 +56,10 @@ MANAGER = Interface(
             raises=(NotFoundError,),
         ),
         Method(
+            "ListVolumeNames", requests.ListVolumeNames,
+            "Returns a page of the volumes' names and sizes. Much faster than ListVolumes.",
+        ),
+        Method(
             "CountVolumes", requests.CountVolumes,
             "Returns the numbers of all, unhealthy, attached and detached volumes.",
             raises=(NotFoundError,),

@@ -10,7 +10,7 @@ When reading, unknown members are ignored and missing optional members are None,
 may run another release. `strict` refuses both; it is for the arguments of calls.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 R = TypeVar("R", bound=Record)
 Wrap = Callable[[str, Any], Any]
 """Builds a variant from a signature and a value."""
+Entry = tuple[str, str, Any]
+"""A member of an a{sv}: its name, its signature, and its value, which may contain records."""
 
 _POINT_IN_TIME: Final = inspect.type_info(PointInTime)
 _DURATION: Final = inspect.type_info(Duration)
@@ -130,16 +132,30 @@ def member_to_dbus(record: Record, name: str, wrap: Wrap = variant) -> Any:
     value = getattr(record, member.name)
     if value is None or not is_point_in_time(member.type):
         return value_to_dbus(value, wrap)
-    return max(0, round(value * _SECOND_US))  # a wrong clock may be before 1970
+    return _microseconds(value)
+
+
+def _microseconds(time_s: float) -> int:
+    return max(0, round(time_s * _SECOND_US))  # a wrong clock may be before 1970
+
+
+@cache
+def _layout(record: type[Record]) -> tuple[tuple[str, str, inspect.Field, bool], ...]:
+    """Returns each member's D-Bus name, signature and field, and whether it is a point in time."""
+    return tuple(
+        (name, signature(member.type, name), member, is_point_in_time(member.type))
+        for name, member in members(record).items()
+    )
+
+
+def entries(record: Record) -> Iterator[Entry]:
+    for name, kind, member, is_time in _layout(type(record)):
+        if (value := getattr(record, member.name)) is not None:
+            yield name, kind, _microseconds(value) if is_time else value
 
 
 def record_out(record: Record, wrap: Wrap = variant) -> dict[str, Any]:
-    answer = {}
-    for name, member in members(type(record)).items():
-        value = member_to_dbus(record, name, wrap)
-        if value is not None:
-            answer[name] = wrap(signature(member.type, name), value)
-    return answer
+    return {name: wrap(kind, value_to_dbus(value, wrap)) for name, kind, value in entries(record)}
 
 
 def unwrap(value: Any) -> Any:
@@ -173,8 +189,10 @@ def _members_in(record: type[Record], values: dict[str, Any], strict: bool) -> d
     if strict and (unknown := values.keys() - known.keys() - {OBJECT}):
         raise InvalidError(f"{record.__name__} has no member {', '.join(sorted(unknown))}")
     answer = {}
-    for name, member in known.items():
-        if name in values:
+    for name, kind, member, is_time in _layout(record):
+        if name in values and not is_time and "{" not in kind:
+            answer[member.name] = values[name]
+        elif name in values:
             answer[member.name] = _value_in(member.type, values[name], name, strict)
         elif member.required and (strict or _without_none(member.type) is member.type):
             raise InvalidError(f"{record.__name__} lacks {name}")

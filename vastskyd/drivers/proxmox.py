@@ -1,12 +1,17 @@
-"""Attaches and detaches volumes for the Proxmox VE plugin: OPERATION VOLUME [SNAPSHOT]."""
+"""Attaches and detaches volumes for the Proxmox VE plugin: OPERATION VOLUME [SNAPSHOT].
+
+`list --label=LABEL` prints the names and sizes of a storage's volumes as JSON.
+"""
 
 import asyncio
+import json
 import sys
 from contextlib import suppress
 
 from vastskyd.cli import exit_codes
 from vastskyd.cli.client import Client
 from vastskyd.cli.output.text import say
+from vastskyd.cli.volume_lists import ask_names
 from vastskyd.drivers import claims
 from vastskyd.drivers.local_host import LocalHost
 from vastskyd.model.api import requests, views
@@ -64,10 +69,20 @@ async def _attach_snapshot(host: claims.Host, volume: str, snapshot: str) -> Non
     await claims.complete(host, requests.AttachSnapshot(volume=volume, snapshot=snapshot), failure)
 
 
+def _list(client: Client, label: str) -> None:
+    request = requests.ListVolumeNames(labels=(label,), limit=requests.PAGE_MAX)
+    found = ask_names(client, request).volumes
+    volumes = [{"name": each.name, "size_bytes": each.size_bytes} for each in found]
+    sys.stdout.write(json.dumps({"volumes": volumes}) + "\n")
+
+
 def main() -> int:
     try:
         with Client() as client:
-            asyncio.run(handle(LocalHost(client), *sys.argv[1:]))
+            if sys.argv[1] == "list":
+                _list(client, sys.argv[2].removeprefix("--label="))
+            else:
+                asyncio.run(handle(LocalHost(client), *sys.argv[1:]))
     except VastskyError as error:
         say("; ".join(filter(None, (error.message, error.hint))), err=True)
         return exit_codes.exit_code(error)

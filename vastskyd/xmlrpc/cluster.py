@@ -51,6 +51,7 @@ class Cluster:
     async def _all(self, request: requests.Paged, answer: type[A]) -> A:
         found = await self.ask(request, answer)
         while token := getattr(found, "next", ""):
+            await asyncio.sleep(0)  # a local manager may answer without letting other tasks run
             more = msgspec.structs.replace(request, after=token)
             found = joined(found, await self.ask(more, answer))
         return found

@@ -12,6 +12,7 @@ QUERIES: Final[Mapping[type[Record], Callable[[PlanningContext, Any], Record]]] 
     requests.ListNodes: views.list_nodes,
     requests.ListDisks: views.list_disks,
     requests.ListVolumes: volume_views.list_volumes,
+    requests.ListVolumeNames: volume_views.list_volume_names,
     requests.CountVolumes: volume_views.count_volumes,
     requests.ListJobs: views.list_jobs,
     requests.ListEvents: views.list_events,

@@ -19,7 +19,13 @@ from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
 from vastskyd.manager.state.uses import live_uses
 from vastskyd.model.api.paging import later_keys, page_in_order
-from vastskyd.model.api.requests import PAGE_MAX, CountVolumes, ListVolumes, VolumeOrder
+from vastskyd.model.api.requests import (
+    PAGE_MAX,
+    CountVolumes,
+    ListVolumeNames,
+    ListVolumes,
+    VolumeOrder,
+)
 from vastskyd.model.api.views import (
     LegView,
     SegmentView,
@@ -27,10 +33,13 @@ from vastskyd.model.api.views import (
     SnapshotView,
     VolumeCounts,
     VolumeList,
+    VolumeName,
+    VolumeNames,
     VolumeView,
 )
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT, check_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.pools import Snapshot
 from vastskyd.model.cluster.records import AttachmentState, CacheMode, Leg, Segment, Volume
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.volume_settings import SHOWN, values_of
@@ -50,13 +59,47 @@ def list_volumes(context: PlanningContext, request: ListVolumes) -> VolumeList:
         found = iter(_sorted_page(context, request, _filter(context, request)))
     else:
         found = _in_order(context, request, _filter(context, request))
-    shown, next_page = page_in_order(found, request)
+
+    def nested(volume_id: VolumeId) -> int:
+        volume = records.volumes[volume_id]
+        return count_legs(volume) + (0 if request.brief else len(_snapshots(volume)))
+
+    shown, next_page = page_in_order(found, request, nested)
     return VolumeList(
         volumes=tuple(
             _volume_view(context, records.volumes[volume], brief=request.brief) for volume in shown
         ),
         next=next_page,
     )
+
+
+def list_volume_names(context: PlanningContext, request: ListVolumeNames) -> VolumeNames:
+    def view(volume: Volume) -> VolumeName:
+        names = tuple(each.name for each in _snapshots(volume)) if request.with_snapshots else ()
+        return VolumeName(
+            name=volume.name,
+            size_bytes=volume.usable_bytes,
+            snapshots=names,
+            last_backups=tuple(each.last_backup for each in volume.backups if each.last_backup),
+        )
+
+    wanted = ListVolumes(after=request.after, labels=request.labels)
+    found = (
+        (name, view(context.records.volumes[volume]))
+        for name, volume in _in_order(context, wanted, _filter(context, wanted))
+        if name.startswith(request.prefix)
+    )
+    shown, next_page = page_in_order(found, request, lambda each: len(each.snapshots))
+    return VolumeNames(volumes=tuple(shown), next=next_page)
+
+
+def count_legs(volume: Volume) -> int:
+    """Returns the number of legs. A view examines them even if it does not include them."""
+    return sum(len(segment.legs) for segment in volume.stored_segments())
+
+
+def _snapshots(volume: Volume) -> tuple[Snapshot, ...]:
+    return () if volume.pool is None else volume.pool.snapshots
 
 
 _IsWanted = Callable[[str, VolumeId], bool]
@@ -310,7 +353,7 @@ def _snapshot_views(volume: Volume) -> tuple[SnapshotView, ...]:
             pending=volume.pool is not None and each.device in volume.pool.pending,
             content=each.content or f"{volume.id}.{each.device}",
         )
-        for each in (() if volume.pool is None else volume.pool.snapshots)
+        for each in _snapshots(volume)
     )
 
 

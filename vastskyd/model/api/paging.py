@@ -18,23 +18,39 @@ from vastskyd.model.record import Record
 T = TypeVar("T")
 R = TypeVar("R", bound=Record)
 
+NESTED_MAX = 5000
+"""A page ends once its items have this many parts, such as legs and snapshots. That bounds the time
+for which it occupies the manager, and the size of the message."""
 
-def page(items: Iterable[T], key: Callable[[T], str], request: Paged) -> tuple[tuple[T, ...], str]:
-    """Returns a page of items, sorted by their unique `key`, and the token of the next page."""
-    check_limit(request)
+
+def page(
+    items: Iterable[T],
+    key: Callable[[T], str],
+    request: Paged,
+    nested: Callable[[T], int] = lambda _: 0,
+) -> tuple[tuple[T, ...], str]:
+    """Returns a page of items, sorted by their unique `key`, and the token of the next page.
+    `nested` counts an item's parts."""
     later = sorted((item for item in items if key(item) > request.after), key=key)
-    shown = later[: request.limit]
-    return tuple(shown), key(shown[-1]) if len(later) > len(shown) else ""
+    shown, token = page_in_order(((key(item), item) for item in later), request, nested)
+    return tuple(shown), token
 
 
-def page_in_order(items: Iterable[tuple[str, T]], request: Paged) -> tuple[list[T], str]:
+def page_in_order(
+    items: Iterable[tuple[str, T]], request: Paged, nested: Callable[[T], int] = lambda _: 0
+) -> tuple[list[T], str]:
     """Like `page`, for (token, item) pairs that are already sorted and start after the request's
     token. Consumes only as many as the page needs.
     """
     check_limit(request)
-    found = list(islice(items, request.limit + 1))
-    shown = found[: request.limit]
-    return [item for _, item in shown], shown[-1][0] if len(found) > len(shown) else ""
+    shown: list[T] = []
+    last, parts = "", 0
+    for token, item in items:
+        if len(shown) == request.limit or parts >= NESTED_MAX:
+            return shown, last
+        shown.append(item)
+        last, parts = token, parts + nested(item)
+    return shown, ""
 
 
 def later_keys(keys: Sequence[str], after: str) -> Iterator[str]:

@@ -170,7 +170,8 @@ def status(volumes: tuple[str, ...], watch: bool) -> None:
 def _ask_volumes(client: Client, names: tuple[str, ...]) -> views.BackupOverview:
     retained = [each for target in ask_targets(client).targets for each in target.retained]
     if not names:
-        found = client.ask(requests.ListVolumes(with_backups=True), views.VolumeList)
+        request = requests.ListVolumes(with_backups=True, brief=not wants_json())
+        found = client.ask(request, views.VolumeList)
         return views.BackupOverview(volumes=found.volumes, retained=tuple(retained))
     volumes = []
     for name in names:

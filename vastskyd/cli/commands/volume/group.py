@@ -34,7 +34,7 @@ from vastskyd.cli.options import (
     size_bytes,
     yes_option,
 )
-from vastskyd.cli.outcome import excused
+from vastskyd.cli.outcome import excused, wants_json
 from vastskyd.cli.output.load import Loads, ask_load, load_columns
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import confirm, format_time, has_screen, paint
@@ -49,6 +49,7 @@ from vastskyd.cli.output.volume import (
     show_volume,
 )
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
+from vastskyd.cli.volume_lists import ask_volumes
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.errors import ConflictError
@@ -131,7 +132,7 @@ def list_(load: bool, sort: requests.LoadOrder | None, watch: bool, **filters: A
     """
 
     def ask() -> views.VolumeList:
-        found = client.ask(requests.ListVolumes(**filters), views.VolumeList)
+        found = ask_volumes(client, requests.ListVolumes(brief=not wants_json(), **filters))
         if not (load or sort):
             return found
         measured = ask_load(client, sort or requests.LoadOrder.IOPS)

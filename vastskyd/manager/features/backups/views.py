@@ -47,7 +47,8 @@ _NO_SCHEDULE = BackupSchedule(every_s=0.0, first_s=0.0, due_s=0.0)
 
 
 def list_targets(context: PlanningContext, request: ListBackupTargets) -> BackupTargetList:
-    targets, more = page(context.records.backup_targets.values(), lambda t: t.name, request)
+    known = context.records.backup_targets.values()
+    targets, more = page(known, lambda t: t.name, request, lambda t: len(t.retained))
     volumes = list(volumes_with_plans(context))
     return BackupTargetList(
         targets=tuple(_target_view(context, t, volumes) for t in targets), next=more

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from vastskyd.manager.derived.health import Health, volume_health
 from vastskyd.manager.derived.problems import reporter
+from vastskyd.manager.derived.volume_views import count_legs
 from vastskyd.manager.features.objects.state import (
     Store,
     all_stores,
@@ -37,7 +38,12 @@ from vastskyd.model.ids import NodeId
 def list_stores(context: PlanningContext, request: ListStores) -> views.StoreList:
     records = context.records
     stores = [find_store(records, request.store)] if request.store else all_stores(records)
-    shown, next_page = page(stores, lambda store: store.name, request)
+
+    def nested(store: Store) -> int:
+        sets = filter(None, (records.volumes.get(each.volume) for each in store.settings.sets))
+        return sum(map(count_legs, (store.index, *sets))) + len(store.settings.keys)
+
+    shown, next_page = page(stores, lambda store: store.name, request, nested)
     return views.StoreList(stores=tuple(store_view(context, s) for s in shown), next=next_page)
 
 

@@ -3,6 +3,7 @@
 from msgspec.structs import asdict
 
 from vastskyd.manager.derived.health import volume_health
+from vastskyd.manager.derived.volume_views import count_legs
 from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
@@ -19,7 +20,11 @@ def list_shares(context: PlanningContext, request: ListShares) -> ShareList:
         volumes = [find_share(context, request.share)[0]]
     else:
         volumes = [volume for volume in context.records.volumes.values() if is_share(volume)]
-    shown, next_page = page(volumes, lambda volume: volume.name, request)
+
+    def nested(volume: Volume) -> int:
+        return count_legs(volume) + len(find_share(context, volume.id)[2].users)
+
+    shown, next_page = page(volumes, lambda volume: volume.name, request, nested)
     return ShareList(shares=tuple(_view(context, volume) for volume in shown), next=next_page)
 
 

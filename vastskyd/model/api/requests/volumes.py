@@ -72,6 +72,19 @@ class ListVolumes(Paged):
     """List only volumes that have a snapshot with this name, other than a scheduled one."""
 
 
+class ListVolumeNames(Paged):
+    """Lists the names and sizes of volumes."""
+
+    ANSWER = views.VolumeNames
+
+    prefix: str = ""
+    """List only volumes whose name begins with this text."""
+    labels: tuple[str, ...] = ()
+    """List only volumes with this label: `KEY=VALUE`, or `KEY` for any value. All must match."""
+    with_snapshots: bool = False
+    """Include the names of their snapshots."""
+
+
 class LoadOrder(StrEnum):
     IOPS = "iops"
     THROUGHPUT = "throughput"

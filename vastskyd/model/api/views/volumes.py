@@ -369,6 +369,28 @@ class VolumeList(Record):
     """The token of the next page; empty after the last one, and always with `--json`."""
 
 
+class VolumeName(Record):
+    """A volume's name and size."""
+
+    name: str
+    """The volume's name."""
+    size_bytes: int
+    """The volume's usable size."""
+    snapshots: tuple[str, ...] = ()
+    """The names of its snapshots if they were requested, the oldest first."""
+    last_backups: tuple[str, ...] = ()
+    """The name of its latest backup on each target."""
+
+
+class VolumeNames(Record):
+    """A page of the names of volumes."""
+
+    volumes: tuple[VolumeName, ...]
+    """The volumes, sorted by name."""
+    next: str = ""
+    """The token of the next page; empty after the last one."""
+
+
 class BackupOverview(VolumeList):
     """The backup status of existing volumes, and the other backups on the targets."""
 
