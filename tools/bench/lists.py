@@ -64,6 +64,7 @@ REQUESTS = (
     requests.ExplainPlacement(size_bytes=scale.LENGTH_BYTES),
     requests.CreateVolume(name="new", size_bytes=scale.LENGTH_BYTES, dry_run=True),
     requests.MaintainNode(node=_NODE, dry_run=True),
+    requests.MaintainNode(node=_NODE, empty=True, dry_run=True),
     requests.RemoveNode(node=_NODE, dry_run=True),
     requests.FailNode(node=_NODE, dry_run=True),
     requests.ReplaceNode(node=_NODE, dry_run=True),
@@ -149,7 +150,8 @@ async def _xmlrpc(bench: scale.Bench, method: str) -> None:
 
 def _requests(bench: scale.Bench) -> Iterator[tuple[str, Callable[[], Awaitable[str | None]]]]:
     for request in REQUESTS:
-        yield type(request).__name__, partial(_ask, bench, request)
+        name = type(request).__name__ + ", evacuating" * getattr(request, "empty", False)
+        yield name, partial(_ask, bench, request)
     yield "XML-RPC: listLogicalVolumes", partial(_xmlrpc, bench, "listLogicalVolumes")
 
 
@@ -167,7 +169,7 @@ async def measure(store: SqliteStore, bus: str, *size: int) -> None:
         await show(f"with a node down: {what}", act)
 
 
-def run(volumes: int = 2000, snapshots: int = 10, nodes: int = 3) -> None:
+def run(volumes: int = 2000, snapshots: int = 10, nodes: int = 5) -> None:
     print(f"{volumes} volumes with {snapshots} snapshots each, {nodes} nodes")
     print("    client     daemon  longest event loop stall")
     with (

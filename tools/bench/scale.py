@@ -36,6 +36,7 @@ from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.patches import desired_after, report_patch
 from vastskyd.model.record import Record
+from vastskyd.model.state.capabilities import RELEASE_REPORT
 from vastskyd.model.state.desired_state import ExtentPresence, NodeDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import (
     DiskCondition,
@@ -244,7 +245,7 @@ def report_of(desired: NodeDesiredState, known: ClusterState, sequence: int) -> 
     return NodeReportedState(
         boot_id="b", life="l", sequence=sequence, revision=desired.revision,
         storage=StorageReportedState(disks=disks, extents=extents),
-        head=HeadReportedState(volumes=volumes), version="0.3.0", capabilities=("patches",),
+        head=HeadReportedState(volumes=volumes), version="0.3.0", **RELEASE_REPORT,
     )  # fmt: skip
 
 
@@ -284,9 +285,9 @@ class MeasuredLoop(asyncio.SelectorEventLoop):
         self.own_s: Callable[[], float] = lambda: 0.0
 
     def _run_once(self) -> None:
-        began, own_s = time.thread_time(), self.own_s()
+        began, own_s = time.process_time(), self.own_s()
         super()._run_once()  # type: ignore[misc]
-        took_s = time.thread_time() - began - (self.own_s() - own_s)
+        took_s = time.process_time() - began - (self.own_s() - own_s)
         self.longest_s = max(self.longest_s, took_s)
 
 

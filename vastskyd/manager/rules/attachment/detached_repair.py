@@ -34,7 +34,7 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
-from vastskyd.manager.state.space.leg_placement import can_replace, place_elsewhere
+from vastskyd.manager.state.space.leg_placement import can_replace
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.model.cluster.jobs import CLONE_JOBS, Job, JobKind
@@ -166,7 +166,7 @@ class RepairCheck:
         return (
             len(segment.legs) <= volume.copies_of(segment)
             and reachable(self.context, failing)
-            and place_elsewhere(self.context, volume, segment, failing, self._spaces) is not None
+            and can_replace(self.context, volume, segment, failing, self._spaces)
         )
 
     def is_safe_to_attach(self, volume: Volume) -> bool:

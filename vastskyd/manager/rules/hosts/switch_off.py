@@ -189,11 +189,7 @@ def stuck_data(context: PlanningContext, node: Node) -> list[str]:
 
 def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
     legs = list(legs_of(context, node))
-    stuck = {
-        volume.name
-        for disk in context.records.disks_of(node.id)
-        for volume in volumes_without_space(context, disk)
-    }
+    stuck = {v.name for v in volumes_without_space(context, *context.records.disks_of(node.id))}
     stuck |= {
         volume.name
         for volume, segment, _ in legs
@@ -204,7 +200,8 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
     if stuck and not count_domains(context, 1, now=False):
         yield Lack(f"no other host has disks for {list_names(stuck)}; enrol disks on another host")
         return
-    if wide := stuck & {volume.name for volume, _, _ in legs if _needs_every_host(context, volume)}:
+    too_many = {n for n in {v.copies for v, _, _ in legs} if _needs_every_host(context, n)}
+    if wide := stuck & {volume.name for volume, _, _ in legs if volume.copies in too_many}:
         stuck -= wide
         yield Lack(
             f"no other host can take the legs of {list_names(wide)}, since all hosts with disks are"
@@ -225,9 +222,9 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
         yield from move_obstacles(context, legs)
 
 
-def _needs_every_host(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the volume has more legs than there are hosts that are not being emptied."""
-    return volume.copies > count_domains(context, volume.copies, now=False)
+def _needs_every_host(context: PlanningContext, legs: int) -> bool:
+    """Returns whether there are more legs than hosts that are not being emptied."""
+    return legs > count_domains(context, legs, now=False)
 
 
 def is_unmirrored(volume: Volume, segment: Segment) -> bool:

@@ -7,7 +7,7 @@ in sync never falls, whatever else fails meanwhile.
 An array with parity cannot take an additional leg, so its whole segment is copied to new legs.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.layout_changes import begin_moves, new_legs_fit
@@ -27,6 +27,7 @@ from vastskyd.manager.state.leg_status import (
     required_segments,
 )
 from vastskyd.manager.state.space.leg_placement import (
+    LegNeeds,
     can_replace,
     place_elsewhere,
     place_matching_leg,
@@ -151,9 +152,12 @@ def host_shortages(
 ) -> dict[str, set[str]]:
     """Returns the names of the volumes whose legs could not even move to empty disks, by reason."""
     found: dict[str, set[str]] = {}
+    needs, known = LegNeeds(context), dict[Hashable, str]()
     for volume, segment, leg in legs:
-        kept = (each for each in segment.legs if each.extent != leg.extent)
-        if shortage := replacement_shortage(context, volume, kept):
+        kept = [each for each in segment.legs if each.extent != leg.extent]
+        if (key := needs.of(volume, kept)) not in known:
+            known[key] = replacement_shortage(context, volume, kept)
+        if shortage := known[key]:
             found.setdefault(shortage, set()).add(volume.name)
     return found
 
@@ -166,8 +170,9 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
     copied = [(v, s, leg) for v, s, leg in legs if _is_moved(context, v, s, disk)]
     alone = [v for v, s, _ in legs if not _is_moved(context, v, s, disk)]
     stuck = volumes_without_space(context, disk)
-    idle = [v for v, _, _ in copied if v not in stuck and not is_attached(v)]
-    shortages = host_shortages(context, (each for each in legs if each[0] in stuck))
+    ids = {volume.id for volume in stuck}
+    idle = [v for v, _, _ in copied if v.id not in ids and not is_attached(v)]
+    shortages = host_shortages(context, (each for each in legs if each[0].id in ids))
     messages = [
         f"{shortage} for the legs of {', '.join(sorted(names))}, which continue to use it"
         for shortage, names in shortages.items()
@@ -207,13 +212,32 @@ def move_obstacles(
         yield obstacle
 
 
-def volumes_without_space(context: PlanningContext, disk: Disk) -> list[Volume]:
-    spaces = context.free_spaces()
+def volumes_without_space(context: PlanningContext, *disks: Disk) -> list[Volume]:
+    needs, known = LegNeeds(context), dict[Hashable, bool]()
+
+    def fits(volume: Volume, segment: Segment, leg: Leg) -> bool:
+        key: Hashable
+        is_single = not LAYOUTS[volume.layout_of(segment)].redundant
+        if is_single or (segment.parity is not None and reachable(context, leg.extent)):
+            if any(each.change for each in volume.segments):  # which frees its space again
+                return True
+            is_urgent = any(needs_migration(context, each.extent) for each in segment.legs)
+            shape = volume.layout, volume.copies, segment.length_bytes
+            if (key := (needs.of(volume, ()), shape, is_urgent)) not in known:
+                known[key] = new_legs_fit(context, volume, segment)
+            return known[key]
+        if segment.parity is None and len(segment.legs) > volume.copies_of(segment):
+            return True
+        kept = (each for each in segment.legs if each.extent != leg.extent)
+        if (key := (needs.of(volume, kept), leg_length(volume, segment))) not in known:
+            known[key] = can_replace(context, volume, segment, leg.extent, context.free_spaces())
+        return known[key]
+
     return [
         volume
+        for disk in disks
         for volume, segment, leg in legs_on(context, disk)
-        if _is_moved(context, volume, segment, disk)
-        and _lacks_space(context, volume, segment, leg, spaces)
+        if _is_moved(context, volume, segment, disk) and not fits(volume, segment, leg)
     ]
 
 
@@ -221,24 +245,6 @@ def _is_moved(context: PlanningContext, volume: Volume, segment: Segment, disk: 
     """A single copy leaves its disk only on request."""
     is_redundant = LAYOUTS[volume.layout_of(segment)].redundant
     return is_redundant or any(context.running_jobs(JobKind.RETIRE, subject=disk.id))
-
-
-def _lacks_space(
-    context: PlanningContext,
-    volume: Volume,
-    segment: Segment,
-    leg: Leg,
-    spaces: Sequence[FreeSpace],
-) -> bool:
-    if segment.parity is not None and not reachable(context, leg.extent):
-        return not can_replace(context, volume, segment, leg.extent, spaces)
-    if segment.parity is not None or not LAYOUTS[volume.layout_of(segment)].redundant:
-        is_copying = any(each.change for each in volume.segments)  # which frees its space again
-        return not is_copying and not new_legs_fit(context, volume, segment)
-    return (
-        len(segment.legs) <= volume.copies_of(segment)
-        and place_elsewhere(context, volume, segment, leg.extent, spaces) is None
-    )
 
 
 def listed(volumes: Iterable[Volume]) -> str:

@@ -1,6 +1,6 @@
 """Places single legs of existing volumes, and explains why too few hosts can take them."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from zlib import crc32
 
 import msgspec
@@ -11,7 +11,7 @@ from vastskyd.manager.state.space.sector_sizes import allowed_sizes
 from vastskyd.model.cluster.layouts import leg_length
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import FailureDomain, Leg, Role, Segment, Volume
-from vastskyd.model.ids import DiskId, ExtentId
+from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 
 _COMPARED_DISKS = 100
 _TRIED_DISKS = 10
@@ -91,6 +91,25 @@ def can_hold(context: PlanningContext, space: FreeSpace, volume: Volume) -> bool
     if not space.location.is_in(volume.disk_class):
         return False
     return not context.node_status[space.location.node].lacks_for(volume, Role.STORAGE)
+
+
+class LegNeeds:
+    """Groups legs that can move to the same disks, so that thousands need only a few searches."""
+
+    def __init__(self, context: PlanningContext) -> None:
+        self._context = context
+        lacks = {each for node in context.records.nodes for each in context.node_status[node].lacks}
+        self._rows = [each.row for each in lacks if Role.STORAGE in each.row.roles]
+        self._volumes: dict[VolumeId, Hashable] = {}
+
+    def of(self, volume: Volume, beside: Iterable[Leg]) -> Hashable:
+        """Returns everything except its length that limits the disks of a new leg."""
+        context = self._context
+        if volume.id not in self._volumes:
+            features = tuple(bool(row.volumes(volume)) for row in self._rows)
+            self._volumes[volume.id] = volume.disk_class, features, *allowed_sizes(context, volume)
+        taken, domain = context.locations(leg.extent for leg in beside), context.failure_domain
+        return self._volumes[volume.id], frozenset(each.domain(domain) for each in taken)
 
 
 def class_choices(volume: Volume) -> tuple[Volume, ...]:
