@@ -466,3 +466,17 @@ async def test_only_a_leader_with_a_ca_counts_as_its_keeper(hosts: Hosts) -> Non
     for cas in ((hosts.lab.ca.certificate_pem,), ()):
         await host.certificates.answer(M1, peer_requests.TellTrust(members=(), authorities=cas))
     assert keepers == [M1, None]
+
+
+@pytest.mark.parametrize("content", [None, b"", b"\xff"], ids=["deleted", "empty", "binary"])
+async def test_damaged_ca_files_are_not_shared(hosts: Hosts, content: bytes | None) -> None:
+    files = hosts.ca_files()
+    intact = await files.texts()
+    assert intact
+    for name in intact:
+        (path := hosts.lab.directory / "ca" / name).unlink()
+        if content is not None:
+            path.write_bytes(content)
+        assert await files.texts() == {}
+        await files.adopt(intact)
+        assert await files.texts() == intact

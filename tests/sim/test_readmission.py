@@ -13,6 +13,7 @@ from tests.sim.fixtures.majorities import (
     write,
     written,
 )
+from tests.sim.fixtures.managers import leader
 from tests.sim.shapes import simulated
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
@@ -80,3 +81,17 @@ async def test_last_old_manager_is_told_to_recover(site):
     power_cut(site, "n1")
     site.power_on("n3")
     assert "`vastskyctl cluster recover --again`" in (await site.run("n3", "status")).output
+
+
+@simulated(lambda: Site(1, hosts=3))
+async def test_leader_restores_its_ca_files_also_in_a_recovery(site):
+    await written(site, "n1", copies=3)
+    host = leader(site)
+    files = site.ca_files.pop(host)
+    await site.until("the files are back", 30, lambda: site.ca_files.get(host) == files)
+    await copied(site, host)
+    power_cut(site, *site.running())
+    del site.ca_files[host]
+    site.power_on(host)
+    await recover_on(site, host)
+    assert site.ca_files.get(host) == files

@@ -93,7 +93,7 @@ class ClusterCa(Protocol):
         """Removes the old CA."""
 
     async def texts(self) -> Mapping[str, str]:
-        """Returns the content of all files, by name."""
+        """Returns the content of all files, by name; nothing if the CA cannot be loaded."""
 
     async def adopt(self, texts: Mapping[str, str]) -> None:
         """Replaces all files with another manager's."""
@@ -238,6 +238,9 @@ class Certifier:
         is_stored = kept is not None and (kept.texts, kept.holder) == (texts, cluster.manager)
         if texts and shares_ca(cluster) and not is_stored:
             await self._manager.execute(KeepCa(texts=texts))
+        elif not texts and kept is not None:
+            log.warning("the CA's files are missing or damaged; restoring them from the records")
+            await self._ca.adopt(kept.texts)
 
     # --- distributing trust -------------------------------------------------------------------
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.model.cluster.records import Node, Role
+from vastskyd.model.errors import DamagedError, NotFoundError
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.protocol.certificates import ClusterCas
 from vastskyd.peers.authorities import Authorities, read_files, write_files
@@ -25,6 +26,7 @@ class CaFiles:
         self._make_issuer = make_issuer
         self._issuer = make_issuer()
         self._seen: ClusterCas | None = None
+        self._checked: Mapping[str, str] = {}
 
     # --- manager.certificates.ClusterCa -----------------------------------------------------------
 
@@ -47,7 +49,14 @@ class CaFiles:
         await self._do(Authorities.forget)
 
     async def texts(self) -> Mapping[str, str]:
-        return await asyncio.to_thread(read_files, self._directory)
+        texts = await asyncio.to_thread(read_files, self._directory)
+        if texts != self._checked:
+            try:
+                await asyncio.to_thread(Authorities.load, self._directory)
+            except (NotFoundError, DamagedError):
+                return {}
+            self._checked = texts
+        return texts
 
     async def adopt(self, texts: Mapping[str, str]) -> None:
         self._seen = None

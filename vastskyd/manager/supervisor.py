@@ -561,8 +561,10 @@ class ManagerSupervisor:
     async def _store_locally(self, mode: RecoveryMode, records: Transaction) -> str:
         """Makes this host the only manager. Returns where the old records are kept."""
         kept_ca = mode.before.authority.get("ca") if self._shares else None
-        if self._ca is not None and kept_ca and kept_ca.holder != self._identity.node:
-            await self._ca.adopt(kept_ca.texts)  # a follower has no other copy
+        if self._ca is not None and kept_ca:
+            has_newest = kept_ca.holder == self._identity.node and await self._ca.texts()
+            if not has_newest:
+                await self._ca.adopt(kept_ca.texts)
         self._check_unchanged(mode)
         kept_as = self._database.replace(records.puts(), self._clock.now_s())
         shared, self._shares = self._shared if self._shares else None, False

@@ -49,7 +49,7 @@ class Authorities(msgspec.Struct, frozen=True):
             following = None
         before = None
         if (directory / _BEFORE).exists():
-            before = parse_certificate((directory / _BEFORE).read_text("utf-8"))
+            before = parse_certificate((directory / _BEFORE).read_text("utf-8", "replace"))
         if before == signing.certificate:
             before = None
         return Authorities(directory, signing, following, before)
@@ -87,7 +87,7 @@ class Authorities(msgspec.Struct, frozen=True):
 def read_files(directory: Path) -> dict[str, str]:
     """Returns the contents of all files, keyed by their paths relative to `directory`."""
     return {
-        str(path.relative_to(directory)): path.read_text("ascii")
+        str(path.relative_to(directory)): path.read_text("ascii", "replace")
         for path in sorted(directory.rglob("*.pem"))
     }
 
