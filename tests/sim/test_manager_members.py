@@ -249,3 +249,16 @@ def test_low_space_is_reported_for_managers(count: int, managers: tuple[str, ...
         await problems(cluster)
 
     simulate(body, lambda: hosts(count))
+
+
+def test_failing_copy_of_the_records_is_reported() -> None:
+    async def body(cluster: SimCluster) -> None:
+        await settle_on(cluster, *THREE)
+        cluster.world.stores["n3"].copy_problem = "disk I/O error"
+        (problem,) = await problems(cluster, "node-fails")
+        assert problem.about == "n3"
+        assert "disk I/O error" in problem.message
+        cluster.world.stores["n3"].copy_problem = ""
+        await problems(cluster)
+
+    simulate(body, lambda: hosts(3))

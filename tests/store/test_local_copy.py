@@ -45,7 +45,9 @@ def test_changes_survive_a_full_file_system(copy, monkeypatch):
         copy.change({("volumes", "b"): None})
         with pytest.raises(NoSpaceError):
             copy.rows()
+        assert copy.problem == "full"
     assert copy.rows() == ROWS[:2]
+    assert not copy.problem
 
 
 def test_damaged_file_is_written_again(tmp_path):

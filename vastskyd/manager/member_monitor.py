@@ -6,8 +6,9 @@ from collections.abc import Callable
 
 from vastskyd.model.state.reported_state import MemberCondition, MemberReport
 from vastskyd.ports.host import Clock
-from vastskyd.ports.shared_records import ManagerMembers
+from vastskyd.ports.shared_records import ManagerMembers, SharedRecords
 from vastskyd.ports.tasks import cancel_all
+from vastskyd.ports.watchdog import Watchdog
 
 log = logging.getLogger(__name__)
 
@@ -16,6 +17,7 @@ _STARTING_INTERVAL_S = 0.5
 _SPACE_INTERVAL_S = 30.0
 # A member restarts within this time, as it does for new certificates.
 _RESTART_LEASES = 4
+_COPY_HINT = " (check the system disk, then run `systemctl restart vastskyd` there)"
 _STARTING = MemberReport(condition=MemberCondition.STARTING)
 _HUNG = MemberReport(condition=MemberCondition.FAILED, message="the system disk does not respond")
 
@@ -33,6 +35,12 @@ class MemberMonitor:
     async def follow_space(self) -> None:
         while True:
             self._report(low_space=await self._members.low_space())
+            await self._clock.sleep(_SPACE_INTERVAL_S)
+
+    async def follow_copy(self, shared: SharedRecords, watchdog: Watchdog) -> None:
+        while True:
+            problem = shared.copy_problem()
+            watchdog.tell("copying the records for a recovery", problem and problem + _COPY_HINT)
             await self._clock.sleep(_SPACE_INTERVAL_S)
 
     async def follow_member(self) -> None:

@@ -186,13 +186,16 @@ class ClusterNode:
         if Role.HEAD in identity.roles:
             self._head = self._add_head(ports, tuning, dead_after_s)
         if self.manager is not None and ports.members is not None:
-            self._add_monitor(ports.members)
+            self._add_monitor(ports.members, ports.shared)
 
-    def _add_monitor(self, members: ManagerMembers) -> None:
+    def _add_monitor(self, members: ManagerMembers, shared: SharedRecords | None) -> None:
         monitor = MemberMonitor(members, self._clock, self._agent.report_fields)
         self._agent.add_loop("checking free space", monitor.follow_space)
         if self.identity.managers:
             self._agent.add_loop("checking etcd", monitor.follow_member)
+        if self.identity.managers and shared is not None:
+            follow_copy = partial(monitor.follow_copy, shared, self.progress)
+            self._agent.add_loop("checking the copy of the records", follow_copy)
 
     def _add_storage(self, ports: Ports, tuning: Tuning) -> StorageRole:
         # A head exports the sources of clones, even if it has no cluster disks.

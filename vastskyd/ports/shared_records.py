@@ -56,6 +56,9 @@ class SharedRecords(Protocol):
         """Returns this host's copy of the records. It may lack the latest commits, but needs no
         running member. It is empty if this host has none."""
 
+    def copy_problem(self) -> str:
+        """Returns why this host's copy cannot be updated; empty if it can."""
+
     def archive(self, now_s: float) -> str:
         """Renames this host's copy, which is no longer updated, and returns its path."""
 

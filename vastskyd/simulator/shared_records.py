@@ -158,6 +158,9 @@ class FakeSharedRecords:
         self._door.check()
         return MemoryStore(self._own.copy).rows()
 
+    def copy_problem(self) -> str:
+        return self._own.copy_problem
+
     def archive(self, now_s: float) -> str:
         self._own.kept.append(self._own.copy)
         self._own.copy = {}

@@ -25,6 +25,7 @@ class MemoryStore:
         self.restored: dict[str, dict[str, bytes]] = {}
         # The host's copy of the records of several managers.
         self.copy: dict[str, dict[str, bytes]] = {}
+        self.copy_problem = ""
         self.kept: list[dict[str, dict[str, bytes]]] = []
 
     def lose(self) -> None:

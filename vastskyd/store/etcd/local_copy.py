@@ -26,9 +26,11 @@ Changes = Mapping[tuple[str, str], bytes | None]
 
 
 class LocalCopy:
-    """A thread writes the changes in batches, so that no commit waits for the copy."""
+    """A thread writes the changes in batches, so that no commit waits for the copy. `problem`
+    says why the last write has failed."""
 
     def __init__(self, path: Path) -> None:
+        self.problem = ""
         self._path = path
         self._store: SqliteStore | None = None
         self._pending: dict[tuple[str, str], bytes | None] = {}
@@ -80,16 +82,12 @@ class LocalCopy:
             self._store = None
 
     def _run(self) -> None:
-        logged = ""
         while self._due.wait() and not self._closed.is_set():
             self._due.clear()
             try:
                 with self._writing:
                     self._write()
-                logged = ""
-            except (VastskyError, OSError) as error:
-                if logged != (logged := str(error)):
-                    log.warning("cannot update the local copy of the records: %s", error)
+            except (VastskyError, OSError):
                 self._due.set()
             if self._closed.wait(_PAUSE_S):
                 return
@@ -112,7 +110,11 @@ class LocalCopy:
             return
         try:
             _commit(self._open(may_discard=is_complete), changes, is_complete=is_complete)
-        except (VastskyError, OSError):
+            self.problem = ""
+        except (VastskyError, OSError) as error:
+            if self.problem != str(error):
+                log.warning("cannot update the local copy of the records: %s", error)
+            self.problem = str(error)
             self._close_store()
             with self._queueing:
                 if not self._is_complete:

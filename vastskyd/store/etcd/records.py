@@ -70,6 +70,9 @@ class EtcdRecords:
     async def last_known(self) -> list[tuple[str, str, bytes]]:
         return await _run(self._commits, self._last_known)
 
+    def copy_problem(self) -> str:
+        return self._copy.problem
+
     def archive(self, now_s: float) -> str:
         return self._copy.archive(now_s)
 
