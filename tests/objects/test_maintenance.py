@@ -80,6 +80,17 @@ async def test_sweep_deletes_only_old_files_without_a_row(core, tmp_path, monkey
     assert data_files(tmp_path) == kept
 
 
+async def test_files_are_kept_during_a_split_brain(core, tmp_path):
+    local = core.sets.own()
+    await core.put("b", b"k", payload(SMALL))
+    await core.delete("b", b"k")
+    await local.create(new_name(now_ms() - 2 * DAY_MS)).finish(b"of the other index")
+    for core.keeps_files, count in ((True, 2), (False, 0)):
+        await maintenance.delete_queued(core, local)
+        await maintenance.sweep(core, local)
+        assert len(data_files(tmp_path)) == count
+
+
 async def test_put_that_pauses_across_a_sweep_is_refused(core):
     async def body():
         yield payload(STREAMED)

@@ -38,6 +38,8 @@ async def delete_queued(store: Store, local: LocalSet) -> None:
     if store.reclaimed_ms <= now_ms():  # A time in the future would turn the delay off.
         queued_by_ms = max(queued_by_ms, store.reclaimed_ms)
     while names := await store.index.read(files.due, local.id, queued_by_ms, _BATCH):
+        if store.keeps_files:
+            return
         await local.delete(names)
         await store.index.write(files.dequeue, local.id, names)
 
@@ -51,7 +53,7 @@ async def sweep(store: Store, local: LocalSet) -> int:
     horizon_ms = now_ms() - int(store.options.sweep_age_s * 1000)
     await store.index.write(files.advance_horizon, horizon_ms)
     names, deleted = local.names(), 0
-    while batch := await local.call(_take, names):
+    while not store.keeps_files and (batch := await local.call(_take, names)):
         old = [name for name in batch if created_ms(name) < horizon_ms]
         if orphans := await store.index.read(files.unreferenced, local.id, old):
             await local.delete(orphans)

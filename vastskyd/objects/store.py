@@ -65,6 +65,8 @@ class Store:
         """The background tasks whose last pass has failed, with the reason."""
         self.reclaimed_ms = 0
         """Files that were queued for deletion by this time need not wait."""
+        self.keeps_files = False
+        """Suspends the deletion queue and the sweep."""
         self._keys: dict[str, AccessKey] = {}
         self._append_only = False
 

@@ -43,6 +43,8 @@ from vastskyd.model.protocol.host_inventory import DiskInventory, HostInventory,
 
 # The running cluster prevails over every other history.
 _RUNNING = 1 << 64
+# With its suffix, the name of a returning object store has at most 54 characters.
+_STORE_NAME_KEPT = 49
 _RECORD_STATES = {
     ExtentState.PREPARING: ExtentRecordState.PREPARING,
     ExtentState.READY: ExtentRecordState.READY,
@@ -283,19 +285,21 @@ class _Readmission:
         uses = tuple(use for use in rebuilt.uses if use.node in records.nodes)
         store, others = rebuilt.store, records.volumes.values()
         if store and any(each.store and each.store.name == store.name for each in others):
-            store = replace(store, name=f"{store.name}-{rebuilt.id[:4]}")
+            store = replace(store, name=f"{store.name[:_STORE_NAME_KEPT]}-{rebuilt.id[:4]}")
         self._attach(replace(rebuilt, name=name, uses=uses, store=store), old)
 
     def _report(self, volume: Volume, *, is_new: bool) -> None:
-        context, found_as = self._context, self._rebuilt.volumes[volume.id].name
+        context, found = self._context, self._rebuilt.volumes[volume.id]
         if is_new and (problem := split_brain(self._records, volume)):
             context.event(Severity.ERROR, "split-brain", volume.split_from, problem)
             return
         # The notes on other volumes are void, because their heads were not asked.
-        names = {volume.name, found_as, volume.store.name if volume.store else found_as}
+        names = {volume.name, found.name, (found.store or found).name}
         notes = [note for note in self._notes if names & {*re.split(r"[ ,:;`]", note)}]
-        if volume.name != found_as:
-            notes.append(f"its name {found_as} is in use")
+        if volume.name != found.name:
+            notes.append(f"its name {found.name} is in use")
+        if volume.store and found.store and volume.store.name != found.store.name:
+            notes.append(f"its object store is now named {volume.store.name}")
         what = "added" if is_new else "updated"
         message = "; ".join(
             (f"volume {volume.name} is {what} from disks that have returned", *notes)

@@ -56,6 +56,7 @@ _GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[Any]]]]] = {
         "standby_for": attrgetter("standby"),
         "used_on": lambda v: v.uses and [use.node for use in v.uses],
         "store_parts": lambda v: (v.serving.store.store,) if v.serving and v.serving.store else (),
+        "splits": lambda v: (v.split_from,) if v.split_from else (),
         "tagged": _tags,
         "crowded": lambda v: [(n, v.disk_class, v.sector_bytes)] if (n := v.crowded_racks) else (),
     },
@@ -73,7 +74,8 @@ class Indexes:
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
-    `used_on` holds the shared volumes that each host uses.
+    `used_on` holds the shared volumes that each host uses, and `splits` the volumes by
+    `split_from`.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
     `crowded_racks`, by that number, class and sector size. `lost_standby` is a flag of volumes.
@@ -94,6 +96,7 @@ class Indexes:
     standby_for: dict[NodeId, frozenset[VolumeId]]
     used_on: dict[NodeId, frozenset[VolumeId]]
     store_parts: dict[VolumeId, frozenset[VolumeId]]
+    splits: dict[VolumeId, frozenset[VolumeId]]
     tagged: dict[str, frozenset[VolumeId]]
 
     def __init__(

@@ -17,11 +17,16 @@ def split_brain(records: ClusterState, other: Volume) -> str:
     )
 
 
+def has_split_brain(records: ClusterState, volume: Volume) -> bool:
+    others = records.indexes.splits.get(volume.id, ())
+    return any(split_brain(records, records.volumes[each]) for each in others)
+
+
 def split_brain_hint(records: ClusterState, other: Volume) -> str:
     if any(other.split_from in each for each in records.indexes.store_parts.values()):
         return (
-            "detach all volumes of its object store now, because that deletes the files which its"
-            ' index lacks; then see "Split brain" in the recovery guide'
+            "its object store deletes no files until you choose one side for all its volumes,"
+            ' except on heads before 0.7.0; see "Split brain" in the recovery guide'
         )
     return (
         f"compare them, then keep both with `vastskyctl volume rename {other.name} NAME`, discard"

@@ -61,7 +61,7 @@ class GatewayKey(SparseRecord):
 class GatewayConfig(SparseRecord):
     """The part of a gateway's settings that changes without a restart."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"reclaimed_ms": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"reclaimed_ms": 3, "keeps_files": 5}
 
     sets: tuple[SetRoute, ...] = ()
     keys: tuple[GatewayKey, ...] = ()
@@ -70,6 +70,8 @@ class GatewayConfig(SparseRecord):
     index_port: int = 0
     reclaimed_ms: int = 0
     """As in StoreSettings."""
+    keeps_files: bool = False
+    """No file may be deleted, because the other index of a split brain may list it."""
 
 
 class Spread(SparseRecord):
@@ -123,6 +125,10 @@ class ObjectService(SparseRecord):
 
     def digest(self) -> str:
         return digest_of(self)
+
+    def at_level_4(self) -> "ObjectService":
+        """Returns what a head of release 0.5.0 or 0.6.0 decodes."""
+        return replace(self, config=replace(self.config, keeps_files=False))
 
     def at_level_2(self) -> "ObjectService":
         """Returns what a head of release 0.4.0 decodes."""

@@ -180,6 +180,7 @@ class _Gateway:
         for store in filter(None, (self._store, self._client_store)):
             store.configure(plan.store_config(self._service.config))
             store.reclaimed_ms = self._service.config.reclaimed_ms
+            store.keeps_files = self._service.config.keeps_files
 
     async def _open_spread(self, stack: AsyncExitStack) -> None:
         if self._service.spread is None or self._store is None or self._client_store is None:

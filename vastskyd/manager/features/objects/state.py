@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.split_brains import has_split_brain
 from vastskyd.model.cluster.object_services import (
     GatewayConfig,
     GatewayKey,
@@ -126,6 +127,9 @@ def dependent_gateways(records: ClusterState, change: Change) -> Iterator[Volume
     for each in change:
         if isinstance(each, Volume) and (part := part_of(each)) and _of_part(old) != _of_part(new):
             yield from sorted(parts.get(part.store, ()))
+        first = records.volumes.get(each.split_from) if isinstance(each, Volume) else None
+        if first and (part := part_of(first)):
+            yield from sorted(parts.get(part.store, ()))
 
 
 def _of_part(record: Record | None) -> object:
@@ -184,6 +188,7 @@ def _config(records: ClusterState, store: Store) -> GatewayConfig:
         index_host=head_address(records, store.index) if port else "",
         index_port=port,
         reclaimed_ms=store.settings.reclaimed_ms,
+        keeps_files=any(has_split_brain(records, each) for each in store.volumes(records)),
     )
 
 

@@ -24,6 +24,8 @@ def current_report(context: PlanningContext, volume: Volume) -> ServiceReport | 
     if report is None or volume.serving is None or report.settings != volume.serving.digest():
         return None
     head = head_of(volume)
+    if wanted and head and not context.node_status[head].has(Capability.SPLIT_BRAINS):
+        wanted = wanted.at_level_4()
     if wanted and head and not context.node_status[head].has(Capability.STORE_OPTIONS):
         wanted = wanted.at_level_2()
     # Until its file system exists, a volume is only mounted.
