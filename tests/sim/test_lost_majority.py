@@ -13,6 +13,7 @@ from tests.sim.fixtures.majorities import (
     read,
     recover_on,
     rejoined,
+    remove,
     three_hosts,
     write,
     written,
@@ -24,7 +25,7 @@ from vastskyd.model.cluster.histories import History, next_history
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import Layout, Role
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.protocol.peer_requests import CompareHistory
 from vastskyd.model.units import MIB, TIB
 
@@ -135,20 +136,6 @@ async def test_new_hosts_replace_those_that_are_lost_for_good(cluster):
 
     await cluster.until("it has three managers", 300, has_three_managers)
     assert await read(cluster, "n1") == {1}
-
-
-async def remove(cluster, *nodes):
-    async def is_removed(node):
-        try:
-            await cluster.ask(requests.RemoveNode(node=node))
-        except ConflictError as error:
-            if "can be removed" not in error.hint:
-                raise
-            return False
-        return True
-
-    for node in nodes:
-        await cluster.until(f"{node} is removed", 120, lambda node=node: is_removed(node))
 
 
 async def stops_leading(cluster, reason):
@@ -350,3 +337,33 @@ async def test_host_returns_without_its_disk(cluster):
     assert f"`vastskyctl disk retire {disk.id}`" in (await cluster.status()).problems[0]
     await cluster.do(requests.RetireDisk(disk=disk.id))
     await become_whole(cluster)
+
+
+@pytest.mark.default_cases("partly")
+@pytest.mark.parametrize("lost", ["entirely", "partly"])
+@simulated(three_hosts)
+async def test_lost_volume_keeps_its_hosts_and_its_changes(cluster, lost):
+    await written(cluster, "n2", without="n1")
+    if lost == "partly":
+        await cluster.do(requests.GrowVolume(volume="v", size_bytes=16 * MIB))
+    await cluster.detach()
+    await copied(cluster, "n1")
+    power_cut(cluster, "n2", "n3")
+    view = await recover_on(cluster, "n1")
+    assert (view.lost, view.volumes[0].legs_seen) == (("v",), lost == "partly")
+    for host in ("n2", "n3"):
+        with pytest.raises(ConflictError) as refused:
+            await remove(cluster, host)
+        assert "`vastskyctl volume delete v`" in refused.value.hint
+        (disk,) = cluster.state().disks_of(host)
+        with pytest.raises(BusyError, match="may hold data of v"):
+            await cluster.ask(requests.RetireDisk(disk=disk.id))
+    await cluster.ask(requests.RenameVolume(volume="v", name="w"))
+    await cluster.ask(requests.SetLabels(volume="w", add=("state=lost",), remove=()))
+    cluster.power_on("n2")
+    await rejoined(cluster, "n2")
+    cluster.power_on("n3")
+    await become_whole(cluster)
+    assert [(v.name, v.labels) for v in cluster.state().volumes.values()] == [
+        ("w", ("state=lost",))
+    ]

@@ -54,5 +54,13 @@ def vanished_volumes(before: ClusterState, found: InventoryIndex) -> Iterator[Vo
             )
 
 
+def missing_segment(before: Volume | None, index: int) -> Segment:
+    """The first segment keeps its revision, which orders the volume's names and settings."""
+    revision = before.segments[0].revision if before and index == 0 else 0
+    return Segment(
+        index=index, length_bytes=0, legs=(), initialised=True, in_doubt=True, revision=revision
+    )
+
+
 def _without_legs(segment: Segment) -> Segment:
     return replace(segment, legs=(), change=None, map_bytes=0, initialised=True, in_doubt=True)

@@ -37,7 +37,11 @@ from vastskyd.manager.rebuild.growth import without_unfinished_growth
 from vastskyd.manager.rebuild.histories import separate_histories
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
-from vastskyd.manager.rebuild.lost_volumes import vanished_volumes, without_attachments
+from vastskyd.manager.rebuild.lost_volumes import (
+    missing_segment,
+    vanished_volumes,
+    without_attachments,
+)
 from vastskyd.manager.rebuild.parity import (
     as_journal,
     journal_indexes,
@@ -343,7 +347,7 @@ class _Rebuilding:
     ) -> Segment:
         found = self._inventories.segment(volume, index)
         if not found:
-            return Segment(index=index, length_bytes=0, legs=(), initialised=True, in_doubt=True)
+            return missing_segment(self._source.before.volumes.get(volume), index)
         config = max(found, key=lambda f: (f.record.set_revision, bool(f.record.legs))).record
         # A leg is wiped only after a commit that took it out of the set.
         wiped = {f.record.id for f in found if is_wiping(f)}
@@ -413,6 +417,8 @@ class _Rebuilding:
         records = [f.record for f in self._inventories.volumes.get(volume, ())]
         records.sort(key=lambda each: (not each.segment, each.set_revision, each.id), reverse=True)
         before = self._source.before.volumes.get(volume)
+        if before and volume not in self._source.overtaken and _has_newest_name(before, records):
+            return before.name
         names = (each.volume_name for each in records if each.volume_name)
         return next(names, volume if before is None else before.name)
 
@@ -552,6 +558,13 @@ class _Rebuilding:
                     f"volume {volume.name}, segment {segment.index}: leg {leg.extent} is not on its"
                     " disk any more"
                 )
+
+
+def _has_newest_name(before: Volume, records: list[ExtentRecord]) -> bool:
+    """No disk stores the name that a volume gets while its first segment is missing."""
+    first = before.segments[0]
+    revisions = [each.set_revision for each in records if each.segment == 0]
+    return first.revision >= max(revisions) if revisions else not first.legs
 
 
 def _was_used(stack: StackInventory | None, config: ExtentRecord) -> bool:

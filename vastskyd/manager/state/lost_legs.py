@@ -8,7 +8,7 @@ from vastskyd.manager.state.leg_status import (
     required_segments,
     volume_status,
 )
-from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
 from vastskyd.model.errors import ConflictError
@@ -66,6 +66,20 @@ def was_not_found(records: ClusterState, volume: Volume) -> bool:
     """Returns whether a database rebuild has found too few legs even for a forced attach."""
     doubtful = (segment for segment in volume.segments if segment.in_doubt)
     return any(spare_legs(each, _found_legs(records, each)) < 0 for each in doubtful)
+
+
+def lost_with(records: ClusterState, disk: Disk) -> list[str]:
+    """Returns the lost volumes that the disk may bring back. No record says where a segment without
+    legs is."""
+    if disk.state is not DiskState.UNSEEN:
+        return []
+    known = {extent.volume for extent in records.extents_on(disk.id)}
+    return sorted(
+        volume.name
+        for volume in records.volumes.values()
+        if was_not_found(records, volume)
+        and (volume.id in known or not all(each.legs for each in volume.segments))
+    )
 
 
 def awaits_unseen_legs(context: PlanningContext, volume: Volume) -> bool:

@@ -14,7 +14,9 @@ from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_with
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.leg_status import leg_statuses
+from vastskyd.manager.state.lost_legs import lost_with
 from vastskyd.manager.state.space.reserve import evacuation_shortage
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -41,6 +43,7 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
     for job in context.running_jobs(JobKind.RETIRE, subject=disk.id):
         return job
     legs = legs_on(context, disk)
+    check_lost_volumes(context, disk, BusyError)
     if context.is_dead(disk.node):
         check_sole_data(context, disk)
         check_parity_legs(context, disk, BusyError)
@@ -74,6 +77,15 @@ def check_sole_data(context: PlanningContext, disk: Disk) -> None:
         raise BusyError(
             f"{disk.node} is unreachable, and {disk_name(disk)} holds {sole_data(context, lost)}",
             hint=host_hint(disk.node, lost),
+        )
+
+
+def check_lost_volumes(context: PlanningContext, disk: Disk, error: type[VastskyError]) -> None:
+    if lost := lost_with(context.records, disk):
+        raise error(
+            f"{disk_name(disk)} may hold data of {join_names(lost)} that the recovery did not find",
+            hint="restore the missing hosts or disks; or, if they are permanently lost, give up the"
+            f" data: `vastskyctl volume delete {lost[0]}`",
         )
 
 

@@ -12,6 +12,7 @@ from vastskyd.manager.rules.attachment.attach import fence_dead_head
 from vastskyd.manager.rules.attachment.detached_repair import finish_detach
 from vastskyd.manager.rules.hosts.disk_retirement import (
     CURRENT,
+    check_lost_volumes,
     check_parity_legs,
     host_hint,
     remove_disk,
@@ -144,6 +145,7 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
             hint=host_hint(node, lost),
         )
     for disk in disks:
+        check_lost_volumes(context, disk, ConflictError)
         check_parity_legs(context, disk, ConflictError)
     if trusted := sorted({name for disk in disks for name in _only_trusted_on(context, disk)}):
         raise ConflictError(
