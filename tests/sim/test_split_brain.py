@@ -11,6 +11,7 @@ from tests.sim.fixtures.majorities import (
     read,
     recover_on,
     rejoined,
+    remove,
     three_hosts,
     write,
     written,
@@ -19,8 +20,9 @@ from tests.sim.fixtures.managers import new_cluster
 from tests.sim.fixtures.services import ADDRESS, IQN
 from tests.sim.shapes import all_roles, simulated
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import JOINING_ROLES, Layout
 from vastskyd.model.units import MIB
+from vastskyd.simulator.reinstallation import join, reinstall
 
 
 async def diverge(cluster, **options):
@@ -278,3 +280,32 @@ async def test_returning_volume_does_not_take_an_address_that_is_in_use(cluster)
     await rejoined(cluster, "n2")
     assert cluster.state_of("v").serving is None
     assert cluster.state_of("w").serving.address == ADDRESS
+
+
+@pytest.mark.default_cases("n1-n2")
+@pytest.mark.parametrize(("kept", "removed"), [("n1", "n2"), ("n2", "n1")])
+@simulated(three_hosts)
+async def test_removed_host_returns_with_another_history(cluster, kept, removed):
+    await diverge(cluster, without="n3")
+    power_cut(cluster, removed, *["n3"] * (kept == "n1"))
+    cluster.manager = kept
+    if kept == "n2":
+        cluster.world.stores["n1"].lose()
+    await remove(cluster, removed)
+    reinstall(cluster, removed)
+    cluster.world.heal()
+    token = await cluster.ask(requests.CreateToken(roles=JOINING_ROLES))
+    await join(cluster, removed, token.token)
+
+    async def has_warning():
+        return "disks-unknown" in {each.kind for each in (await cluster.status()).worst_problems}
+
+    await cluster.until("status names its disk", 60, has_warning)
+    await cluster.ask(requests.BeginRecovery())
+    await cluster.ask(requests.FinishRecovery(without_missing=True))
+    found = set()
+    for volume in cluster.state().volumes.values():
+        await cluster.attach(volume.name, kept, force=True)
+        found |= await read(cluster, kept, volume.name)
+    assert found == {2, 3}
+    assert not await has_warning()

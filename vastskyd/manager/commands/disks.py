@@ -40,7 +40,7 @@ def _not_empty_hint(context: PlanningContext, disk: CandidateStatus, request: En
     if is_in_use(disk.in_use, disk.found):
         return f"`lsblk -f {disk.path}` on {request.node} shows what uses it; stop that first"
     wipe = f"to destroy its contents: `vastskyctl disk enrol {request.node}:{request.path} --wipe`"
-    if was_missed(context, disk):
+    if was_missed(context, request.node, disk):
         return f"to keep its volumes: {ADD_DISKS}; {wipe}"
     if disk.claim and disk.claim.cluster not in ("", *context.records.cluster):
         return f"to keep its volumes: {FROM_DISKS} on {request.node}; {wipe}"

@@ -222,7 +222,7 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         return
     if both := context.duplicates.get(node.id):
         message = f" is claimed by two machines: {both[0]} is connected, and {both[1]} is refused"
-        hint = "on the copy, stop vastskyd and delete /var/lib/vastsky"
+        hint = "on the copy, stop vastskyd and vastsky-etcd, and delete /var/lib/vastsky"
         yield problem("node-duplicate", message, hint)
     if node.maintenance and (needed := indispensable_for(context, node)):
         message = f" is in maintenance, but {join_names(needed)} would be unavailable without it"
@@ -239,7 +239,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     elif node_status.online and node_status.report is not None:
         for each in node_status.report.problems:
             yield problem("node-fails", f": {each}")
-        if any(was_missed(context, each) for each in node_status.report.storage.candidates):
+        candidates = node_status.report.storage.candidates
+        if any(was_missed(context, node.id, each) for each in candidates):
             message = " has disks of this cluster that the manager does not know"
             yield problem("disks-unknown", message, f"add them and their volumes: {ADD_DISKS}")
         if locked := locked_volumes(context, node.id):

@@ -13,11 +13,17 @@ STORAGE_ONLY = frozenset({Role.STORAGE})
 class Retired(SparseRecord):
     """A disk that was retired. `auto_enroll` does not enrol it again."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"unseen": 5, "history": 5}
+
     disk: DiskId
     node: NodeId
     path: str
     serial: str
     at_s: PointInTime
+    unseen: bool = False
+    """A recovery had missed it, so its contents were not known."""
+    history: int = 0
+    """The cluster's history at that time."""
 
 
 class Candidate(SparseRecord):

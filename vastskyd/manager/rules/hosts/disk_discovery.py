@@ -84,12 +84,15 @@ def _report_recognised(
     context.event(Severity.INFO, "disk-recognised", claim.disk or candidate.path, message)
 
 
-def was_missed(context: PlanningContext, candidate: CandidateStatus) -> bool:
-    """Returns whether this is a disk of the cluster of which a recovery found no trace."""
+def was_missed(context: PlanningContext, node: NodeId, candidate: CandidateStatus) -> bool:
+    """Returns whether this is a disk of the cluster of which a recovery found no trace, or a
+    retired one that may have the writes of another history."""
     claim, records = candidate.claim, context.records
-    if claim is None or claim.cluster not in records.cluster or claim.disk in records.retired:
+    if claim is None or claim.cluster not in records.cluster or claim.disk in records.disks:
         return False
-    return claim.disk not in records.disks
+    retired = records.retired.get(claim.disk)
+    status = context.node_status[node].disks.get(claim.disk)
+    return retired is None or retired.unseen or bool(status and status.history > retired.history)
 
 
 def what_is_on(context: PlanningContext, candidate: CandidateStatus) -> str:
@@ -207,7 +210,13 @@ def remember_retired(context: PlanningContext, disk: Disk) -> None:
     """Records the disk as retired, so that it is not enrolled again automatically."""
     context.records.put(
         Retired(
-            disk=disk.id, node=disk.node, path=disk.path, serial=disk.serial, at_s=context.wall_s
+            disk=disk.id,
+            node=disk.node,
+            path=disk.path,
+            serial=disk.serial,
+            at_s=context.wall_s,
+            unseen=disk.state is DiskState.UNSEEN,
+            history=context.records.the_cluster().history.number,
         )
     )
     by_age = sorted(context.records.retired.values(), key=lambda each: (each.at_s, each.disk))
