@@ -260,11 +260,14 @@ async def test_a_new_cluster_points_to_the_old_one(site: Site) -> None:
     assert pointer in await site.run("host1", "disk list --all")
     assert pointer in await site.run("host1", "cluster recover", fails=True)
     assert f"to keep its volumes: {pointer}" in await site.run("host1", enrol, fails=True)
-    assert f"mv {site.root}/host1/state " in await site.found("host1", fails=True)
+    leave = f"systemctl stop vastskyd vastsky-etcd && mv {site.root}/host1/state "
+    assert leave in await site.found("host1", "--if-not-exists", fails=True)
     await site.reinstall("host1")
     await site.found("host1", "--dry-run")
     assert not site.hosts["host1"].local().node
     await site.found("host1")
+    await site.found("host1", fails=True)
+    await site.found("host1", "--if-not-exists")
     assert (await site.status("host1")).cluster == old
 
 

@@ -72,4 +72,6 @@ def _exists(client: Client, request: Record) -> bool:
         case requests.AddBackupTarget(name=name):
             targets = client.ask(requests.ListBackupTargets(), views.BackupTargetList).targets
             return not request.replace and any(each.name == name for each in targets)
+        case requests.InitCluster():
+            return request.from_disks
     return isinstance(request, requests.ChangeRequest)

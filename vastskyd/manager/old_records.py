@@ -8,6 +8,7 @@ import msgspec
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import are_founding_records
 from vastskyd.manager.state.cluster_state import ClusterState, read, salvage
+from vastskyd.model.cluster.identity import leave_command
 from vastskyd.model.errors import (
     ConflictError,
     DamagedError,
@@ -65,7 +66,6 @@ def check_ca(known: ClusterState, issuer: Issuer, node: NodeId) -> None:
     except VastskyError as error:
         raise ConflictError(
             f"manager {node} has no copy of the cluster's CA, and cannot recover the cluster",
-            hint=f"start another manager. If none can be started, on {node} run `systemctl stop"
-            " vastskyd && mv /var/lib/vastsky /var/lib/vastsky.old && systemctl start vastskyd`;"
+            hint=f"start another manager. If none can be started, on {node} run {leave_command()};"
             " `vastskyctl status` there then shows how to continue with its disks",
         ) from error

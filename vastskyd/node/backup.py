@@ -264,8 +264,8 @@ def check_empty(state_dir: Path) -> None:
     what = "the records of a manager" if identity is None else f"node {identity.node}"
     raise ConflictError(
         f"this host already has {what}",
-        hint=f"to restore the backup, move the state aside first: `systemctl stop vastskyd && mv"
-        f" {state_dir} {state_dir}.old`",
+        hint="to restore the backup, move the state aside first: `systemctl stop vastskyd"
+        f" vastsky-etcd && mv {state_dir} {state_dir}.old`",
     )
 
 

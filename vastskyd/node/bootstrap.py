@@ -18,7 +18,7 @@ from vastskyd.config.settings import Config
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.state.cluster_state import Transaction, load
 from vastskyd.model.api.requests import InitCluster, JoinCluster
-from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.cluster.identity import Identity, leave_command
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.network import free_export_port, is_loopback
@@ -28,7 +28,7 @@ from vastskyd.model.host_names import node_name
 from vastskyd.model.ids import SHORT_ID_DIGITS, ClusterId, NodeId, node_id
 from vastskyd.node.addresses import checked, default_addresses, reachable, require_networks
 from vastskyd.node.credentials import Credentials
-from vastskyd.node.joining.from_disks import FoundCluster, leave_command
+from vastskyd.node.joining.from_disks import FoundCluster
 from vastskyd.node.manager_client import across_restarts
 from vastskyd.peers import private_files
 from vastskyd.peers.authorities import write_files
@@ -383,29 +383,8 @@ async def join_cluster(
     token = parse_token(request.token)
     wanted = request.addresses or config.addresses
     addresses = await asyncio.to_thread(_own_addresses, wanted, token, here, request.fewer_networks)
-    host = "" if request.node else socket.gethostname()
-    applicant = Applicant(
-        node=node_id(request.node) if request.node else node_name(host),
-        roles=_roles(request.roles or config.roles or token.roles),
-        addresses=addresses,
-        port=config.port,
-        rack=request.rack or config.rack,
-        host=host,
-        replace=request.replace,
-        survivor=is_survivor(config, token),
-    )
-    identity = Identity(
-        cluster=token.cluster,
-        cluster_name="",
-        node=applicant.node,
-        roles=applicant.roles,
-        addresses=addresses,
-        port=applicant.port,
-        rack=applicant.rack,
-        manager=token.manager,
-        manager_addresses=token.addresses,
-        manager_port=token.port,
-    )
+    applicant = _applicant(config, request, token, addresses)
+    identity = _planned_identity(token, applicant)
     if request.dry_run:
         return identity
     key, began_s = _stored_key(config, credentials), asyncio.get_running_loop().time()
@@ -432,6 +411,37 @@ async def join_cluster(
     )
     identities.save(config.state_path, identity)
     return identity
+
+
+def _applicant(
+    config: Config, request: JoinCluster, token: JoinToken, addresses: tuple[str, ...]
+) -> Applicant:
+    host = "" if request.node else socket.gethostname()
+    return Applicant(
+        node=node_id(request.node) if request.node else node_name(host),
+        roles=_roles(request.roles or config.roles or token.roles),
+        addresses=addresses,
+        port=config.port,
+        rack=request.rack or config.rack,
+        host=host,
+        replace=request.replace,
+        survivor=is_survivor(config, token),
+    )
+
+
+def _planned_identity(token: JoinToken, applicant: Applicant) -> Identity:
+    return Identity(
+        cluster=token.cluster,
+        cluster_name="",
+        node=applicant.node,
+        roles=applicant.roles,
+        addresses=applicant.addresses,
+        port=applicant.port,
+        rack=applicant.rack,
+        manager=token.manager,
+        manager_addresses=token.addresses,
+        manager_port=token.port,
+    )
 
 
 def _own_addresses(

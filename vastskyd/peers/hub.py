@@ -325,7 +325,8 @@ class PeerHub:
         self._duplicates[peer.node] = both, asyncio.get_running_loop().time()
         raise DeniedError(
             f"another machine, at {older.peer.address}, is connected as node {peer.node}",
-            hint="if this one is a copy of it, stop vastskyd and delete /var/lib/vastsky here",
+            hint="if this one is a copy of it, stop vastskyd and vastsky-etcd here, and delete"
+            " /var/lib/vastsky",
         )
 
     def _adopt(self, stream: FrameStream, peer: Peer) -> Session:

@@ -27,7 +27,7 @@ LAST_RESORT_S = 100.0
 
 _COMMAND = re.compile(r"`vastskyctl ([^`]+)`")
 _SPLIT = re.compile(r"(\w+)-split-[\w-]+")
-_RESET = re.compile(r"on (\w+) run `systemctl stop vastskyd && mv /var/lib/vastsky ")
+_RESET = re.compile(r"on (\w+) run `systemctl stop vastskyd vastsky-etcd && mv /var/lib/vastsky ")
 _REPEAT = re.compile(r"\b(first|repeat)\b")
 _NO_STEP = re.compile(r"status|events|cluster (token|backup)|\w+ (list|show|wait)|.*--help")
 

@@ -20,6 +20,7 @@ from vastskyd.model.api.requests import (
     SetNode,
     SetStorageTrust,
 )
+from vastskyd.model.cluster.identity import leave_command
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity
@@ -131,8 +132,7 @@ def remove_node(context: PlanningContext, request: RemoveNode) -> None:
             f"{node.id} is the manager; it cannot be removed",
             hint="choose three managers with `vastskyctl cluster set --manager NODE`, then"
             f" repeat that without {node.id}; or,"
-            f" to dissolve the cluster: {others}on {node.id} `systemctl stop vastskyd &&"
-            " mv /var/lib/vastsky /var/lib/vastsky.old && systemctl start vastskyd`",
+            f" to dissolve the cluster: {others}on {node.id} {leave_command()}",
         )
     remove(context, node)
     note_departure(context, node.id)

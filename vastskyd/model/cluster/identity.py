@@ -1,6 +1,7 @@
 """Defines what a host stores about itself and its cluster (node.json)."""
 
 from collections.abc import Mapping
+from pathlib import PurePath
 from typing import ClassVar
 
 from vastskyd.model.cluster.histories import History
@@ -33,3 +34,9 @@ class Identity(Record):
     manager_port: int
     managers: tuple[ManagerHost, ...] = ()
     history: History = History()
+
+
+def leave_command(state: PurePath | str = "/var/lib/vastsky") -> str:
+    """Returns the command that makes a host forget its cluster."""
+    stop = "systemctl stop vastskyd vastsky-etcd"
+    return f"`{stop} && mv {state} {state}.old && systemctl start vastskyd`"

@@ -10,10 +10,16 @@ import msgspec
 from vastskyd.manager.state.cluster_state import NO_CLUSTER
 from vastskyd.model.api.requests import InitCluster, ShowRecovery, ShowStatus
 from vastskyd.model.api.views import RecoveryView
-from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.cluster.identity import Identity, leave_command
 from vastskyd.model.cluster.records import Role, with_manager_role
 from vastskyd.model.disk_selection import FROM_DISKS
-from vastskyd.model.errors import ConflictError, InvalidError, NotFoundError, VastskyError
+from vastskyd.model.errors import (
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    NotFoundError,
+    VastskyError,
+)
 from vastskyd.model.ids import SHORT_ID_DIGITS, ClusterId, NodeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.ondisk.disk_metadata_slots import Current, Damaged, NeedsUpgrade, choose
@@ -132,14 +138,10 @@ def _check_member(member: Identity, chosen: FoundCluster, state: Path) -> None:
             f" {leave_command(state)} on each of its hosts, then repeat this command",
         )
     if Role.MANAGER in member.roles:
-        raise ConflictError(
+        raise ExistsError(
             f"this host is a manager of cluster {chosen}, which needs no new CA",
             hint="`vastskyctl status` shows the next step",
         )
-
-
-def leave_command(state: Path) -> str:
-    return f"`systemctl stop vastskyd && mv {state} {state}.old && systemctl start vastskyd`"
 
 
 def for_survivor(request: InitCluster, member: Identity) -> InitCluster:

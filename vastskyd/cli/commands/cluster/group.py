@@ -96,7 +96,8 @@ def init(**fields: Any) -> None:
     """
     request = requests.InitCluster(**fields)
     with connect() as client:
-        _skip_member(client, lambda here: here.cluster_name == request.name)
+        if not request.from_disks:  # only vastskyd knows the cluster on the disks
+            _skip_member(client, lambda here: here.cluster_name == request.name)
         host = client.ask(request, views.Initialised)
     _report(host, dry_run=request.dry_run)
     if wants_json() or request.dry_run:
