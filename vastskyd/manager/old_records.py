@@ -66,6 +66,7 @@ def check_ca(known: ClusterState, issuer: Issuer, node: NodeId) -> None:
     except VastskyError as error:
         raise ConflictError(
             f"manager {node} has no copy of the cluster's CA, and cannot recover the cluster",
-            hint=f"start another manager. If none can be started, on {node} run {leave_command()};"
+            hint="start another manager, and run this command there. If none has the CA,"
+            f" on {node} run {leave_command()};"
             " `vastskyctl status` there then shows how to continue with its disks",
         ) from error

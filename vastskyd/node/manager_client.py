@@ -6,7 +6,14 @@ from typing import TypeVar
 
 import msgspec
 
-from vastskyd.model.api.requests import ChangeRequest, CreateToken, ServeVolume
+from vastskyd.model.api.requests import (
+    BeginRecovery,
+    ChangeRequest,
+    CreateToken,
+    FinishRecovery,
+    ServeVolume,
+    ShowRecovery,
+)
 from vastskyd.model.errors import NotLeadingError, RefusedError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
@@ -91,7 +98,7 @@ class ManagerClient:
                 break
             if self._lacks_majority() and took_s > _MINORITY_TIMEOUT_S:
                 raise self._no_majority()
-            for manager in self._candidates():
+            for manager in self._in_turn(request):
                 left_s = began_s + _ASK_TIMEOUT_S - self._clock.monotonic_s()
                 if left_s <= 0:
                     break
@@ -133,6 +140,12 @@ class ManagerClient:
             " volumes that have lost half of their copies. If those hosts are lost, run `vastskyctl"
             " cluster recover --again` on a remaining manager",
         )
+
+    def _in_turn(self, request: Record) -> list[NodeId]:
+        """Without a leader, a recovery runs on the manager where the administrator has typed it."""
+        if isinstance(request, ShowRecovery | BeginRecovery | FinishRecovery):
+            return sorted(self._candidates(), key=lambda node: node != self._managers.here)
+        return self._candidates()
 
     def _candidates(self) -> list[NodeId]:
         """Returns the reachable managers, the last known leader first."""

@@ -26,7 +26,7 @@ class Managers:
         self.hosts: Mapping[NodeId, ManagerHost] = {
             each.node: each for each in identity.managers or (alone,)
         }
-        self.leader = identity.manager
+        self.here, self.leader = identity.node, identity.manager
         self._memory = memory
         self._generation = 0 if memory is None or not self.are_several else memory.read()
         if not self.are_several:  # the host may have joined another history
