@@ -133,10 +133,11 @@ class Lab:
         on_join: Callable[[Join, str], Awaitable[Joined]] | None = None,
         met: Callable[[ShownCertificate], None] = lambda _: None,
         dialed: Callable[[ShownCertificate], None] = lambda _: None,
+        history: int = 0,
     ) -> Node:
         hub = PeerHub(
             HubOptions(
-                identity=Identity(cluster, node, f"boot-{node}"),
+                identity=Identity(cluster, node, f"boot-{node}", history),
                 tls_directory=directory or self.enrol(node),
                 port=port or free_port(),  # stays reserved while a test restarts the node
                 host=HOST,

@@ -401,6 +401,15 @@ async def test_removed_node_is_rejected(lab: Lab) -> None:
     assert (await again.ask("hello", hello(S1)))[2][0] == "Denied"
 
 
+@pytest.mark.parametrize("history", [0, 1, 2])
+async def test_both_ends_notice_the_refusal_of_a_later_history(lab: Lab, history: int) -> None:
+    old = (await lab.node(M1, admit=lambda _: False, history=1)).hub
+    removed = (await lab.node(S1, history=history)).hub
+    with pytest.raises(DeniedError):
+        await removed.reach(M1, (HOST,), old.port, Ping(), 30)
+    assert (old.rivals(), removed.rivals()) == (([S1], [M1]) if history == 2 else ([], []))
+
+
 # --- silence ---
 
 

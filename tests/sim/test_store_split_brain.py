@@ -25,6 +25,7 @@ async def keeps_files(cluster, expected):
     await cluster.until("the gateways have the setting", 60, is_applied)
 
 
+@pytest.mark.long
 @simulated(three_hosts)
 async def test_store_keeps_all_files_until_the_other_index_is_adopted(cluster):
     await settle_on(cluster, *HOSTS)

@@ -60,6 +60,9 @@ class Alone:
     def connected(self) -> frozenset[NodeId]:
         return frozenset({ME})
 
+    def rivals(self) -> list[NodeId]:
+        return []
+
     def duplicates(self) -> dict[NodeId, tuple[str, str]]:
         return {}
 

@@ -174,6 +174,9 @@ class Hosts:
     def connected(self) -> frozenset[NodeId]:
         return frozenset(self.states)
 
+    def rivals(self) -> list[NodeId]:
+        return []
+
     def duplicates(self) -> dict[NodeId, tuple[str, str]]:
         return {}
 

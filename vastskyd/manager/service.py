@@ -368,6 +368,7 @@ class Manager:
             history=self._history,
             networks_down=self._networks.down,
             duplicates=self._peers.duplicates(),
+            rivals=self._peers.rivals(),
         )
 
     async def _commit(self, context: PlanningContext) -> None:
@@ -393,10 +394,13 @@ class Manager:
         self._changes.soon(node, partial(self._set_online, node, up))
 
     def _set_online(self, node: NodeId, up: bool) -> None:
-        if up and node in self._state.nodes and not self.is_member(node):
+        is_returning = up and node in self._state.nodes and not self.is_member(node)
+        node_status = self._node_status[node]
+        if node_status.returning != is_returning:
+            node_status = self._node_status[node] = replace(node_status, returning=is_returning)
+        if is_returning:
             self._returning.check()
             return
-        node_status = self._node_status[node]
         if node_status.online != up:
             node_status = replace(
                 node_status, online=up, reached_by=None, since_s=self._clock.monotonic_s()

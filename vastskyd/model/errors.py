@@ -98,6 +98,12 @@ class SupersededError(DeniedError):
     peer_code: ClassVar[str] = "Superseded"
 
 
+class RivalError(DeniedError):
+    """The refused host has a later history. Users and older releases receive DeniedError."""
+
+    peer_code: ClassVar[str] = "Rival"
+
+
 class DeniedCanObtainError(DeniedError):
     """The caller needs an administrator's password for this, and was not asked for one."""
 
@@ -144,7 +150,11 @@ _ALL: tuple[type[VastskyError], ...] = (
     CancelledError, DeviceError, DamagedError, FailedError,
 )  # fmt: skip
 BY_CODE = {kind.code: kind for kind in _ALL}
-_BY_PEER_CODE = {RefusedError.peer_code: RefusedError, SupersededError.peer_code: SupersededError}
+_BY_PEER_CODE = {
+    RefusedError.peer_code: RefusedError,
+    SupersededError.peer_code: SupersededError,
+    RivalError.peer_code: RivalError,
+}
 
 
 def from_code(code: str, message: str, hint: str = "") -> VastskyError:

@@ -125,6 +125,9 @@ class _PeersWithSelf:
     def connected(self) -> frozenset[NodeId]:
         return self._peers.connected() | {self._me}
 
+    def rivals(self) -> list[NodeId]:
+        return self._peers.rivals()
+
     def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
         return self._peers.duplicates()
 

@@ -35,6 +35,7 @@ from vastskyd.peers.messages import (
     is_anonymous_method,
 )
 from vastskyd.peers.rate_limited_log import RateLimitedLog
+from vastskyd.peers.rival_hosts import RivalHosts
 from vastskyd.peers.stream import FrameStream, accept_stream, peer_address
 from vastskyd.peers.tls import NodeTls
 from vastskyd.ports.tasks import cancel_all
@@ -74,6 +75,7 @@ class Acceptor:
         self._listener: socket.socket | None = None
         self._pause: asyncio.TimerHandle | None = None
         self.port = 0
+        self.rivals = RivalHosts()
 
     def open(self, host: str, port: int) -> None:
         """Listens on all addresses if `host` is empty. Raises OSError if the port is taken."""
@@ -155,15 +157,16 @@ class Acceptor:
         try:
             async with asyncio.timeout(self._limits.hello_s):
                 request = await _receive_request(stream, self._limits.hello_s)
-                peer, purpose = await welcome(
-                    stream,
-                    request,
-                    self._options.me,
-                    certified,
-                    partial(self._admit, certificate),
-                    self._options.check,
-                    self._limits,
-                )
+                with self.rivals.handshake(certified):
+                    peer, purpose = await welcome(
+                        stream,
+                        request,
+                        self._options.me,
+                        certified,
+                        partial(self._admit, certificate),
+                        self._options.check,
+                        self._limits,
+                    )
         except TimeoutError as error:
             raise UnreachableError("timed out waiting for its hello") from error
         if purpose is Purpose.PROBE:

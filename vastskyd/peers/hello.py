@@ -8,6 +8,7 @@ import msgspec
 from vastskyd.model.errors import (
     ConflictError,
     DeniedError,
+    RivalError,
     SupersededError,
     UnreachableError,
     VastskyError,
@@ -131,8 +132,8 @@ async def welcome(
 def check_admission(
     node: NodeId, admit: Callable[[NodeId], bool], its_history: int | None, own_history: int
 ) -> None:
-    """Raises DeniedError unless the node may connect. A node with an earlier history is told so,
-    because it may be leading what is left of the old cluster."""
+    """Raises DeniedError unless the node may connect. A node with another history is told so,
+    because it may be leading a second cluster."""
     try:
         if admit(node):
             return
@@ -146,6 +147,8 @@ def check_admission(
         refusal = error
     if its_history is not None and its_history < own_history:
         raise SupersededError(refusal.message, hint=refusal.hint)
+    if its_history is not None and its_history > own_history:
+        raise RivalError(refusal.message, hint=refusal.hint)
     raise refusal
 
 

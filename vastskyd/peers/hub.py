@@ -139,6 +139,9 @@ class PeerHub:
     def connected(self) -> frozenset[NodeId]:
         return frozenset(self._sessions)
 
+    def rivals(self) -> list[NodeId]:
+        return self._acceptor.rivals.recent()
+
     def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
         since_s = asyncio.get_running_loop().time() - _DUPLICATE_S
         return {node: both for node, (both, at_s) in self._duplicates.items() if at_s > since_s}
@@ -221,7 +224,8 @@ class PeerHub:
     async def _dial_call(self, node: NodeId, addresses: tuple[str, ...], port: int) -> Session:
         stream = await self._open(node, addresses, port, self._limits.call_stagger_s)
         try:
-            peer = await greet(stream, self._me, node, Purpose.CALL, self._limits)
+            with self._acceptor.rivals.handshake(node):
+                peer = await greet(stream, self._me, node, Purpose.CALL, self._limits)
         except BaseException as error:
             stream.abort()
             if isinstance(error, InvalidError):

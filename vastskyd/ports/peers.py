@@ -19,6 +19,9 @@ class Peers(Protocol):
     def connected(self) -> frozenset[NodeId]:
         """Returns the nodes that have a session."""
 
+    def rivals(self) -> list[NodeId]:
+        """Returns the nodes with which a handshake has recently ended in RivalError."""
+
     def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
         """Returns the nodes that a second machine claims to be, with the addresses of the connected
         and of the refused one."""

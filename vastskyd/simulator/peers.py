@@ -24,6 +24,7 @@ from vastskyd.model.protocol.levels import error_code
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, method_of
 from vastskyd.model.record import Record
 from vastskyd.peers.hello import check_admission
+from vastskyd.peers.rival_hosts import RivalHosts
 from vastskyd.ports.peers import Handler
 from vastskyd.simulator.faults import DaemonCrash, Door
 from vastskyd.simulator.loop import Signal
@@ -63,6 +64,7 @@ class SimPeers:
         self._sessions: dict[NodeId, Session] = {}
         self._pending: dict[tuple[NodeId, int], asyncio.Future[_Message]] = {}
         self._number = 0
+        self._rivals = RivalHosts()
         self.listening: Callable[[], None] = lambda: None
         self.reaches: Callable[[NodeId], bool] = lambda _: False
         self.host_answers: Callable[[str], bool] = lambda _: False
@@ -104,6 +106,9 @@ class SimPeers:
     def connected(self) -> frozenset[NodeId]:
         self.door.check()
         return frozenset(self._sessions)
+
+    def rivals(self) -> list[NodeId]:
+        return self._rivals.recent()
 
     def duplicates(self) -> Mapping[NodeId, tuple[str, str]]:
         return {}
@@ -150,7 +155,8 @@ class SimPeers:
             await self.network_changed.wait()
         await asyncio.sleep(most_s)
         other, address = found
-        check_admission(self.node, other.admits, self.history, other.history)
+        with self._rivals.handshake(node), other._rivals.handshake(self.node):
+            check_admission(self.node, other.admits, self.history, other.history)
         answer = await other.asked(self.node, kind, msgspec.msgpack.encode(request))
         await asyncio.sleep(least_s)
         while self.by_address(node, (address,)) is None:

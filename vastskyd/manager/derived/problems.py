@@ -77,7 +77,7 @@ def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) ->
         Problem(kind="ca-exposed", severity=Severity.WARNING, message=message)
         for message in exposure_warnings(context)
     ]
-    found += _of_managers(context)
+    found += (*_of_rivals(context), *_of_managers(context))
     for disk in context.records.disks.values():
         if disk.state is not DiskState.ONLINE or disk.smart is not None or disk.slow:
             found += _of_disk(context, disk)
@@ -91,6 +91,16 @@ def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) ->
         message = f"{omitted_count} more volumes have not been checked yet"
         found.append(Problem(kind="volumes-pending", severity=Severity.INFO, message=message))
     return found
+
+
+def _of_rivals(context: PlanningContext) -> Iterator[Problem]:
+    if names := join_names(sorted(context.rivals)):
+        yield Problem(
+            kind="cluster-duplicate",
+            severity=Severity.ERROR,
+            message=f"since a recovery, a second copy of this cluster runs on {names}",
+            hint='use the volumes on one side only, and see "Two clusters" in the recovery guide',
+        )
 
 
 def _of_managers(context: PlanningContext) -> Iterator[Problem]:

@@ -103,7 +103,8 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     `answered` holds the time of each node's last ping reply, and `unanswered` the time of the first
     ping without a reply. Rules add to `to_ping` the nodes that must reply before they can decide.
     `networks_down` maps each unreachable (node, network index) to the time of its failure.
-    `duplicates` is that of `Peers`. A command adds to `warnings` what its user should know, and
+    `duplicates` and `rivals` are those of `Peers`.
+    A command adds to `warnings` what its user should know, and
     may raise NotYetError while `may_wait` is set.
 
     `pending` selects the volumes to examine; by default, all. `started` holds the lost legs and
@@ -127,6 +128,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     history: WorkHistory = msgspec.field(default_factory=WorkHistory)
     networks_down: Mapping[tuple[NodeId, int], float] = {}
     duplicates: Mapping[NodeId, tuple[str, str]] = {}
+    rivals: list[NodeId] = []
     warnings: list[str] = []
     new_volumes: list[VolumeId] = []  # those that have yet to get the settings of policies
     started: set[str] = set()

@@ -12,6 +12,7 @@ from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import NodeId
 from vastskyd.model.state.quorum import (
     recovery_candidates,
     recovery_quorum,
@@ -103,6 +104,8 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
         )
     if not awaits_unseen_legs(context, volume):
         return ""
+    if has_returning_disk(context, volume):
+        return "a disk that may have later writes has returned; wait until it is readmitted"
     on = volume.user_attachment()
     head = on.head if on and context.node_status[on.head].online else "HEAD"
     return (
@@ -134,11 +137,16 @@ def _deletion_hint(volume: Volume) -> str:
     return f"{_RESTORE} give up the data: `vastskyctl volume delete {volume.name}`"
 
 
+def is_rejoining(context: PlanningContext, node: NodeId) -> bool:
+    return context.node_status[node].returning and context.records.nodes[node].is_expected
+
+
 def has_returning_disk(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether a host reports a disk with an in-sync leg that a recovery has missed."""
+    """Returns whether an in-sync leg that a recovery has missed is about to be readmitted."""
     extents = (extent for each in required_segments(volume) for extent in recovery_set(each))
     for disk in filter(None, map(context.records.disk_of, extents)):
         status = context.node_status[disk.node]
-        if disk.state is DiskState.UNSEEN and status.online and disk.id in status.disks:
+        is_back = status.online and disk.id in status.disks
+        if disk.state is DiskState.UNSEEN and (is_back or is_rejoining(context, disk.node)):
             return True
     return False

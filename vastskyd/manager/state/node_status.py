@@ -64,12 +64,13 @@ class NodeStatus(msgspec.Struct, frozen=True):
 
     `connected_s` is the time of the first session. `inherited` means that the manager's host
     monitored the node's session as a follower. `skew_s` is how far its clock is ahead, if that is
-    a problem.
+    a problem. A `returning` node has a session, but is not readmitted yet.
     """
 
     online: bool = False
     seen: bool = False
     inherited: bool = False
+    returning: bool = False
     since_s: float = 0.0
     connected_s: float | None = None
     reached_by: NodeId | None = None

@@ -16,7 +16,13 @@ from vastskyd.model.cluster.jobs import ADDED_JOB_KINDS, JobKind
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Cluster, Layout
-from vastskyd.model.errors import ConflictError, RefusedError, SupersededError, VastskyError
+from vastskyd.model.errors import (
+    ConflictError,
+    RefusedError,
+    RivalError,
+    SupersededError,
+    VastskyError,
+)
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState
 from vastskyd.model.record import Record
@@ -216,7 +222,7 @@ def _has_default(record: Record, member: str) -> bool:
 
 
 def error_code(error: VastskyError, level: int = LEVEL) -> str:
-    if isinstance(error, SupersededError):  # raised only for peers that name their history
+    if isinstance(error, SupersededError | RivalError):  # only for peers that name their history
         return error.peer_code
     is_marked = isinstance(error, RefusedError) and level >= _MARKS_REFUSALS
     return RefusedError.peer_code if is_marked else error.code
