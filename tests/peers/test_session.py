@@ -14,6 +14,7 @@ from vastskyd.model.api.views import VolumeList
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import (
     BY_CODE,
+    DeniedError,
     FailedError,
     InvalidError,
     UnreachableError,

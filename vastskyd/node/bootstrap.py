@@ -334,7 +334,7 @@ def already_member_error(config: Config, identity: Identity, nodes: int) -> Conf
     0."""
     state = config.state_path
     message = f"this host is already node {identity.node} of cluster {identity.cluster_name}"
-    leave = leave_command(state)
+    leave = leave_command(str(state))
     if identity.manager != identity.node:
         return ConflictError(
             message,

@@ -94,7 +94,8 @@ def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) ->
 
 
 def _of_rivals(context: PlanningContext) -> Iterator[Problem]:
-    if names := join_names(sorted(context.rivals)):
+    if context.rivals:
+        names = join_names(sorted(context.rivals))
         yield Problem(
             kind="cluster-duplicate",
             severity=Severity.ERROR,

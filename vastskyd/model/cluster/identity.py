@@ -1,7 +1,6 @@
 """Defines what a host stores about itself and its cluster (node.json)."""
 
 from collections.abc import Mapping
-from pathlib import PurePath
 from typing import ClassVar
 
 from vastskyd.model.cluster.histories import History
@@ -36,7 +35,7 @@ class Identity(Record):
     history: History = History()
 
 
-def leave_command(state: PurePath | str = "/var/lib/vastsky") -> str:
+def leave_command(state: str = "/var/lib/vastsky") -> str:
     """Returns the command that makes a host forget its cluster."""
     stop = "systemctl stop vastskyd vastsky-etcd"
     return f"`{stop} && mv {state} {state}.old && systemctl start vastskyd`"

@@ -135,7 +135,7 @@ def _check_member(member: Identity, chosen: FoundCluster, state: Path) -> None:
             f"this host has disks of cluster {chosen}, but is a node of cluster"
             f" {member.cluster_name} ({member.cluster})",
             hint="if that was created by mistake and none of its volumes is needed, run"
-            f" {leave_command(state)} on each of its hosts, then repeat this command",
+            f" {leave_command(str(state))} on each of its hosts, then repeat this command",
         )
     if Role.MANAGER in member.roles:
         raise ExistsError(
