@@ -11,7 +11,13 @@ from vastskyd.model.api.requests import CreateToken, Token
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY, JoinSecret
 from vastskyd.model.cluster.network import ADDRESSES_MAX, free_export_port
 from vastskyd.model.cluster.records import JOINING_ROLES, Node, Role, Severity, with_manager_role
-from vastskyd.model.errors import ConflictError, DeniedError, ExistsError, InvalidError
+from vastskyd.model.errors import (
+    ConflictError,
+    DeniedError,
+    ExistsError,
+    InvalidError,
+    UnreachableError,
+)
 from vastskyd.model.host_names import whole_node_name
 from vastskyd.model.ids import ClusterId, NodeId, node_id
 from vastskyd.model.protocol import peer_requests
@@ -97,7 +103,9 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     name = _name(context, request, key)
     _check_addresses(context, name, request, key)
     before = context.records.nodes.get(name)
-    if before is not None:
+    if before is None:
+        _check_name_is_released(context, name)
+    else:
         _check_roles(context, before, roles)
         if not make_way(context, name) and Role.MANAGER in before.roles and before.key == key:
             raise ConflictError(f"{name} is one of the managers", hint=OTHER_MANAGERS_HINT)
@@ -126,6 +134,16 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
         ca_pem=issuer.ca_pem(),
         warnings=tuple(context.warnings),
     )
+
+
+def _check_name_is_released(context: PlanningContext, name: NodeId) -> None:
+    """A new host would inherit the role of a removed manager. `join` retries this error."""
+    cluster = context.records.the_cluster()
+    if cluster.new_managers and name in (*cluster.managers, *cluster.abandoned_managers):
+        raise UnreachableError(
+            f"the removed node {name} is still leaving the managers",
+            hint="repeat the command when that job has ended: `vastskyctl job list`",
+        )
 
 
 def _check_roles(context: PlanningContext, known: Node, roles: tuple[Role, ...]) -> None:
