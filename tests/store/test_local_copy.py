@@ -65,3 +65,13 @@ def test_archive_keeps_the_records_private(copy, tmp_path):
     assert kept.stat().st_mode & 0o077 == 0
     with closing(SqliteStore(kept)) as store:
         assert list(store.rows()) == ROWS[:2]
+
+
+@pytest.mark.parametrize("pattern", ["copy", "copy*"])
+def test_deleted_file_is_written_again(copy, tmp_path, pattern):
+    for path in tmp_path.glob(pattern):
+        path.unlink()
+    copy.change({("volumes", "b"): None})
+    copy.close()
+    with closing(LocalCopy(tmp_path / "copy")) as again:
+        assert again.rows() == ROWS[:2]

@@ -20,6 +20,7 @@ log = logging.getLogger(__name__)
 
 SUFFIX: Final = ".copy"
 _PAUSE_S: Final = 1.0
+_CHECK_S: Final = 30.0
 
 Rows = Iterable[tuple[str, str, bytes]]
 Changes = Mapping[tuple[str, str], bytes | None]
@@ -82,7 +83,8 @@ class LocalCopy:
             self._store = None
 
     def _run(self) -> None:
-        while self._due.wait() and not self._closed.is_set():
+        while not self._closed.is_set():
+            self._due.wait(_CHECK_S)
             self._due.clear()
             try:
                 with self._writing:
@@ -102,7 +104,19 @@ class LocalCopy:
             self._store = SqliteStore(self._path)
         return self._store
 
+    def _requeue_if_deleted(self) -> None:
+        """SQLite keeps using a deleted file without an error."""
+        if self._store is None or self._path.exists():
+            return
+        rows = {(kind, key): content for kind, key, content in self._store.rows()}
+        with self._queueing:
+            if not self._is_complete:
+                self._pending, self._is_complete = {**rows, **self._pending}, True
+        self._close_store()
+        remove_database(self._path)
+
     def _write(self) -> None:
+        self._requeue_if_deleted()
         with self._queueing:
             changes, is_complete = self._pending, self._is_complete
             self._pending, self._is_complete = {}, False
