@@ -226,6 +226,10 @@ def _end(draft: Draft, segment: SegmentSpec, copy: ObservedCopy, device: str) ->
         draft.actions.append(CopySegment(copy.name, device, "", size_bytes))
     elif kernel_name(copy.status.device) not in _below(draft):
         draft.actions.append(RemoveCopy(copy.name))
+    elif not all(each.initialised for each in draft.spec.segments):
+        # The remapping waits for the new segments, whose disks may wait for the released legs.
+        _release(draft, segment)
+        draft.actions += _other_layouts(draft, segment)
 
 
 def _release(draft: Draft, segment: SegmentSpec) -> None:
