@@ -48,6 +48,11 @@ def compact(context: PlanningContext) -> None:
     context.records.put(replace(clone, replaces=replaces))
 
 
+def lose(context: PlanningContext) -> None:
+    (segment,) = context.records.volumes[VOLUME].segments
+    change(context, segments=(replace(segment, legs=(), in_doubt=True),))
+
+
 STATES: dict[str, Callable[[PlanningContext], None]] = {
     "restoring": lambda context: change(context, restoring=True),
     "standby": lambda context: change(context, origin=STANDBY),
@@ -59,6 +64,7 @@ STATES: dict[str, Callable[[PlanningContext], None]] = {
     "replacement": lambda context: change(context, replaces=Replacement(source=OTHER_ID, name="o")),
     "deleted": lambda context: change(context, deleting=True),
     "importing": lambda context: change(context, labels=(INCOMPLETE_IMPORT,)),
+    "waiting": lose,
     "protected": lambda context: change(context, protected=True),
 }
 
@@ -93,6 +99,12 @@ NEED_CONTENTS = """
     create_snapshot_group
 """
 """The requests that an incomplete import rules out."""
+
+NEED_ALL_DISKS = """
+    clone_volume compact_volume create_backup create_snapshot create_snapshot_group delete_snapshot
+    grow_volume roll_back_volume
+"""
+"""The requests that a volume refuses while it waits for disks after a recovery."""
 
 WITHOUT_VOLUMES = """
     create_policy delete_policy
@@ -143,6 +155,8 @@ def test_every_request_is_classified() -> None:
         expected |= {name: set(states.split()) for name in names.split()}
     for name in CHANGES.keys() - NEED_CONTENTS.split():
         expected[name] = expected[name] | {"importing"}
+    for name in CHANGES.keys() - NEED_ALL_DISKS.split():
+        expected[name] = expected[name] | {"waiting"}
     found = {name: {each for each in STATES if not refusal(each, name)} for name in CHANGES}
     assert found == expected
 

@@ -122,8 +122,8 @@ async def test_recovery_runs_where_it_is_typed(site):
 async def test_recovery_on_a_removed_manager_is_reported_by_both_sides(cluster, kept):
     await written(cluster, "n1", without="n2")
     power_cut(cluster, "n3")
-    await remove(cluster, "n3")
     await write(cluster, "n1", 1)
+    await remove(cluster, "n3")
     await cluster.until("v is redundant", 300, cluster.redundant)
     power_cut(cluster, "n1", "n2")
     cluster.power_on("n3")

@@ -309,3 +309,78 @@ async def test_removed_host_returns_with_another_history(cluster, kept, removed)
         found |= await read(cluster, kept, volume.name)
     assert found == {2, 3}
     assert not await has_warning()
+
+
+async def diverge_thin(cluster):
+    """The administrator then continues on the old side."""
+    await written(cluster, "n3", standby=("n2",), thin=True, without="n1")
+    cluster.world.partition("n3")
+    await cluster.until("v fails over", 120, lambda: cluster.attached_on("v") == "n2")
+    await write(cluster, "n2", 3)
+    await recover_on(cluster, "n3")
+    await write(cluster, "n3", 2)
+    cluster.manager = "n1"
+    await cluster.ask(requests.FailNode(node="n3"))
+
+
+@simulated(three_hosts)
+async def test_unfinished_clone_follows_its_side_of_the_source(cluster):
+    await diverge_thin(cluster)
+    await cluster.ask(requests.CloneVolume(volume="v", name="c"))
+    await cluster.attach("c", "n2")
+    cluster.world.heal()
+    cluster.manager = "n3"
+    await rejoined(cluster, "n2")
+    await cluster.until("the clone is copied", 200, lambda: cluster.redundant("c"))
+    assert (await read(cluster, "n2", "c"), await read(cluster, "n3")) == ({3}, {2})
+
+
+@pytest.mark.default_cases("finished")
+@pytest.mark.parametrize("state", ["running", "finished"])
+@simulated(three_hosts)
+async def test_volume_that_the_other_side_has_compacted_has_a_split_brain(cluster, state):
+    await diverge_thin(cluster)
+    await cluster.detach()
+    first = (await cluster.volume("v")).id
+    await cluster.ask(requests.CompactVolume(volume="v"))
+
+    async def is_replaced():
+        new = await cluster.volume("v")
+        has_source = first in cluster.members["n1"].manager.records.volumes
+        return new.id != first and not new.clone_pending and has_source == (state == "running")
+
+    await cluster.until("v is replaced", 200, is_replaced)
+    await cluster.attach(head="n2")
+    await write(cluster, "n2", 4)
+    cluster.world.heal()
+    cluster.manager = "n3"
+    name = await second_volume(cluster, holds=4)
+    assert name.startswith("v-split-")
+    await rebuild_again(cluster)
+    assert {each.name for each in cluster.state().volumes.values()} == {"v", name}
+    assert (cluster.state_of("v").repository, heads_of(cluster)) == (first, ["n3"])
+    assert await read(cluster, "n3") == {2}
+
+
+@simulated(three_hosts)
+async def test_changes_after_the_recovery_outlast_a_later_record_of_the_old_side(cluster):
+    await written(cluster, "n1", copies=3)
+    await cluster.ask(
+        requests.ServeVolume(volume="v", initiators=(IQN, IQN + "x"), address=ADDRESS)
+    )
+    await copied(cluster, "n3")
+    cluster.world.partition("n3")
+    await write(cluster, "n1", 2)
+    await cluster.ask(requests.SetLabels(volume="v", add=("side=old",), remove=()))
+    await cluster.detach()
+    await cluster.attach(head="n2")
+    power_cut(cluster, "n1", "n2")
+    await recover_on(cluster, "n3")
+    await cluster.ask(requests.ServeVolume(volume="v", initiators=(IQN,), address=ADDRESS))
+    await cluster.ask(requests.RenameVolume(volume="v", name="w"))
+    cluster.world.heal()
+    for host in ("n1", "n2"):
+        cluster.power_on(host)
+        await rejoined(cluster, host)
+    (volume,) = cluster.state().volumes.values()
+    assert (volume.name, volume.serving.initiators, volume.labels) == ("w", (IQN,), ("side=old",))

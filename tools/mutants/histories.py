@@ -8,6 +8,13 @@ _SUPERVISOR = "vastskyd/manager/supervisor.py"
 
 MUTANTS = (
     mutant(
+        "history-compares-raised-revisions",
+        "settings of a waiting volume make its stale legs prevail over the returning ones",
+        "vastskyd/manager/rebuild/histories.py",
+        ("self._passed(volume, ours, theirs)", "set()"),
+        "tests/sim/test_waiting_volumes.py::test_settings_do_not_outrank_a_later_in_sync_set",
+    ),
+    mutant(
         "history-begins-without-a-ca",
         "a host that was only just becoming a manager recovers the cluster",
         "vastskyd/manager/old_records.py",
@@ -24,7 +31,7 @@ MUTANTS = (
     mutant(
         "history-wipes-awaited-segments",
         "segments that return to a volume are wiped, because a head tries to assemble it",
-        "vastskyd/manager/rebuild/readmission.py",
+        "vastskyd/manager/state/lost_legs.py",
         ("status.size_bytes", "status.exposed"),
         "tests/sim/test_readmission.py::test_segments_return_to_a_volume_that_a_head_is_assembling",
     ),

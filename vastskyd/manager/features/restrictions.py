@@ -11,6 +11,7 @@ from vastskyd.manager.features.objects.state import all_stores, store_of
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
+from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.api import requests as r
 from vastskyd.model.api.classification import Subject, class_of
@@ -134,6 +135,13 @@ RESTRICTIONS: Final = (
     ),
     Restriction(_deleted, _concerns_remaining_data),
     Restriction(_incomplete, _ignores_contents),
+    Restriction(
+        waiting_error,
+        _all_but(
+            r.CloneVolume, r.CompactVolume, r.CreateBackup, r.CreateSnapshot, r.CreateSnapshotGroup,
+            r.DeleteSnapshot, r.GrowVolume, r.RollBackVolume,
+        ),
+    ),
 )  # fmt: skip
 """The first row that refuses a request determines the error."""
 

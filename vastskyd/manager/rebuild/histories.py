@@ -8,16 +8,21 @@ a second volume.
 """
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from msgspec.structs import replace
 
+from vastskyd.manager.rebuild.access import unsealed
 from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
+from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.state.leg_status import may_be_outdated
+from vastskyd.model.clone_sources import source_disk
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import split_id, split_suffix
 from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.cluster.volume_settings import VolumeSettings
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
@@ -33,9 +38,51 @@ _Legs = dict[ExtentId, DiskId]
 def separate_histories(source: RebuildInput) -> RebuildInput:
     """Returns the inventories with at most one history of each volume."""
     disks = (disk for host in source.hosts.values() for disk in host.descriptions.values())
-    for history in sorted({disk.history for disk in disks}, reverse=True)[1:]:
-        source = _Comparison(source, history).run()
+    histories = {disk.disk: disk.history for disk in disks}
+    # The cluster prevails over a recovery on a host that it has removed, even a later one.
+    own = max((each.history.number for each in source.before.cluster.values()), default=0)
+    strays = {n for disk, n in histories.items() if disk in source.before.retired and n > own}
+
+    def rank(history: int) -> tuple[bool, int]:
+        return history not in strays, history
+
+    for history in sorted({*histories.values()}, key=rank, reverse=True)[1:]:
+        source = _Comparison(source, history, rank).run()
     return source
+
+
+def move_clones(records: Transaction) -> None:
+    """Lets their unfinished clones continue from the second volume."""
+    for volume in (each for each in records.volumes.values() if each.split_from):
+        for source in volume.pool.clones if volume.pool else ():
+            for extent in list(records.extents_on(source_disk(volume.split_from, source.device))):
+                if extent.volume == source.clone:
+                    records.delete(extent)
+                    records.put(replace(extent, disk=source_disk(volume.id, source.device)))
+
+
+def fork_of(
+    source: RebuildInput, volume: VolumeId, found: tuple[LocatedExtent, ...]
+) -> tuple[tuple[int, int], ...]:
+    """Returns `Volume.forked`. If the volume was waiting before, only returned disks advance it."""
+    forked = _forked(source, volume)
+
+    def is_comparable(each: LocatedExtent) -> bool:
+        disk = source.before.disks.get(each.disk)
+        return each.record.segment not in forked or not disk or disk.state is DiskState.UNSEEN
+
+    for index, revision in _revisions(f.record for f in found if is_comparable(f)).items():
+        forked[index] = max(revision, forked.get(index, 0))
+    return tuple(sorted(forked.items()))
+
+
+def _forked(source: RebuildInput, volume: VolumeId) -> dict[int, int]:
+    known = source.before.volumes.get(volume)
+    return dict(known.forked) if known and may_be_outdated(source.before, known) else {}
+
+
+def _revisions(records: Iterable[ExtentRecord]) -> dict[int, int]:
+    return dict(sorted((each.segment, each.set_revision) for each in records))
 
 
 def vacancy(extent: ExtentId) -> ExtentId:
@@ -44,20 +91,23 @@ def vacancy(extent: ExtentId) -> ExtentId:
 
 
 class _Comparison:
-    def __init__(self, source: RebuildInput, history: int) -> None:
+    def __init__(
+        self, source: RebuildInput, history: int, rank: Callable[[int], tuple[bool, int]]
+    ) -> None:
         self._source = source
         self._history = history
         self._found = InventoryIndex.of(source.hosts)
         unseen = [each for each in source.before.disks.values() if each.state is DiskState.UNSEEN]
         histories = {disk.id: disk.history for disk in unseen}
         histories |= {disk: each.description.history for disk, each in self._found.disks.items()}
-        self._our_disks = {disk for disk, each in histories.items() if each > history}
+        self._our_disks = {disk for disk, each in histories.items() if rank(each) > rank(history)}
         self._their_disks = {disk for disk in self._found.disks if histories[disk] == history}
         self._obsolete = {e for disk in unseen if disk.history == history for e in disk.obsolete}
         self._records = {extent: each.record for extent, each in self._found.extents.items()}
         # The volume that owns each leg of a volume with a split brain.
         self._owners: dict[ExtentId, VolumeId] = {}
         self._split: set[VolumeId] = set()
+        self._fenced: set[VolumeId] = set()
         self._outdated: set[ExtentId] = set()
         self._overtaken = set(source.overtaken)
         # The volumes whose deletion by them, or by us, does not count, because the other side may
@@ -72,6 +122,7 @@ class _Comparison:
     def run(self) -> RebuildInput:
         for volume, found in sorted(self._found.volumes.items()):
             self._compare(volume, found)
+        self._split_off_successors()
         hosts = {node: self._host(host) for node, host in self._source.hosts.items()}
         return replace(self._source, hosts=hosts, overtaken=frozenset(self._overtaken))
 
@@ -110,6 +161,20 @@ class _Comparison:
         if ours and _epoch(theirs) > _epoch(ours):
             # Our recovery raised the revisions of a volume that was still waiting for their legs.
             self._outdate(ours, without_us - without_them)
+        passed = self._passed(volume, ours, theirs) - without_them
+        self._outdate(ours, passed & without_us if volume in self._kept else passed)
+
+    def _passed(
+        self, volume: VolumeId, ours: list[ExtentRecord], theirs: list[ExtentRecord]
+    ) -> set[int]:
+        """Returns the segments that they have changed since the fork, and whose revisions we have
+        raised at least as far while the volume was waiting."""
+        forked, our_last = _forked(self._source, volume), _revisions(ours)
+        return {
+            index
+            for index, revision in _revisions(theirs).items()
+            if forked.get(index, revision) < revision <= our_last.get(index, 0)
+        }
 
     def _has_grown(self, ours: list[ExtentRecord], without_us: set[int]) -> bool:
         """Returns whether they have added a segment to a volume that we run alone. The disks that
@@ -159,15 +224,53 @@ class _Comparison:
             }
         for each in theirs:
             self._owners[each.id] = other
-            self._records[each.id] = _as_split(each, other)
+            split = _as_split(each, other, volume)
+            self._records[each.id] = replace(split, pool=self._their_pool(each))
+
+    def _their_pool(self, record: ExtentRecord) -> Pool | None:
+        """Returns the pool without the clones that we are copying too."""
+        if (pool := record.pool) is None:
+            return None
+        ours = (f.record.pool for f in self._on(self._our_disks, record.volume))
+        common = {source.clone for each in ours if each for source in each.clones}
+        common = {clone for clone in common if self._on(self._our_disks, clone)}
+        clones = tuple(each for each in pool.clones if each.clone not in common)
+        devices = {each.device for each in clones}
+        thin_clones = tuple(each for each in pool.thin_clones if each.device in devices)
+        return replace(pool, clones=clones, thin_clones=thin_clones, group=())
+
+    def _on(self, disks: set[DiskId], volume: VolumeId) -> list[LocatedExtent]:
+        found = (f for f in self._found.volumes.get(volume, ()) if f.disk in disks)
+        return [f for f in found if not is_wiping(f) and f.record.id not in self._obsolete]
+
+    def _split_off_successors(self) -> None:
+        """Finds the volumes with which they have replaced one that we have continued, as a
+        compaction does. Only the records show that it was not the other way round."""
+        known, access = self._source.before.volumes, self._source.access
+        kept = {known[each].repository: each for each in sorted(self._kept) if each in known}
+        for volume in sorted(self._found.volumes.keys() - self._our_deletions - self._split):
+            theirs = self._on(self._their_disks, volume)
+            opened = (unsealed(access.sealing_key if access else "", f).record for f in theirs)
+            claims = (each.settings.identity for each in opened if each.settings)
+            first = next((kept[each] for each in claims if each in kept), None)
+            if first is None or (volume in known and known[volume].split_from != first):
+                continue
+            self._fenced.add(volume)
+            for each in theirs:
+                named = replace(each.record, volume_name=known[first].name)
+                self._records[named.id] = _as_split(named, volume, first)
 
     # --- rewriting the inventories ----------------------------------------------------------
 
     def _host(self, host: InventoriedHost) -> InventoriedHost:
         """Omits their attachments of split volumes, so that those heads are fenced."""
         moved = {extent for extent, owner in self._owners.items() if owner not in self._split}
+        fenced = (f for each in self._fenced for f in self._found.volumes.get(each, ()))
+        moved |= {f.record.id for f in fenced}
 
         def is_ours(stack: StackInventory) -> bool:
+            if stack.volume in self._fenced:
+                return False
             legs = {extent for segment in stack.segments for extent in segment.in_sync}
             return stack.volume not in self._split or (bool(legs) and moved.isdisjoint(legs))
 
@@ -219,11 +322,12 @@ def _epoch(records: list[ExtentRecord]) -> int:
     return max(each.epoch for each in records)
 
 
-def _as_split(record: ExtentRecord, other: VolumeId) -> ExtentRecord:
-    """Returns the record for the second volume, which has no services, schedules or clones."""
+def _as_split(record: ExtentRecord, other: VolumeId, first: VolumeId) -> ExtentRecord:
+    """Returns the record for the second volume, which has no services or schedules."""
     suffix, old = split_suffix(other), record.settings or VolumeSettings()
     settings = VolumeSettings(
-        split_from=record.volume,
+        split_from=first,
+        deleting=old.deleting,
         for_guest=old.for_guest,
         cached=old.cached,
         protected=old.protected,
@@ -234,5 +338,4 @@ def _as_split(record: ExtentRecord, other: VolumeId) -> ExtentRecord:
         volume_name=record.volume_name[: _NAME_LENGTH_MAX - len(suffix)] + suffix,
         settings=settings,
         sealed=b"",
-        pool=record.pool and replace(record.pool, clones=(), thin_clones=(), group=()),
     )

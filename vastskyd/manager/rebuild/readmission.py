@@ -12,7 +12,7 @@ from msgspec.structs import asdict, replace
 
 from vastskyd.manager.derived.desired_state import extent_spec
 from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
-from vastskyd.manager.rebuild.histories import vacancy
+from vastskyd.manager.rebuild.histories import move_clones, vacancy
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.rebuild.settings import settle_services
@@ -22,7 +22,7 @@ from vastskyd.manager.rules.deletion import delete_detached
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.leg_status import may_be_outdated, volume_status
+from vastskyd.manager.state.lost_legs import is_waiting
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.histories import has_diverged
@@ -36,6 +36,7 @@ from vastskyd.model.cluster.records import (
     Severity,
     Volume,
 )
+from vastskyd.model.cluster.volume_settings import with_amendments
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription, ExtentRecord, ExtentRecordState
@@ -106,14 +107,16 @@ class _Readmission:
         rebuilt = filter(None, map(self._rebuilt.volumes.get, sorted(self._affected)))
         taken = {volume.id: volume for volume in rebuilt if self._takes_rebuilt(volume)}
         for each in sorted(self._found.deleted - self._rebuilt.volumes.keys()):
-            if each in records.volumes and self._is_waiting(records.volumes[each]):
+            if each in records.volumes and is_waiting(self._context, records.volumes[each]):
                 delete_detached(self._context, records.volumes[each])
         self._put_hardware()
         former = {each: records.volumes[each] for each in taken if each in records.volumes}
         for volume in former.values():  # first all of them, because they may exchange their names
             records.delete(volume)
+            taken[volume.id] = with_amendments(taken[volume.id], volume)
         for volume in taken.values():
             self._take(volume, former.get(volume.id))
+        move_clones(records)
         for each in taken:
             self._report(records.volumes[each], is_new=each not in former)
         self._undelete(taken.keys() - former.keys())
@@ -212,7 +215,7 @@ class _Readmission:
         volume = records.volumes.get(rebuilt.id)
         if volume is None:
             return not self._is_obsolete(rebuilt.id)
-        if self._is_waiting(volume):
+        if is_waiting(self._context, volume):
             return True
         return any(
             self._is_ahead(volume, segment, leg)
@@ -227,11 +230,6 @@ class _Readmission:
         if extent is None or disk is None or extent.volume == volume.id:
             return False
         return disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks
-
-    def _is_waiting(self, volume: Volume) -> bool:
-        """Returns whether the volume lacks unseen disks, and no head has created its device."""
-        status = volume_status(self._context, volume)
-        return may_be_outdated(self._records, volume) and not (status and status.size_bytes)
 
     def _is_obsolete(self, volume: VolumeId) -> bool:
         """Returns whether the extents of an unknown volume were released before the recovery."""
@@ -296,7 +294,7 @@ class _Readmission:
         # The notes on other volumes are void, because their heads were not asked.
         names = {volume.name, found.name, (found.store or found).name}
         notes = [note for note in self._notes if names & {*re.split(r"[ ,:;`]", note)}]
-        if volume.name != found.name:
+        if volume.name != found.name and "name" not in volume.amended:
             notes.append(f"its name {found.name} is in use")
         if volume.store and found.store and volume.store.name != found.store.name:
             notes.append(f"its object store is now named {volume.store.name}")
@@ -346,6 +344,7 @@ class _Readmission:
             self._context.end_job(job, f"volume {volume.name} is not attached")
         ending = (AttachmentState.DETACHING, AttachmentState.UNFENCED)
         heads = [head for head, each in self._found.stacks.get(volume.id, ()) if each.exposed]
+        heads = [] if volume.split_from and not old else heads
         heads += [wanted.head] if wanted and wanted.state not in ending else []
         if heads:
             begin_attachment(self._context, volume, heads[0])

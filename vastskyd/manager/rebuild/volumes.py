@@ -34,7 +34,7 @@ from vastskyd.manager.rebuild.attached_segments import (
     reported_segment,
 )
 from vastskyd.manager.rebuild.growth import without_unfinished_growth
-from vastskyd.manager.rebuild.histories import separate_histories
+from vastskyd.manager.rebuild.histories import fork_of, move_clones, separate_histories
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
 from vastskyd.manager.rebuild.lost_volumes import (
@@ -54,6 +54,7 @@ from vastskyd.manager.rebuild.settings import settle_identities, settle_services
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
+from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.clone_sources import source_volume
@@ -134,6 +135,7 @@ class _Rebuilding:
         self._notes += access.restore_trust(self._source, self._inventories, self._transaction)
         for volume, found in sorted(self._inventories.volumes.items()):
             self._put_volume(volume, found)
+        move_clones(self._transaction)
         self._check_attached()
         self._put_vanished()
         self._notes += settle_services(self._transaction)
@@ -144,7 +146,8 @@ class _Rebuilding:
         self._notes += access.restore_key(self._source, self._transaction)
         self._release_unused()
         self._list_missing()
-        for each in self._transaction.volumes.values():
+        for each in list(self._transaction.volumes.values()):
+            self._transaction.update(each, amended=self._amended(each.id))
             if problem := split_brain(self._transaction, each):
                 self._notes.append(problem)
         return Rebuilt(
@@ -164,7 +167,9 @@ class _Rebuilding:
         """
         if volume in self._inventories.deleted or not any(f.record.volume_name for f in found):
             return
-        newest = max(found, key=lambda f: (f.record.set_revision, f.record.id)).record
+        is_overtaken = volume in self._source.overtaken  # our other segments may be obsolete
+        recent = self._inventories.segment(volume, 0) if is_overtaken else ()
+        newest = max(recent or found, key=lambda f: (f.record.set_revision, f.record.id)).record
         issued = self._inventories.epoch(volume)
         attachment, stack = self._attachment(volume, issued)
         may_run = attachment is not None and attachment.state is AttachmentState.ATTACHED
@@ -201,8 +206,13 @@ class _Rebuilding:
             unformatted={f.record.unformatted for f in found if f.record.key_id} == {True},
             journals=parts[len(segments) :],
             last_journal=max((*journal_indexes(found), *journals), default=0),
+            forked=fork_of(self._source, volume, found) if unseen else (),
         )
         self._put_with_settings(_with_own_layouts(rebuilt), found, stack)
+
+    def _amended(self, volume: VolumeId) -> tuple[str, ...]:
+        before = self._source.before.volumes.get(volume)
+        return before.amended if before and may_be_outdated(self._source.before, before) else ()
 
     def _put_vanished(self) -> None:
         if self._source.are_recent:

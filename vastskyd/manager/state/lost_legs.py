@@ -4,6 +4,7 @@ from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import (
     is_readable,
+    may_be_outdated,
     reachable,
     required_segments,
     volume_status,
@@ -111,6 +112,23 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     return (
         "disks that the recovery did not find may have later writes. Start their hosts, or accept"
         f" the loss of those writes: `vastskyctl volume attach {volume.name} {head} --force`"
+    )
+
+
+def is_waiting(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume lacks unseen disks, and no head has created its device."""
+    status = volume_status(context, volume)
+    return may_be_outdated(context.records, volume) and not (status and status.size_bytes)
+
+
+def waiting_error(context: PlanningContext, volume: Volume) -> ConflictError | None:
+    """Missing disks may use the numbers of the next segments and thin devices already."""
+    if not (is_waiting(context, volume) or was_not_found(context.records, volume)):
+        return None
+    attach = f"start their hosts, or attach it first: `vastskyctl volume attach {volume.name} HEAD`"
+    return ConflictError(
+        f"volume {volume.name} is waiting for disks that the recovery did not find",
+        hint=unseen_disks_advice(context, volume) or attach,
     )
 
 

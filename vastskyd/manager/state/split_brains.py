@@ -9,7 +9,7 @@ def split_brain(records: ClusterState, other: Volume) -> str:
     """Returns a sentence if the volume holds another history of a volume that still exists.
     Renaming it means that both are kept."""
     volume = records.volumes.get(other.split_from)
-    if volume is None or not other.name.endswith(split_suffix(other.id)):
+    if volume is None or other.deleting or not other.name.endswith(split_suffix(other.id)):
         return ""
     return (
         f"volume {volume.name} has a split brain: both sides of a recovery may have written to it,"

@@ -438,6 +438,8 @@ VOLUME_FIELDS: Final = {
     "protected": VolumeField(4, Kept.COMPACTED, stored=True, shown=True),
     "applied": VolumeField(4, Kept.ALWAYS),
     "split_from": VolumeField(5, Kept.NEVER, stored=True),
+    "forked": VolumeField(5, Kept.NEVER),
+    "amended": VolumeField(5, Kept.NEVER),
 }
 
 
@@ -548,6 +550,11 @@ class Volume(SparseRecord):
     """The settings from policies, each with a checksum that shows whether it was changed since."""
     split_from: VolumeId = VolumeId("")
     """After a split brain: the volume of which this one holds the other history."""
+    forked: tuple[tuple[int, int], ...] = ()
+    """While it waits for disks that a recovery has missed: each segment's index, and the last of
+    its revisions that can be compared with theirs."""
+    amended: tuple[str, ...] = ()
+    """The fields that were changed while it was in doubt after the last recovery."""
 
     @property
     def repository(self) -> VolumeId:

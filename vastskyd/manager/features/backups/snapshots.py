@@ -15,6 +15,7 @@ from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.leg_status import may_be_outdated
+from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.space.pool_growth import snapshot_error
@@ -43,6 +44,8 @@ def start_backup(
     """Records the backup's snapshot, and starts its job. Raises ConflictError or NoSpaceError."""
     if (on := volume.user_attachment()) is not None and (error := older_head(context, on.head)):
         raise error
+    if refusal := waiting_error(context, volume):
+        raise refusal
     had_pool, note = volume.pool is not None, ""
     volume, pool = _with_pool(context, volume)
     if not had_pool:

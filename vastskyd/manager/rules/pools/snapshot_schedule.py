@@ -5,6 +5,7 @@ import msgspec
 from vastskyd.manager.rules.pools.thin_pools import with_pool, with_snapshot, without_oldest
 from vastskyd.manager.state.clones import source_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.pools import time_name
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.support import check_cluster
@@ -47,6 +48,8 @@ def _with_due_snapshot(
     context: PlanningContext, volume: Volume, schedule: SnapshotSchedule
 ) -> Volume:
     """Returns the volume with the next snapshot, or raises an error with the reason."""
+    if refusal := waiting_error(context, volume):
+        raise refusal
     if (source := source_of(context, volume)) is not None:
         raise ConflictError(f"it is still being copied from volume {source.name}")
     pool = volume.pool

@@ -1,0 +1,94 @@
+"""Nothing that happens to a volume while it waits for missed disks outranks their later data."""
+
+import pytest
+
+from tests.sim.fixtures.majorities import (
+    become_whole,
+    power_cut,
+    read,
+    recover_on,
+    rejoined,
+    three_hosts,
+    write,
+    written,
+)
+from tests.sim.shapes import simulated
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.units import MIB
+
+
+async def leave_n3_behind(cluster, **options):
+    await written(cluster, "n2", without="n1", **options)
+    power_cut(cluster, "n3")
+    await write(cluster, "n2", 2)
+    await cluster.until("its legs are rebuilt on n1", 300, cluster.redundant)
+
+
+async def recover_on_n3(cluster):
+    power_cut(cluster, "n1", "n2")
+    cluster.power_on("n3")
+    await recover_on(cluster, "n3")
+
+
+@pytest.mark.default_cases("twice")
+@pytest.mark.parametrize("recovered", ["once", "twice"])
+@simulated(three_hosts)
+async def test_settings_do_not_outrank_a_later_in_sync_set(cluster, recovered):
+    await leave_n3_behind(cluster)
+    await recover_on_n3(cluster)
+    for number in range(10):
+        await cluster.ask(requests.SetLabels(volume="v", add=(f"a={number}",), remove=()))
+    if recovered == "twice":
+        await cluster.ask(requests.BeginRecovery())
+        await cluster.ask(requests.FinishRecovery(without_missing=True))
+    cluster.power_on("n1")
+    await rejoined(cluster, "n1")
+    await cluster.attach(head="n1", force=True)
+    assert (await read(cluster, "n1"), cluster.state_of("v").labels) == ({2}, ("a=9",))
+
+
+@simulated(three_hosts)
+async def test_failed_attach_does_not_outrank_a_later_layout(cluster):
+    await written(cluster, "n1", standby=("n2",), layout=Layout.RAID5)
+    cluster.world.partition("n1")
+    cluster.manager = "n2"
+    await cluster.until("v fails over", 120, lambda: cluster.attached_on("v") == "n2")
+    await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1, copies=2))
+    await write(cluster, "n2", 2)
+    power_cut(cluster, "n2", "n3")
+    await recover_on(cluster, "n1")
+    power_cut(cluster, "n1")
+    cluster.power_on("n1")
+    await cluster.until("v is unavailable", 60, lambda: cluster.find("v"))
+    with pytest.raises(AssertionError, match="1 of 3 in-sync legs"):
+        await cluster.attach(head="n1", force=True)
+    cluster.world.heal()
+    cluster.power_on("n2", "n3")
+    await become_whole(cluster)
+    head = cluster.attached_on("v") or "n1"
+    await cluster.attach(head=head)
+    assert (await read(cluster, head), cluster.state_of("v").layout) == ({2}, Layout.RAID1)
+
+
+@pytest.mark.default_cases("thin")
+@pytest.mark.parametrize("kind", ["thin", "thick"])
+@simulated(three_hosts)
+async def test_it_gets_no_segments_or_snapshots(cluster, kind):
+    await leave_n3_behind(cluster, thin=kind == "thin")
+    await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
+    await write(cluster, "n2", 3)
+    await recover_on_n3(cluster)
+    for request in (
+        requests.CreateSnapshot(volume="v", name="t"),
+        requests.CloneVolume(volume="v", name="c"),
+        requests.GrowVolume(volume="v", size_bytes=16 * MIB),
+    ):
+        with pytest.raises(ConflictError, match="is waiting for disks"):
+            await cluster.ask(request)
+    cluster.power_on("n1", "n2")
+    await become_whole(cluster)
+    await cluster.attach(head="n2")
+    assert await read(cluster, "n2") == {3}
+    assert [each.name for each in cluster.state_of("v").pool.snapshots] == ["s"]
