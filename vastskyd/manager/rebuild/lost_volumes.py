@@ -11,6 +11,7 @@ from vastskyd.model.cluster.records import Segment, Volume, VolumeState
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.revisions import epoch_after_rebuild
 from vastskyd.model.state.quorum import recovery_set
+from vastskyd.model.units import align_up
 
 
 def without_attachments(source: RebuildInput, volumes: Collection[VolumeId]) -> RebuildInput:
@@ -59,6 +60,18 @@ def missing_segment(before: Volume | None, index: int) -> Segment:
     revision = before.segments[0].revision if before and index == 0 else 0
     return Segment(
         index=index, length_bytes=0, legs=(), initialised=True, in_doubt=True, revision=revision
+    )
+
+
+def with_lengths(segments: tuple[Segment, ...], size_bytes: int) -> tuple[Segment, ...]:
+    """Divides the rest of the volume's size among the segments that were not found."""
+    blank = [segment.index for segment in segments if not segment.legs]
+    left_bytes = align_up(size_bytes) - sum(segment.length_bytes for segment in segments)
+    return tuple(
+        replace(segment, length_bytes=max(0, left_bytes) // len(blank))
+        if segment.index in blank
+        else segment
+        for segment in segments
     )
 
 

@@ -5,11 +5,13 @@ from collections.abc import Collection, Iterator
 
 import msgspec
 
+from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Evidence, Extension, Recovered
 from vastskyd.manager.state.identities import claimants, owner_of
+from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
@@ -56,6 +58,26 @@ def with_settings(
         volume, more = extension.recover_volume(volume, evidence)
         notes += more
     return volume, tuple(notes)
+
+
+def newest_name(source: RebuildInput, volume: VolumeId, found: tuple[LocatedExtent, ...]) -> str:
+    """Prefers the name that was written together with the newest settings. No disk stores the one
+    that a volume gets while its first segment is missing."""
+    records, before = [f.record for f in found], source.before.volumes.get(volume)
+    if before and volume not in source.overtaken:
+        first = before.segments[0]
+        revisions = [each.set_revision for each in records if each.segment == 0]
+        if first.revision >= max(revisions) if revisions else not first.legs:
+            return before.name
+    records.sort(key=lambda each: (not each.segment, each.set_revision, each.id), reverse=True)
+    names = (each.volume_name for each in records if each.volume_name)
+    return next(names, volume if before is None else before.name)
+
+
+def amendments(earlier: ClusterState, volume: VolumeId) -> tuple[str, ...]:
+    """Returns `Volume.amended`, which outlasts a rebuild only if the volume was still waiting."""
+    before = earlier.volumes.get(volume)
+    return before.amended if before and may_be_outdated(earlier, before) else ()
 
 
 def settle_identities(records: Transaction) -> Iterator[str]:

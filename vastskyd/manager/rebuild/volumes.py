@@ -40,6 +40,7 @@ from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExte
 from vastskyd.manager.rebuild.lost_volumes import (
     missing_segment,
     vanished_volumes,
+    with_lengths,
     without_attachments,
 )
 from vastskyd.manager.rebuild.parity import (
@@ -50,11 +51,16 @@ from vastskyd.manager.rebuild.parity import (
     with_parity,
 )
 from vastskyd.manager.rebuild.pools import keep_unproven, newest_pool
-from vastskyd.manager.rebuild.settings import settle_identities, settle_services, with_settings
+from vastskyd.manager.rebuild.settings import (
+    amendments,
+    newest_name,
+    settle_identities,
+    settle_services,
+    with_settings,
+)
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
-from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.clone_sources import source_volume
@@ -77,7 +83,6 @@ from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInvent
 from vastskyd.model.revisions import epoch_after_rebuild, revision_after_rebuild
 from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.desired_state import LegLocation
-from vastskyd.model.units import align_up
 
 NO_SEALING_KEY = "the sealing key for the settings of volume "
 _EXPORT_KEY_DIGITS = 32
@@ -147,7 +152,7 @@ class _Rebuilding:
         self._release_unused()
         self._list_missing()
         for each in list(self._transaction.volumes.values()):
-            self._transaction.update(each, amended=self._amended(each.id))
+            self._transaction.update(each, amended=amendments(self._source.before, each.id))
             if problem := split_brain(self._transaction, each):
                 self._notes.append(problem)
         return Rebuilt(
@@ -210,10 +215,6 @@ class _Rebuilding:
         )
         self._put_with_settings(_with_own_layouts(rebuilt), found, stack)
 
-    def _amended(self, volume: VolumeId) -> tuple[str, ...]:
-        before = self._source.before.volumes.get(volume)
-        return before.amended if before and may_be_outdated(self._source.before, before) else ()
-
     def _put_vanished(self) -> None:
         if self._source.are_recent:
             for volume in vanished_volumes(self._source.before, self._inventories):
@@ -251,7 +252,7 @@ class _Rebuilding:
         size_bytes = max(
             f.record.volume_size_bytes for f in found if f.record.segment not in dropped
         )
-        return size_bytes, _with_lengths(segments, size_bytes), journals
+        return size_bytes, with_lengths(segments, size_bytes), journals
 
     def _put_with_settings(
         self, volume: Volume, found: tuple[LocatedExtent, ...], stack: StackInventory | None
@@ -423,14 +424,7 @@ class _Rebuilding:
         self._blocked.append(f"volume {name} is in use{reason}")
 
     def _name(self, volume: VolumeId) -> str:
-        """Prefers the name that was written together with the newest settings."""
-        records = [f.record for f in self._inventories.volumes.get(volume, ())]
-        records.sort(key=lambda each: (not each.segment, each.set_revision, each.id), reverse=True)
-        before = self._source.before.volumes.get(volume)
-        if before and volume not in self._source.overtaken and _has_newest_name(before, records):
-            return before.name
-        names = (each.volume_name for each in records if each.volume_name)
-        return next(names, volume if before is None else before.name)
+        return newest_name(self._source, volume, self._inventories.volumes.get(volume, ()))
 
     # --- extents ----------------------------------------------------------------------------
 
@@ -570,13 +564,6 @@ class _Rebuilding:
                 )
 
 
-def _has_newest_name(before: Volume, records: list[ExtentRecord]) -> bool:
-    """No disk stores the name that a volume gets while its first segment is missing."""
-    first = before.segments[0]
-    revisions = [each.set_revision for each in records if each.segment == 0]
-    return first.revision >= max(revisions) if revisions else not first.legs
-
-
 def _was_used(stack: StackInventory | None, config: ExtentRecord) -> bool:
     """Returns whether the head may have written to the segment.
 
@@ -603,15 +590,3 @@ def _with_own_layouts(volume: Volume) -> Volume:
         for each in volume.segments
     )
     return msgspec.structs.replace(volume, segments=segments)
-
-
-def _with_lengths(segments: tuple[Segment, ...], size_bytes: int) -> tuple[Segment, ...]:
-    """Divides the rest of the volume's size among the segments that were not found."""
-    blank = [segment.index for segment in segments if not segment.legs]
-    left_bytes = align_up(size_bytes) - sum(segment.length_bytes for segment in segments)
-    return tuple(
-        msgspec.structs.replace(segment, length_bytes=max(0, left_bytes) // len(blank))
-        if segment.index in blank
-        else segment
-        for segment in segments
-    )
