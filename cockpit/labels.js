@@ -111,7 +111,7 @@ const ATTACHMENT_STATES = {
 };
 
 /** Empty while the volume is simply attached or detached. */
-export const attachmentState = volume => ATTACHMENT_STATES[volume.attachment] ?? "";
+export const attachmentState = volume => volume.stopped ? _("Stopped") : ATTACHMENT_STATES[volume.attachment] ?? "";
 
 const ROLES = { manager: _("manager"), storage: _("storage"), head: _("head") };
 

@@ -89,21 +89,105 @@ def test_hosts_start_in_any_order_without_a_resync(managers: int, off: str, on: 
     simulate(body, partial(three, managers))
 
 
+async def refused_stop(cluster: SimCluster) -> str:
+    failed = await cluster.job(await cluster.start_job(STOP))
+    assert failed.error_code == "Busy"
+    assert "cluster-stopped" not in await served.problem_kinds(cluster)
+    return failed.message
+
+
+@pytest.mark.parametrize("user", long_except(["n2", "n3"], "n3"))
 @simulated(three)
-async def test_volume_in_use_fails_the_stop_until_it_is_closed(cluster: SimCluster) -> None:
+async def test_open_shared_volume_undoes_the_stop(cluster: SimCluster, user: str) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=True))
+    await written(cluster, "v", "n2")
+    for host in ("n1", "n3"):
+        await cluster.do(sharing.attach(host, "v", also=True))
+    cluster.world.hosts[user].mount("v")
+    assert f"on {user}" in await refused_stop(cluster)
+    assert await cluster.checker.write(user, "v", 0)
+    for host in HOSTS:
+        await verify(cluster, {"v": host})
+    cluster.world.hosts[user].unmount("v")
+    await cluster.do(STOP)
+    assert not any(map(cluster.stacks, HOSTS))
+
+
+@pytest.mark.long
+@simulated(partial(three, 3))
+async def test_undone_stop_restores_a_maintenance(cluster: SimCluster) -> None:
+    await cluster.create("v", 8 * MIB)
+    await written(cluster, "v", "n2")
+    await cluster.do(maintain("n3"))
+    until_s = cluster.state().node("n3").maintenance.until_s
+    cluster.world.hosts["n2"].mount("v")
+    await refused_stop(cluster)
+    plans = [cluster.state().node(host).maintenance for host in HOSTS]
+    assert [plan and plan.until_s for plan in plans] == [None, None, until_s]
+
+
+@pytest.mark.long
+@simulated(partial(three, policy=sharing.SLOW_COPIES))
+async def test_open_unfinished_clone_undoes_the_stop(cluster: SimCluster) -> None:
+    await cluster.create("v", 32 * MIB)
+    await written(cluster, "v", "n2")
+    copy = await cluster.start_job(requests.CloneVolume(volume="v", name="clone"))
+    await cluster.attach("clone", "n3")
+    cluster.world.hosts["n3"].mount("clone")
+    assert "clone on n3" in await refused_stop(cluster)
+    assert cluster.state().jobs[copy.id].state is JobState.RUNNING
+
+
+@pytest.mark.long
+@simulated(partial(three, 3))
+async def test_stop_ends_without_the_host_that_began_it(cluster: SimCluster) -> None:
+    await cluster.create("v", 8 * MIB, copies=3)
+    leader = cluster.state().the_cluster().manager
+    await written(cluster, "v", head := next(host for host in HOSTS if host != leader))
+    cluster.world.hosts[head].mount("v")
+    job = await cluster.start_job(STOP)
+    cluster.world.power_cut(leader)
+    assert (await cluster.job(job)).error_code == "Busy"
+    assert await cluster.checker.write(head, "v", 0)
+    cluster.power_on(leader)
+    await verify(cluster, {"v": head})
+
+
+@simulated(three)
+async def test_incomplete_start_becomes_an_error(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("vastskyd.manager.derived.problems.SHUTDOWN_S", 30)
+    await cluster.do(STOP)
+    await asyncio.sleep(40)
+    await shut_down(cluster, HOSTS[1:])
+    cluster.power_on("n2")
+    await asyncio.sleep(20)
+    assert "start-incomplete" not in await served.problem_kinds(cluster)
+    await asyncio.sleep(20)
+    assert "start-incomplete" in await served.problem_kinds(cluster)
+    assert "waits for n1, n3" in " ".join((await cluster.status()).problems)
+
+
+@simulated(three)
+async def test_volume_in_use_undoes_the_stop(cluster: SimCluster) -> None:
     for name in ("idle", "v"):
         await cluster.create(name, 8 * MIB)
         await written(cluster, name, "n2")
+    await cluster.do(new_share(head="n3"))
+    share = cluster.state().volume("docs").attachment
     cluster.world.hosts["n2"].mount("v")
-    failed = await cluster.job(await cluster.start_job(STOP))
-    assert failed.error_code == "Busy"
-    assert "in use: v (mounted" in failed.message
+    assert "in use: v on n2 (mounted" in await refused_stop(cluster)
     assert await cluster.checker.write("n2", "v", 0)
+    await verify(cluster, {"idle": "n2", "v": "n2"})
+    assert cluster.state().volume("docs").attachment == share
 
     cluster.world.hosts["n2"].unmount("v")
     await cluster.do(STOP)
     assert not cluster.stacks("n2")
     assert "cluster-stopped" in await served.problem_kinds(cluster)
+    assert (await share_view(cluster)).state == "stopped"
+    assert all(each.stopped for each in (await cluster.ask(requests.ListVolumes())).volumes)
     for refused in (maintain("n2"), requests.ReplaceNode(node=NodeId("n2"))):
         with pytest.raises(ConflictError, match="the cluster is stopped"):
             await cluster.ask(refused)
@@ -194,6 +278,9 @@ def test_two_hosts_with_large_or_many_volumes(count: int, size_bytes: int) -> No
         for number in range(count):
             await cluster.do(requests.CreateVolume(name=f"v{number}", size_bytes=size_bytes), 1e5)
             await cluster.attach(f"v{number}", "n2")
+        cluster.world.hosts["n2"].mount("v0")
+        await refused_stop(cluster)
+        cluster.world.hosts["n2"].unmount("v0")
         await cluster.do(STOP)
         await shut_down(cluster, HOSTS[:2])
         cluster.power_on(*HOSTS[:2])

@@ -13,6 +13,20 @@ _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_
 
 MUTANTS = (
     mutant(
+        "stop-ignores-open-shared-volumes",
+        "the I/O of a virtual machine blocks after a successful stop",
+        "vastskyd/manager/rules/hosts/cluster_stop.py",
+        ("status is None or status.condition is not UseCondition.GONE", "False"),
+        f"{_STOP}::test_open_shared_volume_undoes_the_stop",
+    ),
+    mutant(
+        "failed-stop-interrupts-services",
+        "shares stop although a volume in use prevents the stop",
+        "vastskyd/manager/rules/hosts/cluster_stop.py",
+        ("[each for each in due if each.serving is None] or due", "due"),
+        f"{_STOP}::test_volume_in_use_undoes_the_stop",
+    ),
+    mutant(
         "a-role-in-use-is-removed",
         "a host stops maintaining its disks or attached volumes",
         "vastskyd/manager/commands/nodes.py",

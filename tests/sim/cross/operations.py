@@ -782,7 +782,7 @@ class StopCluster(Operation):
         for name in scenario.rng.sample(hosts, len(hosts)):
             await asyncio.sleep(20)
             cluster.power_on(name)
-        if job.state is JobState.FAILED or len(hosts) < len(world.hosts):
+        if len(hosts) < len(world.hosts):
             await cluster.ask(requests.ResumeNode(node=NodeId(scenario.head)))
         scenario.resume_writing()
         if job.state is JobState.FAILED:

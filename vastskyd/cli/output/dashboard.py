@@ -17,7 +17,7 @@ from vastskyd.cli.output.load import Loads, load_columns
 from vastskyd.cli.output.node import node_state
 from vastskyd.cli.output.table import Column, Row, lay_out
 from vastskyd.cli.output.text import cell, format_share, format_time, paint
-from vastskyd.cli.output.volume import health, layout_cell, may_fail_cell, raw_cell
+from vastskyd.cli.output.volume import health, layout_cell, may_fail_cell, raw_cell, state_cell
 from vastskyd.cli.output.wrap import width
 from vastskyd.model.api import views
 from vastskyd.model.cluster.events import Event
@@ -183,7 +183,7 @@ def _volumes(volumes: Iterable[views.VolumeView], loads: Loads) -> Section:
         (
             _text(volume.name), health(volume), format_size(volume.size_bytes),
             raw_cell(volume), layout_cell(volume), may_fail_cell(volume),
-            _text(volume.head), paint(str(volume.attachment or volume.state)),
+            _text(volume.head), state_cell(volume),
             *loads.cells(volume.id, in_use=volume.head), _text(volume.message),
         )
         for volume in ordered

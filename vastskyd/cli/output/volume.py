@@ -39,6 +39,10 @@ def health(view: views.VolumeView) -> str:
     return paint(view.health)
 
 
+def state_cell(view: views.VolumeView) -> str:
+    return paint("stopped" if view.stopped else str(view.attachment or view.state))
+
+
 def copies_cell(view: views.VolumeView) -> str:
     return "" if view.parity_legs else str(view.copies)
 
@@ -92,7 +96,7 @@ def show_volume(view: views.VolumeView) -> None:
         ("State", paint(view.state)),
         ("Health", health(view)),
         ("Tolerance", may_fail(view.tolerated_failures)),
-        ("Head", f"{view.head} ({paint(view.attachment)})" if view.attachment else view.head),
+        ("Head", f"{view.head} ({state_cell(view)})" if view.attachment else view.head),
         ("Used on", _users(view)),
         ("Standby", ", ".join(view.standby)),
         ("Device", view.device),

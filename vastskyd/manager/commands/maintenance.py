@@ -105,9 +105,19 @@ def stop_cluster(context: PlanningContext, _request: StopCluster) -> Job:
     for node in [each for each in context.records.nodes.values() if not context.is_dead(each.id)]:
         boot_id = report.boot_id if (report := context.node_status[node.id].report) else ""
         plan = Maintenance(until_s=NEVER_S, forced=True, stopped=True, boot_id=boot_id)
-        hold_node(context, node, plan)
+        hold_node(context, _with_earlier_plan(context, node), plan)
     cluster = context.records.the_cluster()
     return context.ensure_job(JobKind.MAINTAIN, cluster.manager, cluster.name)
+
+
+def _with_earlier_plan(context: PlanningContext, node: Node) -> Node:
+    if node.is_stopped:
+        return node
+    if plan := node.maintenance:
+        plan = msgspec.structs.replace(plan, released=is_released(context, node))
+        what = "replacement" if plan.replacing else "maintenance"
+        context.warnings.append(f"stopping the cluster ends the {what} of {node.id}")
+    return msgspec.structs.replace(node, before_stop=plan)
 
 
 def hold_node(context: PlanningContext, node: Node, plan: Maintenance) -> None:

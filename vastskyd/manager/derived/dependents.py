@@ -86,6 +86,8 @@ class Dependents:
             for disk in self._records.disks_of(node):
                 self._add_volumes_on(disk)
         elif _of_maintenance(old) != _of_maintenance(new):
+            if self._records.indexes.used_on.get(node):
+                self.nodes.add(node)
             self.add_volumes(self._records.indexes.attached_on.get(node, ()))
             for disk in self._records.disks_of(node):
                 self._add_volumes_on(disk)
@@ -165,7 +167,7 @@ def _of_node(record: Record | None) -> object:
 
 def _of_maintenance(record: Record | None) -> object:
     plan = record.maintenance if isinstance(record, Node) else None
-    return plan is not None, is_departing(plan)
+    return plan is not None, is_departing(plan), plan is not None and plan.stopped
 
 
 def _of_disk(record: Record | None) -> object:

@@ -31,7 +31,7 @@ from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state import alignment
-from vastskyd.manager.state.absences import stopped_nodes
+from vastskyd.manager.state.absences import has_rebooted, stopped_nodes
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
@@ -41,12 +41,13 @@ from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.manager.state.space.racks import in_too_few_racks
-from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.space.shortage import join_names, list_names
 from vastskyd.manager.state.split_brains import split_brain, split_brain_hint
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
+from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.state.reported_state import MemberCondition
@@ -126,6 +127,19 @@ def _of_managers(context: PlanningContext) -> Iterator[Problem]:
             yield msgspec.structs.replace(found, hint=_SPACE_HINT)
 
 
+def _of_stop(context: PlanningContext) -> Iterator[Problem]:
+    if not (stopped := stopped_nodes(context)):
+        return
+    hint = f"to start it now: `vastskyctl node resume {stopped[0].id}`"
+    message = "the cluster is stopped until all hosts reboot"
+    yield Problem(kind="cluster-stopped", severity=Severity.WARNING, message=message, hint=hint)
+    back = {node.id for node in stopped if has_rebooted(context, node)}
+    if any(context.monotonic_s - context.node_status[each].since_s >= SHUTDOWN_S for each in back):
+        missing = list_names(node.id for node in stopped if node.id not in back)
+        message = f"no volume is served: the cluster's start waits for {missing} to reboot"
+        yield Problem(kind="start-incomplete", severity=Severity.ERROR, message=message, hint=hint)
+
+
 def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem]:
     """Yields one problem for all affected volumes or hosts, since they may be many."""
 
@@ -134,9 +148,7 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
     ) -> Problem:
         return Problem(kind=kind, severity=severity, message=message, hint=hint)
 
-    if stopped := stopped_nodes(context):
-        hint = f"to start it now: `vastskyctl node resume {stopped[0].id}`"
-        yield problem("cluster-stopped", "the cluster is stopped until all hosts reboot", hint)
+    yield from _of_stop(context)
     exposed = list(without_failover(context))
     if names := sorted(volume.name for volume, is_planned in exposed if not is_planned):
         message = f"no usable standby head for {join_names(names)}"

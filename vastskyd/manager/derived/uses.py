@@ -2,6 +2,7 @@
 
 from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
 from vastskyd.manager.rules.attachment.uses import awaited_use
+from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.uses import is_working, live_uses, use_on, use_problem
@@ -28,12 +29,13 @@ def _use_spec(context: PlanningContext, volume: Volume, use: Use) -> UseSpec:
     on = volume.attachment
     runs = on is not None and on.state is AttachmentState.ATTACHED and not on.mending
     head = context.records.nodes.get(on.head) if on is not None and runs else None
+    is_stopped = context.records.nodes[use.node].is_stopped
     return UseSpec(
         volume=volume.id,
         number=use.number,
         name=volume.name,
         size_bytes=volume.size_bytes,
-        attached=use.state is not UseState.DETACHING,
+        attached=use.state is not UseState.DETACHING and not is_stopped,
         head=use.node if on is None else on.head,
         epoch=volume.epoch,
         encryption=context.records.the_cluster().encryption,
@@ -70,6 +72,8 @@ def _user_view(context: PlanningContext, volume: Volume, use: Use) -> UserView:
     state = "detaching" if use.state is UseState.DETACHING else "attaching"
     if use.state is UseState.ATTACHED:
         state = "waiting" if context.node_status[use.node].online else "unreachable"
+    if state == "waiting" and awaits_start(context, volume):
+        return UserView(node=use.node, state=state, message="the cluster is stopped")
     return UserView(node=use.node, state=state, message=use_problem(context, volume, use))
 
 

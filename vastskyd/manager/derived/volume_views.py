@@ -9,6 +9,7 @@ from vastskyd.manager.derived.health import Health, healths, volume_health
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.rules.legs.copy_changes import change_note
+from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.caches import leg_obstacle, use_obstacle, volume_obstacle
 from vastskyd.manager.state.clones import is_on_source, is_tentative, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
@@ -306,6 +307,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         journals=() if brief else _segment_views(context, volume.journals, statuses),
         raw_bytes=_raw_bytes(context, volume),
         tolerated_failures=tolerated_failures(context, volume),
+        stopped=attachment is not None and awaits_start(context, volume),
         clone_pending=is_tentative(context, volume),
         clone_obstacle=pending_obstacle(context, volume),
     )

@@ -9,7 +9,7 @@ from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack
 from vastskyd.model.cluster.disks import SERVING, DiskState
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import Node
+from vastskyd.model.cluster.records import AttachmentState, Node, Volume
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import ExtentId, NodeId
 
@@ -66,7 +66,20 @@ def is_released(context: PlanningContext, node: Node) -> bool:
 
 def stopped_nodes(context: PlanningContext) -> list[Node]:
     """Returns the nodes that have stopped with the cluster; none while it runs."""
-    return [n for n in context.records.nodes.values() if n.maintenance and n.maintenance.stopped]
+    return [node for node in context.records.nodes.values() if node.is_stopped]
+
+
+def awaits_start(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume is offline until the stopped cluster starts."""
+    on = volume.attachment
+    return bool(on and on.state is AttachmentState.FENCING and stopped_nodes(context))
+
+
+def has_rebooted(context: PlanningContext, node: Node) -> bool:
+    """Returns whether the node is online, and has rebooted since its maintenance began."""
+    status, plan = context.node_status[node.id], node.maintenance
+    is_new = status.report and plan and status.report.boot_id != plan.boot_id
+    return bool(is_new and status.online and status.fresh)
 
 
 def describe_absences(context: PlanningContext, nodes: list[NodeId]) -> str:

@@ -1,5 +1,6 @@
 """Looks up what heads report of the services that follow a volume."""
 
+from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
@@ -18,7 +19,8 @@ def service_report(context: PlanningContext, volume: Volume) -> ServiceReport | 
 
 def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
     attachment = volume.user_attachment()
-    if volume.serving is None or attachment is None or _is_leaving(attachment):
+    is_held = awaits_start(context, volume)
+    if volume.serving is None or attachment is None or _is_leaving(attachment) or is_held:
         return ServiceState.STOPPED
     head = context.node_status[attachment.head]
     if not head.online or not head.has(Capability.MOUNTS):

@@ -185,6 +185,7 @@ class Node(SparseRecord):
         "lost": 1,
         "maintenance": 1,
         "edited": 3,
+        "before_stop": 5,
     }
 
     id: NodeId
@@ -214,6 +215,12 @@ class Node(SparseRecord):
     maintenance: Maintenance | None = None
     edited: bool = False
     """The roles or the rack were changed after the join, so the desired state carries them."""
+    before_stop: Maintenance | None = None
+    """While the node is stopped: its earlier maintenance, which continues if the stop fails."""
+
+    @property
+    def is_stopped(self) -> bool:
+        return self.maintenance is not None and self.maintenance.stopped
 
     @property
     def is_expected(self) -> bool:

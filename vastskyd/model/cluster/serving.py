@@ -29,7 +29,7 @@ class ServiceKind(StrEnum):
 
 
 class ServiceState(StrEnum):
-    STOPPED = "stopped"  # the volume is detached
+    STOPPED = "stopped"  # the volume is detached, or the cluster is stopped
     STARTING = "starting"  # also while changed settings are applied
     SERVING = "serving"
     STALLED = "stalled"  # the address is withdrawn, because writes wait for a quorum

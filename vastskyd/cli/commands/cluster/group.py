@@ -269,8 +269,8 @@ def rebalance(options: RequestOptions) -> None:
 def stop(yes: bool, options: RequestOptions) -> None:
     """Take all volumes offline, so that the hosts can be shut down in any order.
 
-    Close the volumes first; a shared one that is still open blocks its programs. The volumes return
-    when all hosts have rebooted, or on `vastskyctl node resume NODE` for any of them.
+    Close the volumes first: if one is in use, the cluster keeps running. The volumes return when
+    all hosts have rebooted, or on `vastskyctl node resume NODE` for any of them.
 
     \b
     Example:

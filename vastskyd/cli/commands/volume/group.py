@@ -37,7 +37,7 @@ from vastskyd.cli.options import (
 from vastskyd.cli.outcome import excused, wants_json
 from vastskyd.cli.output.load import Loads, ask_load, load_columns
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import confirm, format_time, has_screen, paint
+from vastskyd.cli.output.text import confirm, format_time, has_screen
 from vastskyd.cli.output.volume import (
     copies_cell,
     health,
@@ -47,6 +47,7 @@ from vastskyd.cli.output.volume import (
     show_placement,
     show_snapshot,
     show_volume,
+    state_cell,
 )
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.cli.volume_lists import ask_volumes
@@ -153,9 +154,7 @@ def _show_list(found: views.VolumeList) -> None:
 
 def _row(view: views.VolumeView, loads: Loads | None, further: int) -> tuple[str, ...]:
     size = format_size(view.size_bytes)
-    state = (
-        "standby" if view.origin and view.origin.backup else paint(view.attachment or view.state)
-    )
+    state = "standby" if view.origin and view.origin.backup else state_cell(view)
     used = format_size(view.space_used_bytes) if view.space_bytes else "?" if view.thin else size
     backup = format_time(max((each.last_success_s for each in view.backups), default=0))
     more = (used, backup, *(loads.cells(view.id, in_use=view.head) if loads else ()))

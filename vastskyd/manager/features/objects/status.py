@@ -113,6 +113,7 @@ def part_state(context: PlanningContext, volume: Volume) -> tuple[ServiceState, 
         return ServiceState.FAILED, f"on {head}: {problem}"
     return state, {
         ServiceState.STARTING: f"it is starting on {head}",
+        ServiceState.STOPPED: "the cluster is stopped",
         ServiceState.STALLED: f"its writes on {head} wait for a quorum",
         ServiceState.UNKNOWN: f"its head {head} is unreachable",
     }.get(state, "")

@@ -5,6 +5,7 @@ from msgspec.structs import asdict
 from vastskyd.manager.derived.health import volume_health
 from vastskyd.manager.derived.volume_views import count_legs
 from vastskyd.manager.features.shares.state import find_share, is_share
+from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.model.api.paging import page
@@ -39,6 +40,8 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
         state, message = ServiceState.STARTING, "its volume is being created"
     elif attachment is None:
         message = "its volume is detached"
+    elif awaits_start(context, volume):
+        message = "the cluster is stopped"
     return ShareView(
         id=volume.id,
         name=volume.name,

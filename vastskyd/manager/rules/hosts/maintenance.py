@@ -4,9 +4,9 @@ are not rebuilt while they are off."""
 import msgspec
 
 from vastskyd.manager.rules.attachment.attach import begin_detach, next_standby
+from vastskyd.manager.rules.hosts.cluster_stop import follow_stop
 from vastskyd.manager.rules.hosts.switch_off import (
     attached_to,
-    is_running,
     legs_of,
     move_single_copies,
     obstacles,
@@ -14,7 +14,7 @@ from vastskyd.manager.rules.hosts.switch_off import (
     remaining_volumes,
 )
 from vastskyd.manager.rules.legs.transport_changes import paused_change_notes
-from vastskyd.manager.state.absences import stopped_nodes, waiting_for_nodes
+from vastskyd.manager.state.absences import has_rebooted, stopped_nodes, waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.manager.state.waits import joined
@@ -27,10 +27,17 @@ from vastskyd.model.revisions import generation_of
 from vastskyd.model.times import format_duration
 
 
-def follow_maintenance(context: PlanningContext) -> None:
+def _follow_stopped(context: PlanningContext) -> None:
     stopped = stopped_nodes(context)
-    for node in stopped if all(_has_rebooted(context, each) for each in stopped) else ():
-        end_maintenance(context, node, "all hosts have rebooted, and the cluster starts")
+    if all(has_rebooted(context, each) for each in stopped):
+        for node in stopped:
+            end_maintenance(context, node, "all hosts have rebooted, and the cluster starts")
+    elif not awaited_hosts(context):
+        follow_stop(context, stopped)
+
+
+def follow_maintenance(context: PlanningContext) -> None:
+    _follow_stopped(context)
     for node in list(context.records.nodes.values()):
         plan = node.maintenance
         if plan is None:
@@ -55,20 +62,16 @@ def follow_maintenance(context: PlanningContext) -> None:
             _put(context, node, known)
         elif not (online or plan.left or restarts or first_report_left_s(context, node.id)):
             _put(context, node, msgspec.structs.replace(plan, left=True))
+        elif plan.stopped:
+            continue
         elif online and (plan.shutting_down or not awaited_hosts(context)):
-            (_stop_volumes if plan.stopped else _move_volumes)(context, node, plan)
+            _move_volumes(context, node, plan)
             if plan.empty:
                 move_single_copies(context, legs_of(context, node))
             _end_job(context, node, plan)
-        elif plan.forced and not (plan.empty or plan.stopped) and context.is_dead(node.id):
+        elif plan.forced and not plan.empty and context.is_dead(node.id):
             for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
                 context.end_job(job, f"{node.id} is unreachable, and its rebuild is postponed")
-
-
-def _has_rebooted(context: PlanningContext, node: Node) -> bool:
-    status, plan = context.node_status[node.id], node.maintenance
-    is_new = status.report and plan and status.report.boot_id != plan.boot_id
-    return bool(is_new and status.online and status.fresh)
 
 
 def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
@@ -89,14 +92,11 @@ def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bo
 def _end_job(context: PlanningContext, node: Node, plan: Maintenance) -> None:
     for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
         if not plan.replacing and not any(obstacles(context, node, plan)):
-            if error := use_error(context, node, plan):
-                context.fail_job(job, error)
-            else:
-                context.end_job(job, ready_message(context, node, plan))
+            context.end_job(job, ready_message(context, node, plan))
 
 
 def use_error(context: PlanningContext, node: Node, plan: Maintenance) -> BusyError | None:
-    """Returns the error of a stop or a replacement that only volumes in use still prevent."""
+    """Returns the error of a replacement that only volumes in use still prevent."""
     used = [f"{name} ({why})" for name, why in remaining_volumes(context, node, plan).items()]
     hint = f"close them and repeat the command; or give up: `vastskyctl node resume {node.id}`"
     return BusyError(f"volumes are in use: {', '.join(used)}", hint=hint) if used else None
@@ -109,7 +109,7 @@ def _put(context: PlanningContext, node: Node, plan: Maintenance | None) -> None
 def end_maintenance(context: PlanningContext, node: Node, why: str) -> None:
     """Ends the maintenance. Volumes that have moved stay there. A job that still waits fails, since
     the host was never ready to be switched off."""
-    _put(context, node, None)
+    context.records.update(node, maintenance=None, before_stop=None)
     message = f"the maintenance of node {node.id} has ended: {why}"
     context.event(Severity.INFO, "maintenance-ended", node.id, message)
     context.fail_jobs(node.id, ConflictError(message), JobKind.MAINTAIN)
@@ -135,17 +135,6 @@ def _move_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> No
             begin_detach(context, volume, attachment, then=head)
         elif volume.move_to is None and not plan.shutting_down:
             context.records.update(volume, move_to=head)
-
-
-def _stop_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> None:
-    """Moves the volumes to their own head, where attachment/states.py holds them until the cluster
-    starts. No leg can miss a write meanwhile. A source outlasts the clones that read it."""
-    for volume in attached_to(context, node):
-        on, sources = volume.attachment, volume.pool.clones if volume.pool else ()
-        clones = filter(None, (context.records.volumes.get(each.clone) for each in sources))
-        is_kept = volume.id in plan.stays or any(map(is_running, clones))
-        if on and on.state is not AttachmentState.DETACHING and is_running(volume) and not is_kept:
-            begin_detach(context, volume, on, then=on.then if on.mending else on.head)
 
 
 def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) -> None:

@@ -16,7 +16,7 @@ class StoreState(StrEnum):
     SERVING = "serving"
     DEGRADED = "degraded"  # it answers, but a set does not
     FAILED = "failed"  # it does not answer
-    STOPPED = "stopped"  # its index volume is detached
+    STOPPED = "stopped"  # its index volume is detached, or the cluster is stopped
     DELETING = "deleting"
 
 

@@ -222,6 +222,7 @@ class VolumeView(Record):
         "identity": 4,
         "protected": 4,
         "policies": 4,
+        "stopped": 5,
     }
 
     id: VolumeId
@@ -335,6 +336,8 @@ class VolumeView(Record):
     """Whether deleting, rolling back, replacing and overwriting it are refused."""
     policies: tuple[PolicySetting, ...] = ()
     """The settings that come from policies, unless they were changed since."""
+    stopped: bool = False
+    """Whether it is offline until the stopped cluster starts. `attachment` is then `fencing`."""
 
     def can_be_backed_up(self) -> bool:
         return not (self.origin or self.deleting)

@@ -1,0 +1,85 @@
+"""Takes the volumes of a stopping cluster offline, or undoes the stop if one is in use."""
+
+from collections.abc import Iterator
+
+from vastskyd.manager.rules.attachment.attach import begin_detach
+from vastskyd.manager.rules.hosts.switch_off import attached_to, is_running
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.space.shortage import list_names
+from vastskyd.manager.state.uses import use_status
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
+from vastskyd.model.errors import BusyError
+from vastskyd.model.ids import NodeId
+from vastskyd.model.state.use_state import UseCondition
+
+_ANSWERS_S = 3.0
+"""How long a failed stop waits for the other hosts, so that it names all volumes in use."""
+
+
+def follow_stop(context: PlanningContext, stopped: list[Node]) -> None:
+    """Advances the stop. Its job does not depend on the host that is its subject."""
+    live = [node for node in stopped if not context.is_dead(node.id)]
+    running = [v for node in live for v in attached_to(context, node) if is_running(v)]
+    used = {volume.id: users for volume in running if (users := [*_users(context, volume)])}
+    jobs = [j for node in stopped for j in context.running_jobs(JobKind.MAINTAIN, subject=node.id)]
+    if not (used and jobs):
+        _stop_volumes(context, [volume for volume in running if volume.id not in used])
+    for job in jobs:
+        if not running:
+            context.end_job(job, f"cluster {job.about} is stopped; shut its hosts down")
+        elif used and context.job_waited_s(job, "answers") >= _ANSWERS_S:
+            _undo(context, job, stopped, [each for users in used.values() for each in users])
+            return
+
+
+def _stop_volumes(context: PlanningContext, running: list[Volume]) -> None:
+    """Moves the volumes to their own head, where attachment/states.py holds them until the cluster
+    starts. No leg can miss a write meanwhile. Services stop last, so that a volume in use does not
+    interrupt them."""
+    due = [volume for volume in running if not _has_running_clone(context, volume)]
+    for volume in [each for each in due if each.serving is None] or due:
+        on = volume.attachment
+        if on is None or on.state is AttachmentState.DETACHING:
+            continue
+        if context.node_status[on.head].online and not _remaining_uses(context, volume):
+            begin_detach(context, volume, on, then=on.then if on.mending else on.head)
+
+
+def _has_running_clone(context: PlanningContext, volume: Volume) -> bool:
+    sources = volume.pool.clones if volume.pool else ()
+    clones = filter(None, (context.records.volumes.get(each.clone) for each in sources))
+    return any(map(is_running, clones))
+
+
+def _remaining_uses(context: PlanningContext, volume: Volume) -> dict[NodeId, str]:
+    """Returns the stopping hosts that may still have a device of the shared volume, each with the
+    programs that are known to keep it open."""
+    found = {}
+    for use in volume.uses:
+        node = context.records.nodes.get(use.node)
+        if not (use.has_access and node and node.is_stopped) or context.is_dead(use.node):
+            continue
+        status = use_status(context, volume, use) if context.node_status[use.node].current else None
+        if status is None or status.condition is not UseCondition.GONE:
+            found[use.node] = "" if status is None else "; ".join(status.users)
+    return found
+
+
+def _users(context: PlanningContext, volume: Volume) -> Iterator[str]:
+    found = [*_remaining_uses(context, volume).items()]
+    if (on := volume.attachment) and (plan := context.records.nodes[on.head].maintenance):
+        found.append((on.head, plan.stays.get(volume.id, "")))
+    return (f"{volume.name} on {node} ({why})" for node, why in found if why)
+
+
+def _undo(context: PlanningContext, job: Job, stopped: list[Node], used: list[str]) -> None:
+    message = f"the cluster keeps running, because volumes are in use: {list_names(used)}"
+    error = BusyError(message, hint="close them, and repeat `vastskyctl cluster stop`")
+    context.event(Severity.WARNING, "maintenance-ended", job.subject, error.message)
+    for node in stopped:
+        context.fail_jobs(node.id, error, JobKind.MAINTAIN)
+        plan = node.before_stop
+        context.records.update(node, maintenance=plan, before_stop=None)
+        if plan and (plan.replacing or not plan.released):
+            context.start_job(JobKind.MAINTAIN, node.id, node.id)
