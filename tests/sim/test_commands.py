@@ -107,7 +107,7 @@ def test_remembered_keys_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
         assert sorted(cluster.state().remembered) == ["k3", "k4", "k5"]
         monkeypatch.setattr(dispatch, "REMEMBERED_S", 0.0)
         other = requests.SetStandby(volume="v", heads=(NodeId("h1"),), idempotency_key="k5")
-        assert await cluster.ask(other) == requests.Done()  # so long ago that it is a new one
+        assert (await cluster.ask(other)).changed  # so long ago that it is a new one
         assert not cluster.state().remembered
 
     simulate(body, lambda: SimCluster(4))

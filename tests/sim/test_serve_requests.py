@@ -41,9 +41,12 @@ async def test_repeated_serve_keeps_what_is_not_given(cluster: SimCluster) -> No
     record = cluster.state_of("w")
     for initiators in ((IQN,), ()):
         again = requests.ServeVolume(volume="w", initiators=initiators)
-        assert await cluster.ask(again) == msgspec.structs.replace(first, changed=False)
+        assert await cluster.ask(again) == msgspec.structs.replace(
+            first, changed=False, changed_settings=()
+        )
         assert cluster.state_of("w").serving == record.serving
-    assert await cluster.ask(requests.ServeVolume(volume="w", initiators=(OTHER,))) == first
+    other = await cluster.ask(requests.ServeVolume(volume="w", initiators=(OTHER,)))
+    assert msgspec.structs.replace(other, changed_settings=first.changed_settings) == first
     view = await cluster.volume("w")
     assert (view.initiators, view.served_address) == ((OTHER,), ADDRESS)
     await cluster.ask(requests.ServeVolume(volume="w", initiators=(), no_address=True))

@@ -40,7 +40,9 @@ async def test_a_served_volume_moves_to_another_head(cluster: SimCluster) -> Non
     await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("h2")))
     await cluster.until("h2 serves it", 30, lambda: _is(served_on(cluster, "h2") == (IQN,)))
     await cluster.until("h1 does not", 30, lambda: _is(not served_on(cluster, "h1")))
-    assert await serve(cluster, address=ADDRESS) == msgspec.structs.replace(found, changed=False)
+    assert await serve(cluster, address=ADDRESS) == msgspec.structs.replace(
+        found, changed=False, changed_settings=()
+    )
     await cluster.ask(requests.StopServing(volume="v"))
     await cluster.until("nobody does", 10, lambda: _is(not served_on(cluster, "h2")))
     await at_the_end(cluster, "h2")

@@ -183,8 +183,9 @@ def _call(
         interactive=interactive,
     )
     reply = _reply(bus, call, deadline_s)
+    effects = {name: getattr(reply, name) for name in requests.Done.__struct_fields__}
     if not method.outputs or (reply.body == [NO_OBJECT] and getattr(request, "dry_run", False)):
-        return requests.Done(changed=reply.changed, warnings=reply.warnings)
+        return requests.Done(**effects)
     if not method.starts_job:
         return method.read_answer(reply.body)
     started = ObjectRef.parse(reply.body[0])
@@ -194,7 +195,7 @@ def _call(
     found = _call(bus, deadline_s, show)
     if not isinstance(found, views.JobList):
         raise TypeError(f"ShowJob is answered by {type(found).__name__}")
-    return requests.JobStarted(job=found.jobs[0], changed=reply.changed, warnings=reply.warnings)
+    return requests.JobStarted(job=found.jobs[0], **effects)
 
 
 def _reply(bus: BlockingConnection, call: Call, deadline_s: float) -> Reply:

@@ -49,6 +49,10 @@ def _observe(client: Client, request: Record, result: Record | VastskyError) -> 
         is_dry_run = click.get_current_context().params.get("dry_run")
         if is_dry_run or not getattr(request, "dry_run", False):
             outcome().changed = outcome().changed or getattr(result, "changed", True)
+            for each in getattr(result, "changed_settings", ()):
+                outcome().changed_settings.append(each)
+                if not outcome().as_json:
+                    click.echo(f"{'would change' if is_dry_run else 'changed'} {each}", err=True)
             for each in getattr(result, "warnings", ()):
                 if each not in outcome().warnings:
                     outcome().warnings.append(each)

@@ -21,6 +21,7 @@ class Outcome(msgspec.Struct):
     excused: list[VastskyError] = []
     skipped: set[str] = set()
     warnings: list[str] = []
+    changed_settings: list[str] = []
 
 
 def outcome() -> Outcome:

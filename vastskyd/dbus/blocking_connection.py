@@ -44,6 +44,7 @@ class Reply(NamedTuple):
     body: list[Any]
     changed: bool = True  # False if its sender has sent the signal Unchanged for the call
     warnings: tuple[str, ...] = ()
+    changed_settings: tuple[str, ...] = ()
 
 
 class BlockingConnection:
@@ -78,7 +79,7 @@ class BlockingConnection:
     def call(self, call: Call, deadline_s: float) -> Reply:
         """Returns the reply, which may be an error. Raises InvalidError if the call is too long."""
         self._serial += 1
-        signals = deque[tuple[str, Any]](maxlen=100)  # with the sender, who may be any local user
+        signals = deque[tuple[str, Any]](maxlen=200)  # with the sender, who may be any local user
         try:
             self._send(_serialize(call, self._serial), deadline_s)
             while True:
@@ -90,8 +91,9 @@ class BlockingConnection:
                 if field(HeaderFields.reply_serial) == self._serial:
                     own = [each for sender, each in signals if sender == field(HeaderFields.sender)]
                     warnings = tuple(each[1] for each in own if each[0] == "Warning")
+                    settings = tuple(each[1] for each in own if each[0] == "SettingChanged")
                     error, body = field(HeaderFields.error_name, ""), _unwrap(message.body)
-                    return Reply(error, body, ("Unchanged",) not in own, warnings)
+                    return Reply(error, body, ("Unchanged",) not in own, warnings, settings)
                 if message.body[:1] == (self._serial,):
                     signal = (field(HeaderFields.member), *message.body[1:])
                     signals.append((field(HeaderFields.sender), signal))

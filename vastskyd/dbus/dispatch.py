@@ -134,6 +134,8 @@ class Service:
             self.jobs.track(answer.job)
         if not getattr(answer, "changed", True):  # the signatures of replies cannot be extended
             self.exported.send_to_caller(call, "Unchanged")
+        for line in getattr(answer, "changed_settings", ()):
+            self.exported.send_to_caller(call, "SettingChanged", line)
         for warning in getattr(answer, "warnings", ()):
             self.exported.send_to_caller(call, "Warning", warning)
         return method.out_signature, method.answer_body(answer)

@@ -239,6 +239,11 @@ MANAGER = Interface(
             " Sent only to the caller, before the reply.", (("serial", "u"),),
         ),
         Signal(
+            "SettingChanged", "Describes a setting that the call with this serial number has"
+            " changed, or would change in a dry run. Sent only to the caller, before the reply.",
+            (("serial", "u"), ("message", "s")),
+        ),
+        Signal(
             "Warning", "Reports a consequence of the call with this serial number, or what the job"
             " of a dry run would wait for. Sent only to the caller, before the reply.",
             (("serial", "u"), ("message", "s")),

@@ -17,6 +17,13 @@ def format_duration(duration_s: float) -> str:
     return f"{int(duration_s)} s"
 
 
+def format_interval(duration_s: float) -> str:
+    """Formats a duration exactly, in the syntax that options accept."""
+    units = {"d": 86400, "h": 3600, "m": 60}
+    name, unit_s = next(((n, u) for n, u in units.items() if duration_s % u == 0), ("s", 1))
+    return f"{duration_s / unit_s:g}{name}"
+
+
 def shown_time(time_s: float) -> str:
     """Returns the point in time in UTC.
 

@@ -14,11 +14,11 @@ from vastskyd.cli.job_wait import change_now
 from vastskyd.cli.options import DURATION, RequestOptions, change_options, option
 from vastskyd.cli.output.backup import describe_schedule
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import format_interval
 from vastskyd.cli.output.watch import print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
+from vastskyd.model.times import format_interval
 
 
 @group

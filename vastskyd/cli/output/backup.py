@@ -4,10 +4,11 @@ from collections import defaultdict
 
 from vastskyd.cli.exit_codes import print_error
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import format_interval, format_time, paint, print_list
+from vastskyd.cli.output.text import format_time, paint, print_list
 from vastskyd.model.api import views
 from vastskyd.model.cluster.backups import KEEP_MEMBERS
 from vastskyd.model.errors import from_code
+from vastskyd.model.times import format_interval
 from vastskyd.model.units import format_size
 
 _VOLUMES_SHOWN = 5

@@ -80,6 +80,8 @@ def print_json(record: Record, *, one_line: bool = False, changed: bool | None =
     members, state = msgspec.to_builtins(record), outcome()
     if (changed, state.changed) != (None, None):
         members["changed"] = bool(changed or state.changed)
+    if state.changed_settings:
+        members["changed_settings"] = state.changed_settings
     if state.warnings:
         members["warnings"] = state.warnings
     if isinstance(error := sys.exception(), click.UsageError):
@@ -143,13 +145,6 @@ def confirm(question: str, *, yes: bool = False) -> None:
 
 def format_time(time_s: float) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(time_s)) if time_s else ""
-
-
-def format_interval(duration_s: float) -> str:
-    """Formats a duration exactly, in the syntax that options accept."""
-    units = {"d": 86400, "h": 3600, "m": 60}
-    name, unit_s = next(((n, u) for n, u in units.items() if duration_s % u == 0), ("s", 1))
-    return f"{duration_s / unit_s:g}{name}"
 
 
 def format_share(done_bytes: int, total_bytes: int) -> str:

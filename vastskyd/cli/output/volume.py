@@ -6,7 +6,6 @@ from vastskyd.cli.output.backup import backup_properties
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import (
     columns,
-    format_interval,
     format_share,
     format_time,
     heading,
@@ -18,6 +17,7 @@ from vastskyd.model.api import views
 from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.cluster.scrubs import ScrubResult
 from vastskyd.model.cluster.serving import ServiceKind
+from vastskyd.model.times import format_interval
 from vastskyd.model.units import MIB, format_size
 
 _VERDICT_COLUMNS = (

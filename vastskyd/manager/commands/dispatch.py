@@ -5,6 +5,7 @@ from functools import partial
 
 import msgspec
 
+from vastskyd.manager.commands.changed_settings import changed_settings
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.commands.settings import set_volume
 from vastskyd.manager.commands.table import commands
@@ -60,7 +61,8 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
         if only_waits or answer.job.state is not JobState.RUNNING:
             changed.discard("jobs")
     if isinstance(answer, Done | JobStarted | ServedAt):
-        answer = msgspec.structs.replace(answer, changed=bool(changed))
+        lines = changed_settings(records)
+        answer = msgspec.structs.replace(answer, changed=bool(changed), changed_settings=lines)
     head = records.nodes.get(NodeId(getattr(request, "head", "")))
     if head and head.maintenance and not isinstance(request, DetachVolume):
         context.warnings.append(f"{head.id} is in maintenance, and may be switched off at any time")

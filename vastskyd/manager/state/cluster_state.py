@@ -239,6 +239,7 @@ class Transaction(ClusterState):
         self.indexes = base.indexes
         self._copied: set[str] = set()
         self._changes: dict[tuple[str, str], Record | None] = {}
+        self._originals: dict[tuple[str, str], Record | None] = {}
         self._touched: list[Change] = []
 
     def put(self, record: Record) -> None:
@@ -252,6 +253,7 @@ class Transaction(ClusterState):
             _check_change(old, record)
         self._table(kind)[key] = record
         self._changes[kind, str(key)] = record
+        self._originals.setdefault((kind, str(key)), old)
         self._follow(old, record)
 
     def update(self, record: R, **changes: object) -> R:
@@ -295,6 +297,11 @@ class Transaction(ClusterState):
     def changed(self) -> bool:
         return bool(self._changes)
 
+    def updates(self) -> list[tuple[Record, Record]]:
+        """Returns the original and the present version of each record that was modified."""
+        pairs = ((old, self._changes[where]) for where, old in self._originals.items())
+        return [(old, new) for old, new in pairs if old is not None and new is not None]
+
     def changed_kinds(self) -> set[str]:
         return {kind for kind, _ in self._changes}
 
@@ -318,6 +325,7 @@ class Transaction(ClusterState):
             setattr(self, name, table.merge())
         self.indexes.mark_committed()
         self._changes.clear()
+        self._originals.clear()
         self._copied.clear()
 
 

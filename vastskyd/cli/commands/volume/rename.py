@@ -69,7 +69,8 @@ def replace(name: str, new: str, options: RequestOptions) -> None:
 
     NEW takes over the name, settings, services, schedules and backups, and standby volumes follow
     it. The former volume remains as replaced-ID, with its data and snapshots. Both must be
-    detached.
+    detached. NEW keeps its own size, layout, copies and provisioning, and loses its own schedules,
+    labels and standby heads. --dry-run lists the differences.
 
     \b
     Example:
@@ -83,3 +84,5 @@ def replace(name: str, new: str, options: RequestOptions) -> None:
         text = f"volume {new} is now {old.name}; the former one remains as replaced-{old.id}"
         change_now(client, request, options, text, view=lambda: ask_volume(client, old.name))
     announce_new_id(old)
+    if not options.dry_run:
+        say(f"to protect it: `vastskyctl volume set {old.name} --protect`", err=True)

@@ -1,5 +1,7 @@
 """Executes the request to replace a volume with another one, such as its restored backup."""
 
+from collections.abc import Iterator
+
 from msgspec.structs import replace
 
 from vastskyd.manager.commands.settings import check_volume
@@ -7,13 +9,17 @@ from vastskyd.manager.rules.deletion import check_deletion
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.new_ids import new_volume_id
+from vastskyd.manager.state.pools import is_thin
+from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached, check_name_free
 from vastskyd.model.api.requests import ReplaceVolume
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, KEPT_BY_REPLACEMENT, values_of
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError
 from vastskyd.model.state.capabilities import Capability
+from vastskyd.model.units import MIB
 
 
 def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
@@ -28,8 +34,27 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     stopped = replace(old, name=name, serving=None, schedule=None, backups=())
     context.records.update(stopped, identity=new_volume_id(context))
     context.records.put(heir)
+    context.warnings.extend(_losses(old, new))
     message = f"volume {new.name} has replaced volume {old.name}, which remains as {name}"
     context.event(Severity.INFO, "volume-renamed", new.id, message)
+
+
+def _losses(old: Volume, new: Volume) -> Iterator[str]:
+    """Yields what the replacement lacks, with the commands that restore it."""
+    name = old.name
+    if full_copies(new.layout, new.copies) < full_copies(old.layout, old.copies):
+        count = "--legs" if LAYOUTS[old.layout].parity_legs else "--copies"
+        command = f"vastskyctl volume set {name} --layout {old.layout} {count} {old.copies}"
+        yield f"volume {name} has less redundancy than before; to restore it: `{command}`"
+    if new.usable_bytes < old.usable_bytes:
+        size = old.usable_bytes if old.usable_bytes % MIB else f"{old.usable_bytes // MIB}M"
+        command = f"vastskyctl volume grow {name} {size}"
+        yield f"volume {name} is smaller than before; to restore its size: `{command}`"
+    if is_thin(new) and not is_thin(old):
+        yield f"volume {name} is thin from now on, so its space is no longer reserved"
+    if any(plan.schedule for plan in new.backups) and not any(p.schedule for p in old.backups):
+        command = f"vastskyctl backup schedule {name} --every TIME"
+        yield f"the data of volume {new.name} is no longer backed up; to continue: `{command}`"
 
 
 def _check(context: PlanningContext, old: Volume, new: Volume) -> None:

@@ -10,12 +10,14 @@ from vastskyd.model.record import Record, SparseRecord
 class Done(SparseRecord):
     """The command succeeded."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "warnings": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "warnings": 4, "changed_settings": 5}
 
     changed: bool = True
     """Whether anything was changed, or would be without `--dry-run`."""
     warnings: tuple[str, ...] = ()
     """Consequences of the request, and in a dry run what its job would wait for."""
+    changed_settings: tuple[str, ...] = ()
+    """A line for each setting that was changed, with its old and its new value."""
 
 
 PAGE_MAX = 500
@@ -61,11 +63,12 @@ class Paged(UserRequest, kw_only=True):
 class JobStarted(Record):
     """The started job. It has no id for a dry run."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "warnings": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "warnings": 4, "changed_settings": 5}
 
     job: Job
     changed: bool = True
     warnings: tuple[str, ...] = ()
+    changed_settings: tuple[str, ...] = ()
 
 
 class JobRequest(ChangeRequest):

@@ -346,7 +346,7 @@ class VolumeView(Record):
 class ServedAt(Record):
     """The connection settings of a volume's iSCSI target."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "changed_settings": 5}
 
     target: str
     """The target's name."""
@@ -358,6 +358,8 @@ class ServedAt(Record):
     """The secret for CHAP."""
     changed: bool = True
     """Whether the request changed anything."""
+    changed_settings: tuple[str, ...] = ()
+    """A line for each setting that was changed, with its old and its new value."""
 
     def __repr__(self) -> str:
         return f"ServedAt(target={self.target!r}, portals={self.portals!r}, user={self.user!r})"
