@@ -450,6 +450,7 @@ class FakeCluster:
             requests.FailDisk: requests.Done,
             requests.FailNode: requests.Done,
             requests.ResumeNode: requests.Done,
+            requests.SetCluster: requests.Done,
             requests.SetClusterCopies: requests.Done,
             requests.ShowRecovery: lambda: self.recovery,
             requests.BeginRecovery: lambda: RECOVERY,

@@ -106,6 +106,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "SetKey", "sa{sv}", ["1" * 16, {}], "manage-cluster", {}),
     (ROOT, "LoadKey", "sa{sv}", ["key", {}], "manage-cluster", {}),
     (ROOT, "SetStorageTrust", "ba{sv}", [True, {}], "manage-cluster", {}),
+    (ROOT, "Configure", "a{sv}", [{}], "change-cluster", {}),
     (ROOT, "SetDefaultCopies", "xa{sv}", [3, {}], "change-cluster", {}),
     (
         ROOT,
@@ -308,6 +309,14 @@ async def test_call_without_valid_subjects_is_refused(
     ):
         assert (await send(bus, request)).error_name == f"{BUS_NAME}.Error.{error}"
     assert not cluster.changes()
+
+
+async def test_configuring_trust_needs_its_own_action(bus: MessageBus, polkit: FakePolkit) -> None:
+    polkit.answer = (True, False)
+    for trusted in (True, False):
+        await ask(bus, ROOT, "Configure", "a{sv}", [{"trusted": Variant("b", trusted)}])
+    asked = [action.removeprefix(ACTION) for _, action, *_ in polkit.asked]
+    assert asked == ["manage-cluster", "change-cluster"] * 2
 
 
 async def test_destroy_data_alone_gives_no_access(bus: MessageBus, polkit: FakePolkit) -> None:

@@ -12,7 +12,7 @@ from tests.requirements import require_program
 from tools.releases.samples.interfaces import all_commands
 from vastskyd.cli.main import main
 from vastskyd.manager.service import Manager
-from vastskyd.model.api.requests import ChangeRequest, SetVolume
+from vastskyd.model.api.requests import ChangeRequest, SetCluster, SetVolume
 from vastskyd.model.errors import FailedError, InvalidError
 from vastskyd.simulator.kernel.parity_md import FakeParityMd
 from vastskyd.simulator.live.session import Session, open_session
@@ -54,9 +54,9 @@ MISTAKES = [
     ("node resume host3 typo", 3, "nothing was changed"),
     ("volume clone data new --attach typo", 3, "typo"),
     ("volume clone data new --dry-run --attach typo", 3, "typo"),
-    ("cluster set --failure-domain disk --transport iscsi", 4, "encrypt"),
 ]
 SETTINGS = [
+    ("cluster set --failure-domain disk --transport iscsi", 4, "encrypt"),
     ("volume set data --label a --standby typo", 3, "typo"),
     ("volume set data --label a --snapshot-every 1s", 2, "too short"),
     ("volume set data --label a --class a/b", 2, "a/b"),
@@ -105,7 +105,7 @@ def test_nothing_changes(session: Session, monkeypatch: pytest.MonkeyPatch) -> N
     sent, execute = [], Manager._execute_change
 
     async def only_dry_runs(manager: Manager, request: ChangeRequest, may_wait: bool) -> object:
-        if isinstance(request, SetVolume):  # as a manager of 0.5.0
+        if isinstance(request, SetVolume | SetCluster):  # as a manager of 0.5.0
             raise InvalidError("unknown request 'set_volume'")
         if request.dry_run:
             return await execute(manager, request, may_wait)

@@ -4,7 +4,7 @@ from collections import Counter
 
 from vastskyd.manager.commands.table import commands
 from vastskyd.manager.features.table import EXTENSIONS
-from vastskyd.model.api.requests import ChangeRequest, SetVolume
+from vastskyd.model.api.requests import ChangeRequest, SetCluster, SetVolume
 from vastskyd.simulator.cluster import OpenIssuer
 
 
@@ -15,6 +15,6 @@ def leaves(base: type) -> set[type]:
 
 
 def test_every_change_request_has_a_command() -> None:
-    composed = [SetVolume]  # it runs the commands of its parts
+    composed = [SetVolume, SetCluster]  # they run the commands of their parts
     tables = (commands(OpenIssuer()), composed, *(each.commands for each in EXTENSIONS))
     assert Counter(each for table in tables for each in table) == Counter(leaves(ChangeRequest))

@@ -20,6 +20,13 @@ MUTANTS = (
         "tests/dbus/test_polkit.py::test_each_named_object_needs_the_permission",
     ),
     mutant(
+        "configure-changes-trust",
+        "a user who may change only defaults lets storage hosts control the cluster",
+        "vastskyd/dbus/interface_types.py",
+        ("request.trusted is not None", "False"),
+        "tests/dbus/test_polkit.py::test_configuring_trust_needs_its_own_action",
+    ),
+    mutant(
         "storage-hosts-are-trusted",
         "a storage host changes the cluster",
         "vastskyd/manager/supervisor.py",

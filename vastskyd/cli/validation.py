@@ -9,7 +9,14 @@ from vastskyd.cli.batch import Batch
 from vastskyd.cli.connect import Client
 from vastskyd.cli.outcome import outcome
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import DeniedError, NotFoundError, UnreachableError
+from vastskyd.model.errors import (
+    DeniedError,
+    FailedError,
+    InvalidError,
+    NotFoundError,
+    UnreachableError,
+    VastskyError,
+)
 
 Changes = Mapping[str, requests.ChangeRequest]
 
@@ -18,6 +25,12 @@ _WITHOUT_PASSWORD = (
     requests.DeleteVolume, requests.DetachVolume, requests.ScrubVolume,
     requests.FailNode, requests.RemoveNode, requests.ResumeNode,
 )  # fmt: skip
+# How a running vastskyd, a manager of 0.2.0 or 0.3.0, and a later one refuse a newer request.
+_UNKNOWN = ("the running vastskyd does not understand", "there is no request", "unknown request")
+
+
+def is_unknown_request(error: VastskyError) -> bool:
+    return isinstance(error, InvalidError | FailedError) and error.message.startswith(_UNKNOWN)
 
 
 def validate(client: Client, request: requests.ChangeRequest) -> None:

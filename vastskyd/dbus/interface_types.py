@@ -173,6 +173,8 @@ class Method:
     def actions_for(self, request: Record) -> tuple[Action, ...]:
         if any(getattr(request, option) for option in self.destroys):
             return self.destroying_actions
+        if isinstance(request, requests.SetCluster) and request.trusted is not None:
+            return Action.MANAGE_CLUSTER, Action.CHANGE_CLUSTER
         return () if self.action is None else (self.action,)
 
     def answer_body(self, answer: Record) -> list[Any]:

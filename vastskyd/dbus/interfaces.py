@@ -153,6 +153,12 @@ MANAGER = Interface(
             Action.MANAGE_NODES,
         ),
         Method(
+            "Configure", requests.SetCluster,
+            "Changes several settings at once, or none if one is refused. The option trusted also"
+            " needs the polkit action of SetStorageTrust.",
+            Action.CHANGE_CLUSTER, raises=(ConflictError,),
+        ),
+        Method(
             "SetCopiesApart", requests.SetCopiesApart,
             "Sets the failure domain. Existing copies are moved as space allows.",
             Action.CHANGE_CLUSTER,

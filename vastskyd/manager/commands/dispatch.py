@@ -21,6 +21,7 @@ from vastskyd.model.api.requests import (
     NewStore,
     PasswordRequest,
     ServeVolume,
+    SetCluster,
     SetStore,
     SetVolume,
     Token,
@@ -85,6 +86,10 @@ def without_effect(answer: Record) -> Record:
 def _run(context: PlanningContext, issuer: Issuer, request: ChangeRequest) -> Record:
     if isinstance(request, SetVolume):
         return JobStarted(job=set_volume(context, request, partial(_run, context, issuer)))
+    if isinstance(request, SetCluster):
+        for part in request.parts().values():
+            _run(context, issuer, part)
+        return Done()
     tables = (commands(issuer), *(each.commands for each in context.extensions))
     command = next((table[type(request)] for table in tables if type(request) in table), None)
     if command is None:

@@ -62,7 +62,7 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
     (
         r.BeginRecovery, r.CreateToken, r.FinishRecovery, r.JoinCluster, r.LoadKey, r.Rebalance,
         r.RenewCa, r.RevokeTokens, r.SetClusterCache, r.SetClusterCopies, r.SetClusterTransport,
-        r.SetCopiesApart, r.SetKey, r.SetManagers, r.SetStorageTrust, r.StopCluster,
+        r.SetCluster, r.SetCopiesApart, r.SetKey, r.SetManagers, r.SetStorageTrust, r.StopCluster,
     ): RequestClass({}, _never),
     (
         r.AddBackupTarget, r.CreateShare, r.CreateStore, r.CreateVolume, r.DeletePolicy,

@@ -28,6 +28,7 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.outcome import excused, outcome, wants_json
 from vastskyd.cli.output.text import print_json, print_result, say
+from vastskyd.cli.validation import is_unknown_request
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import (
@@ -135,7 +136,7 @@ def set_(
 
     With the failure domain `disk`, copies are still placed on different hosts where there is space.
     Existing copies that violate a new rule are moved as soon as space allows. Existing volumes keep
-    their transport, cache mode and number of copies.
+    their transport, cache mode and number of copies. If one option is refused, nothing changes.
 
     Three managers tolerate the loss of one, and five the loss of two. Multiple managers require
     etcd. Volumes stay online during the change. --manager overrides the automatic choice of three
@@ -150,8 +151,14 @@ def set_(
 
     With --json: ClusterStatus; Job with --manager.
     """
-    changes = _settings(copies_apart, transport, default_cache, default_copies, trusted)
-    if bool(changes) == bool(managers):
+    settings = requests.SetCluster(
+        copies_apart=copies_apart,
+        transport=transport,
+        cache=default_cache,
+        copies=default_copies,
+        trusted=trusted,
+    )
+    if bool(settings.parts()) == bool(managers):
         raise click.UsageError(
             "specify --failure-domain, --transport, --default-cache, --default-copies or"
             " --[no-]trust-storage-hosts, or --manager alone"
@@ -161,34 +168,24 @@ def set_(
             request = requests.SetManagers(managers=tuple(map(NodeId, managers)))
             start_job(client, request, options)
             return
-        view = partial(client.ask, requests.ShowStatus(), views.ClusterStatus)
-        change_settings(client, changes, options, "set cluster settings: done", view=view)
+        _send_settings(client, settings, options)
         if (copies_apart or default_copies) and not (options.dry_run or wants_json()):
             _warn_without_space(client)
         if trusted is False and not (options.dry_run or wants_json()):
             say("next: `vastskyctl cluster backup FILE`; older ones lack the sealing key", err=True)
 
 
-def _settings(
-    apart: FailureDomain | None,
-    transport: Transport | None,
-    default_cache: CacheMode | None,
-    default_copies: int | None,
-    trusted: bool | None,
-) -> dict[str, requests.ChangeRequest]:
-    changes: dict[str, requests.ChangeRequest] = {}
-    if apart:
-        changes[f"--copies-apart {apart}"] = requests.SetCopiesApart(copies_apart=apart)
-    if transport:
-        changes[f"--transport {transport}"] = requests.SetClusterTransport(transport=transport)
-    if default_cache:
-        changes[f"--default-cache {default_cache}"] = requests.SetClusterCache(cache=default_cache)
-    if default_copies:
-        changes["--default-copies"] = requests.SetClusterCopies(copies=default_copies)
-    if trusted is not None:
-        flag = "--trust-storage-hosts" if trusted else "--no-trust-storage-hosts"
-        changes[flag] = requests.SetStorageTrust(trusted=trusted)
-    return changes
+def _send_settings(client: Client, request: requests.SetCluster, options: RequestOptions) -> None:
+    """Sends one request. Only an older release gets one for each setting."""
+    text, parts = "set cluster settings: done", request.parts()
+    view = partial(client.ask, requests.ShowStatus(), views.ClusterStatus)
+    if len(parts) > 1:
+        try:
+            return change_now(client, request, options, text, view=view)
+        except VastskyError as error:
+            if not is_unknown_request(error):
+                raise
+    return change_settings(client, parts, options, text, view=view)
 
 
 def _warn_without_space(client: Client) -> None:

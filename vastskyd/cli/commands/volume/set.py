@@ -13,14 +13,11 @@ from vastskyd.cli.completion import class_names, standby_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, change_settings, send_settings, start_job
 from vastskyd.cli.options import DURATION, Choice, RequestOptions, job_options, not_empty, option
-from vastskyd.cli.validation import validate
+from vastskyd.cli.validation import is_unknown_request, validate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transport
-from vastskyd.model.errors import ConflictError, FailedError, InvalidError
-
-# How a running vastskyd, a manager of 0.2.0 or 0.3.0, and a later one refuse SetVolume.
-_UNKNOWN = ("the running vastskyd does not understand", "there is no request", "unknown request")
+from vastskyd.model.errors import ConflictError, VastskyError
 
 
 @click.command("set")
@@ -151,8 +148,8 @@ def _send(client: Client, request: requests.SetVolume, options: RequestOptions) 
         if job is None:
             return change_now(client, whole, options, text, view=view)
         return start_job(client, whole, options)
-    except (InvalidError, FailedError) as error:
-        if not error.message.startswith(_UNKNOWN):
+    except VastskyError as error:
+        if not is_unknown_request(error):
             raise
     dependent = _check_combination(client, request)
     if job is None:

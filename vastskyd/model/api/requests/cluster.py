@@ -242,6 +242,37 @@ class SetStorageTrust(ChangeRequest):
     their disks' metadata."""
 
 
+class SetCluster(ChangeRequest):
+    """Changes several settings of the cluster, or none if one is refused. Omitted ones stay."""
+
+    copies_apart: FailureDomain | None = None
+    """The failure domain."""
+    transport: Transport | None = None
+    """The transport of new volumes."""
+    cache: CacheMode | None = None
+    """The cache mode of new volumes."""
+    copies: int | None = None
+    """The number of copies of new volumes."""
+    trusted: bool | None = None
+    """Whether hosts with only the storage role are trusted like heads."""
+
+    def parts(self) -> dict[str, ChangeRequest]:
+        """Returns the requests for the single settings. Their names extend idempotency keys."""
+        parts: dict[str, ChangeRequest] = {}
+        if apart := self.copies_apart:
+            parts[f"--copies-apart {apart}"] = SetCopiesApart(copies_apart=apart)
+        if self.transport:
+            parts[f"--transport {self.transport}"] = SetClusterTransport(transport=self.transport)
+        if self.cache:
+            parts[f"--default-cache {self.cache}"] = SetClusterCache(cache=self.cache)
+        if self.copies is not None:
+            parts["--default-copies"] = SetClusterCopies(copies=self.copies)
+        if self.trusted is not None:
+            flag = "--trust-storage-hosts" if self.trusted else "--no-trust-storage-hosts"
+            parts[flag] = SetStorageTrust(trusted=self.trusted)
+        return parts
+
+
 class SetManagers(JobRequest):
     """Sets the nodes that run the manager."""
 
