@@ -18,6 +18,7 @@ from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.units import MIB
@@ -268,4 +269,25 @@ async def test_it_completes_without_a_storage_host(
     cluster.world.power_cut(host)
     await use(cluster)
     await backups.succeeds(cluster, job)
+    await cluster.checker.read_all(OTHER, "v")
+
+
+@pytest.mark.parametrize("thin", long_except([False, True], True))
+@pytest.mark.parametrize("layout", long_except([Layout.RAID1, Layout.MIRROR], Layout.RAID1))
+@simulated(spacious)
+async def test_single_copy_keeps_its_layout(
+    cluster: SimCluster, layout: Layout, thin: bool
+) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, layout=layout, thin=thin))
+    await cluster.attach(head=HEAD)
+    await overwrite(cluster, 2)
+    await make(cluster)
+    await cluster.ask(requests.DeleteSnapshot(volume="v", snapshot="monday"))
+    await cluster.do(requests.SetCopies(volume="v", copies=1))
+    await cluster.detach()
+    await cluster.do(COMPACT)
+    view = await cluster.volume("v")
+    assert (view.layout, view.copies, view.thin) == (layout, 1, thin)
+    await use(cluster)
+    await cluster.do(requests.SetCopies(volume="v", copies=2))
     await cluster.checker.read_all(OTHER, "v")

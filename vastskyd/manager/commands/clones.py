@@ -62,8 +62,9 @@ def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     return context.start_job(JobKind.CLONE, clone.id, clone.name, total_bytes=total_bytes)
 
 
-def add_clone(context: PlanningContext, request: CloneVolume, *, sparse: bool = False) -> Volume:
-    """Records and returns the clone. If `sparse`, most of its source's pool may be unused."""
+def add_clone(context: PlanningContext, request: CloneVolume, *, compacts: bool = False) -> Volume:
+    """Records and returns the clone. If it `compacts` its source, it has the same layout even with
+    one copy, and most of the source's pool may be unused."""
     source = context.records.volume(request.volume)
     name = volume_name(request.name)
     check_name_free(context, name)
@@ -82,6 +83,8 @@ def add_clone(context: PlanningContext, request: CloneVolume, *, sparse: bool = 
         check_space(context, source, pool, "be cloned")
     size_bytes = source.size_bytes if snapshot is None else snapshot.size_bytes
     clone = _new_clone(context, source, name, size_bytes, request.copies)
+    if compacts:
+        clone = msgspec.structs.replace(clone, layout=source.layout)
     clone = _with_options(context, source, clone, request)
     space = PoolSpace(0, align_up(clone.size_bytes))
     if is_thin(source) and _supports_thin_clones(context, source):
@@ -89,7 +92,7 @@ def add_clone(context: PlanningContext, request: CloneVolume, *, sparse: bool = 
             check_pool_size(msgspec.structs.replace(clone, pool=pool), clone.usable_bytes)
             policy = placement_policy(context, clone.copies, clone.layout, key_id=clone.key_id)
             check_thin_size(clone.size_bytes, policy)
-        space = _thin_space(context, source, pool, clone, sparse=sparse)
+        space = _thin_space(context, source, pool, clone, sparse=compacts)
         unzeroed = pool.unzeroed or supports_unzeroed(context, ())
         own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed, block_bytes=pool.block_bytes)
         clone = msgspec.structs.replace(clone, pool=own)

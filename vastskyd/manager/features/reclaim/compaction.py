@@ -50,7 +50,7 @@ def compact_volume(context: PlanningContext, request: CompactVolume) -> Job:
     values = values_of(source, KEPT_BY_COMPACTION) | {"name": clone_request.name, "backups": ()}
     if not hosts_without(context, Capability.IDENTITIES):
         values["identity"] = source.repository
-    clone = replace(add_clone(context, clone_request, sparse=True), **values)
+    clone = replace(add_clone(context, clone_request, compacts=True), **values)
     context.records.update(clone, replaces=Replacement(source=source.id, name=source.name))
     return context.start_job(JobKind.COMPACT, clone.id, source.name, missing_bytes(context, clone))
 
