@@ -252,3 +252,24 @@ def test_storage_class_selects_a_policy(tmp_path: Path) -> None:
             await driver.create("w", parameters={"labels": "csi-unformatted"})
 
     run_drivers(tmp_path, body, TWO_HOSTS)
+
+
+@pytest.mark.parametrize(
+    ("named", "successor", "then"),
+    [
+        (("n3", "n1"), "n4", ("n4", "n1")),
+        pytest.param(("n3", "n1", "n2"), "", ("n4", "n1", "n2"), marks=pytest.mark.long),
+        pytest.param(("n1", "n2", "n3", "n4"), "n4", ("n1", "n2", "n4"), marks=pytest.mark.long),
+    ],
+)
+@shapes.simulated(lambda: shapes.converged(1, 4, disks=1))
+async def test_replaced_host_is_replaced_in_policies(
+    cluster: SimCluster, named: tuple[str, ...], successor: str, then: tuple[str, ...]
+) -> None:
+    await policy(cluster, standby=named)
+    await cluster.do(requests.ReplaceNode(node="n3", successor=successor))
+    await cluster.do(volume())
+    assert (await cluster.volume("v")).standby == then
+    assert "bad-policy" not in await problems(cluster)
+    with pytest.raises(InvalidError, match="need an interval"):
+        await policy(cluster, "k", snapshot_keep=5)

@@ -55,6 +55,8 @@ def create(replace: bool, options: RequestOptions, **settings: Any) -> None:
 
     With --json: Done.
     """
+    if settings["snapshot_keep"] and not settings["snapshot_every_s"]:
+        raise click.UsageError("--keep needs --snapshot-every TIME, such as 1h")
     settings["standby"] = standby_heads(settings["standby"], settings.pop("no_standby"))
     if settings["at"] and not settings["time_zone"]:
         settings["time_zone"] = local_time_zone()

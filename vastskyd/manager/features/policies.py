@@ -14,12 +14,13 @@ from vastskyd.manager.features.backups.commands import new_plan
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension, Phase
 from vastskyd.manager.state.services import lists_own_head
+from vastskyd.manager.state.space.racks import spread
 from vastskyd.model import errors
 from vastskyd.model.api import requests as r
 from vastskyd.model.api.views import PolicyList, Problem, VolumeView
 from vastskyd.model.cluster.labels import changed_labels, selectors
 from vastskyd.model.cluster.policies import NO_POLICY, PolicySetting, VolumePolicy
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Role, Severity, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId, class_name
 
 POLICIES_MAX = 64
@@ -33,9 +34,18 @@ def create_policy(context: PlanningContext, request: r.CreatePolicy) -> None:
     if len(others) >= POLICIES_MAX:
         raise errors.ConflictError(f"a cluster has at most {POLICIES_MAX} policies")
     settings.check_policies(context, "a policy")
+    _check_effect(context, request.policy)
     others.append(_checked(context, request.policy))
     others.sort(key=lambda each: (-len(each.labels), each.name))
     set_cluster(context, "policy-set", f"policy {name} is set", policies=tuple(others))
+
+
+def _check_effect(context: PlanningContext, policy: VolumePolicy) -> None:
+    """Stored policies are not checked, because 0.6.0 has accepted them."""
+    if policy.snapshot_keep != r.SNAPSHOTS_KEPT and not policy.snapshot_every_s:
+        raise errors.InvalidError("snapshots need an interval", hint="add --snapshot-every")
+    if all(getattr(policy, member) is None for member, _ in _SETTINGS.values()):
+        context.warnings.append(f"policy {policy.name} has no settings, and thus no effect")
 
 
 def delete_policy(context: PlanningContext, request: r.DeletePolicy) -> None:
@@ -50,6 +60,7 @@ def _checked(context: PlanningContext, policy: VolumePolicy) -> VolumePolicy:
     settings.standby_heads(context, policy.standby or ())
     if policy.backup_every_s:
         policy = replace(policy, target=new_plan(context, policy).target)
+        policy = policy if policy.at else replace(policy, time_zone="")
     elif any(policy.backup_schedule().values()):
         raise errors.InvalidError("backups need an interval", hint="add --backup-every")
     return replace(policy, labels=changed_labels((), policy.labels))
@@ -136,6 +147,32 @@ def _apply(context: PlanningContext, volume: Volume, setting: str, policy: Volum
     context.records.update(volume, applied=applied)
 
 
+def _after_request(context: PlanningContext, request: r.ChangeRequest) -> None:
+    apply_policies(context, request)
+    if isinstance(request, r.ReplaceNode):
+        cluster = context.records.the_cluster()
+        policies = tuple(_without_head(context, each, request) for each in cluster.policies)
+        message = f"policies no longer name {request.node}"
+        set_cluster(context, "policy-set", message, policies=policies)
+    elif isinstance(request, r.RemoveNode | r.SetNode | r.RemoveBackupTarget):
+        context.warnings.extend(f"{each.message}; {each.hint}" for each in _problems(context))
+
+
+def _without_head(
+    context: PlanningContext, policy: VolumePolicy, request: r.ReplaceNode
+) -> VolumePolicy:
+    """Returns the policy with the successor, or else another head, in the replaced node's place."""
+    named, nodes = policy.standby or (), context.records.nodes
+    if request.node not in named:
+        return policy
+    heads = [n.id for n in nodes.values() if Role.HEAD in n.roles and n.id not in named]
+    kept = nodes.keys() & {*named} - {request.node}
+    others = spread(nodes, filter(context.takes_extents, heads), kept)
+    new = [NodeId(request.successor)] if request.successor in heads else others[:1]
+    standby = (head for old in named for head in (new if old == request.node else [old]))
+    return replace(policy, standby=tuple(standby))
+
+
 def _with_policies(_context: PlanningContext, volume: Volume, view: VolumeView) -> VolumeView:
     kept = (each for each, value in volume.applied if value == _checksum(volume, each.setting))
     return replace(view, policies=tuple(kept))
@@ -145,7 +182,7 @@ POLICIES = Extension[PlanningContext](
     commands={r.CreatePolicy: create_policy, r.DeletePolicy: delete_policy},
     queries={r.ListPolicies: lambda c, _: PolicyList(policies=c.records.the_cluster().policies)},
     rules={Phase.JOBS: (apply_policies,)},
-    after_request=apply_policies,
+    after_request=_after_request,
     volume_view=_with_policies,
     problems=_problems,
 )

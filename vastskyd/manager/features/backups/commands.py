@@ -289,6 +289,8 @@ def _schedule(
     now_s, every_s = float(int(context.wall_s)), float(round(request.every_s))
     schedule = BackupSchedule(every_s=every_s, first_s=now_s, due_s=now_s, keep=Keep(**counts))
     if not request.at:
+        if request.time_zone:
+            context.warnings.append("the time zone has no effect without a time: add --at HH:MM")
         return schedule
     match = _TIME_OF_DAY.fullmatch(request.at)
     if match is None or not any(each.startswith((match[1] or "").title()) for each in WEEKDAYS):
