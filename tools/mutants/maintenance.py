@@ -99,7 +99,7 @@ MUTANTS = (
         "cluster-starts-with-its-first-host",
         "volumes start without the legs of the hosts that boot later",
         "vastskyd/manager/rules/hosts/maintenance.py",
-        ("if all(_has_rebooted(", "if any(_has_rebooted("),
+        ("if all(has_rebooted(", "if any(has_rebooted("),
         f"{_STOP}::test_hosts_start_in_any_order_without_a_resync[1-123-123]",
     ),
     mutant(

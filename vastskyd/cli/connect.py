@@ -1,6 +1,7 @@
 """Connects a command to vastskyd, and notes the results of its requests."""
 
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import Protocol, TypeVar
 
 import click
@@ -54,9 +55,25 @@ def _observe(client: Client, request: Record, result: Record | VastskyError) -> 
                 if not outcome().as_json:
                     click.echo(f"{'would change' if is_dry_run else 'changed'} {each}", err=True)
             for each in getattr(result, "warnings", ()):
-                if each not in outcome().warnings:
-                    outcome().warnings.append(each)
-                    click.echo(f"warning: {each}", err=True)
+                warn(each)
+
+
+def warn(message: str) -> None:
+    """Prints the warning once, and adds it to the JSON output."""
+    if message not in outcome().warnings:
+        outcome().warnings.append(message)
+        click.echo(f"warning: {message}", err=True)
+
+
+@contextmanager
+def partly_done(advice: str) -> Iterator[None]:
+    """Says what an earlier step of the command has left behind, if this step fails."""
+    try:
+        yield
+    except VastskyError:
+        if advice:
+            warn(advice)
+        raise
 
 
 def _exists(client: Client, request: Record) -> bool:

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 import msgspec
 
 from vastskyd.cli.batch import Batch
-from vastskyd.cli.connect import Client
+from vastskyd.cli.connect import Client, partly_done
 from vastskyd.cli.options import RequestOptions
 from vastskyd.cli.outcome import outcome, wants_json
 from vastskyd.cli.output.text import print_json, print_result, say
@@ -99,14 +99,18 @@ def start_jobs(
             print_json(views.JobList(jobs=tuple(jobs.values())))
 
 
-def run_in_sequence(client: Client, changes: Sequence[requests.ChangeRequest]) -> None:
-    """Runs jobs one at a time and stops at the first failure. The JSON output is a JobList."""
+def run_in_sequence(
+    client: Client, changes: Sequence[requests.ChangeRequest], advice: str = ""
+) -> None:
+    """Runs jobs one at a time and stops at the first failure, with the `advice` if one was done.
+    The JSON output is a JobList."""
     jobs: list[Job] = []
     try:
         for request in changes:
-            jobs.append(client.ask(request, requests.JobStarted).job)
-            jobs[-1] = wait_visibly(client, jobs[-1])
-            report_end(jobs[-1])
+            with partly_done(advice if jobs else ""):
+                jobs.append(client.ask(request, requests.JobStarted).job)
+                jobs[-1] = wait_visibly(client, jobs[-1])
+                report_end(jobs[-1])
     finally:
         if wants_json() and jobs:
             print_json(views.JobList(jobs=tuple(jobs)))

@@ -77,6 +77,7 @@ def _of_volume(volume: Volume) -> Settings:
         "automatic legs": volume.auto_legs,
         "provisioning": "thin" if is_thin(volume) else thick,
         "sector size": volume.sector_bytes,
+        "encryption key": volume.key_id,
         "class": volume.disk_class,
         "local copy": volume.local_copy,
         "transport": volume.transport,

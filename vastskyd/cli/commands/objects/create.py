@@ -18,7 +18,7 @@ from vastskyd.cli.commands.objects.key import add_key, new_key_id, new_secret
 from vastskyd.cli.commands.share.common import head_options
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import volume_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import connect, partly_done
 from vastskyd.cli.options import RequestOptions, job_options, not_empty, option, optional_size_bytes
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.objects import show_key_hint, show_started
@@ -147,7 +147,11 @@ def _start(request: requests.NewStore, options: RequestOptions, *, no_key: bool)
             )
             if not wants_json():
                 say()
-            add_key(client, store, key, show_secret=True)
+            command = f"vastskyctl objects key add {store.name} NAME"
+            with partly_done(
+                f"store {store.name} was created, and remains; add a key: `{command}`"
+            ):
+                add_key(client, store, key, show_secret=True)
         elif wants_json():
             print_json(views.StoreAccess(store=store, key_id="", secret=""))
         else:

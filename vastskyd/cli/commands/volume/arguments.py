@@ -12,14 +12,21 @@ from vastskyd.cli.completion import (
     volume_and_snapshot_names,
     volume_names,
 )
-from vastskyd.cli.connect import Client, ask_local
+from vastskyd.cli.connect import Client, ask_local, warn
 from vastskyd.cli.job_wait import run_in_sequence, start_job
 from vastskyd.cli.options import RequestOptions, not_empty, option
 from vastskyd.cli.outcome import outcome
+from vastskyd.cli.validation import validate
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.errors import ConflictError, ExistsError, InvalidError, NotFoundError
+from vastskyd.model.errors import (
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    NotFoundError,
+    UnreachableError,
+)
 from vastskyd.model.ids import NodeId
 
 N = TypeVar("N", str, tuple[str, ...])
@@ -119,13 +126,37 @@ def or_attach(client: Client, name: str, head: str | None, *, dry_run: bool) -> 
     try:
         yield
     except ExistsError as error:
-        if head and error in outcome().excused and ask_volume(client, name).head in ("", head):
-            request = requests.AttachVolume(volume=name, head=NodeId(head), dry_run=dry_run)
-            if dry_run:
-                client.ask(request, requests.Done)
-            else:
-                run_in_sequence(client, [request])
+        if not head or error not in outcome().excused:
+            raise
+        view = ask_volume(client, name)
+        request = requests.AttachVolume(volume=name, head=NodeId(head), dry_run=dry_run)
+        if view.head not in ("", head):
+            if all(user.node != head for user in view.users):
+                warn(f"volume {name} stays attached on {view.head}, and has no device on {head}")
+        elif dry_run:
+            client.ask(request, requests.Done)
+        else:
+            run_in_sequence(client, [request])
         raise
+
+
+def check_reachable(client: Client, head: str | None, creation: requests.ChangeRequest) -> None:
+    """Refuses to create a volume that could not be attached."""
+
+    def is_online(node: str) -> bool:
+        found = client.ask(requests.ListNodes(node=node), views.NodeList).nodes
+        return all(each.state == "online" for each in found)
+
+    if head and not is_online(head):
+        validate(client, creation)  # finds an existing volume, and waits for a new manager's hosts
+        if not is_online(head):
+            message = f"node {head} is unreachable, so the volume was not created"
+            raise UnreachableError(message, hint="choose another head, or omit --attach")
+
+
+def attach_advice(request: requests.AttachVolume) -> str:
+    command = f"vastskyctl volume attach {request.volume} {request.head}"
+    return f"volume {request.volume} was created, and remains; to attach it: `{command}`"
 
 
 def create_and_attach(
@@ -143,10 +174,11 @@ def create_and_attach(
         check_head(client, head, "")
     then = options.apply(requests.AttachVolume(volume=request.name, head=head), "attach")
     with or_attach(client, request.name, head, dry_run=options.dry_run):
+        check_reachable(client, head, options.apply(request))
         if not head or options.dry_run:
             start_job(client, request, options)
         else:
-            run_in_sequence(client, (options.apply(request), then))
+            run_in_sequence(client, (options.apply(request), then), attach_advice(then))
 
 
 def this_head(client: Client) -> NodeId:

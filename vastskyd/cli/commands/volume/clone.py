@@ -9,15 +9,17 @@ from vastskyd.cli.commands.volume.arguments import (
     HERE,
     any_name_argument,
     ask_volume,
+    attach_advice,
     attach_option,
     check_head,
+    check_reachable,
     name_argument,
     or_attach,
     split_name,
     this_head,
 )
 from vastskyd.cli.completion import class_names, node_names
-from vastskyd.cli.connect import Client, connect
+from vastskyd.cli.connect import Client, connect, partly_done
 from vastskyd.cli.job_wait import check_job, report_end, start_job, wait_visibly
 from vastskyd.cli.options import (
     RequestOptions,
@@ -98,6 +100,7 @@ def clone(
         if head:
             check_head(client, head, ask_volume(client, volume).key_id)
         with or_attach(client, new, head, dry_run=options.dry_run):
+            check_reachable(client, head, options.apply(request))
             if options.dry_run or options.no_wait:
                 start_job(client, request, options)
                 return
@@ -116,9 +119,10 @@ def _follow_clone(
         jobs[0] = wait_visibly(client, job, until=pending.is_over)
         _report_snapshot(jobs[0], source, pending.obstacle, wait=wait)
         if attach:
-            jobs.append(client.ask(attach, requests.JobStarted).job)
-            jobs[1] = wait_visibly(client, jobs[1])
-            report_end(jobs[1])
+            with partly_done(attach_advice(attach)):
+                jobs.append(client.ask(attach, requests.JobStarted).job)
+                jobs[1] = wait_visibly(client, jobs[1])
+                report_end(jobs[1])
         if wait:
             jobs[0] = wait_visibly(client, jobs[0])
             report_end(jobs[0])

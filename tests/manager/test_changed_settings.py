@@ -1,0 +1,19 @@
+"""Each setting of a volume is described when it changes."""
+
+import inspect
+import re
+
+from vastskyd.manager.commands import changed_settings
+from vastskyd.model.cluster.records import VOLUME_FIELDS, Kept
+
+# The size is described as `usable_bytes`. The others are state, which users do not set.
+NOT_DESCRIBED = {
+    "size_bytes", "applied", "created_s", "home", "identity", "last_use", "lost_standby",
+    "scrub_failed_s", "scrubbed",
+}  # fmt: skip
+
+
+def test_every_lasting_field_of_a_volume_is_described() -> None:
+    described = re.findall(r"volume\.(\w+)", inspect.getsource(changed_settings._of_volume))
+    lasting = {name for name, field in VOLUME_FIELDS.items() if field.kept is not Kept.NEVER}
+    assert lasting - {*described} == NOT_DESCRIBED
