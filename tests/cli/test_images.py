@@ -292,3 +292,50 @@ def test_volume_is_exported_from_a_temporary_snapshot(
         requests.CreateSnapshot, requests.AttachSnapshot, requests.DetachSnapshot,
         requests.DeleteSnapshot,
     ]  # fmt: skip
+
+
+STAT = "1 0 8 0 {flushes} 0 {written} 0 0 0 0 0 0 {discarded} 0 0 0"
+DISTURBANCES = {
+    "flush": ("stat", STAT.format(flushes=9, written=8, discarded=0)),
+    "write": ("stat", STAT.format(flushes=1, written=16, discarded=0)),
+    "discard": ("stat", STAT.format(flushes=1, written=8, discarded=8)),
+    "write in flight": ("inflight", "0 1"),
+    "statistics switched": ("queue/iostats", "1"),
+    "no statistics": ("inflight", "0 0"),
+    "shared": ("inflight", "0 0"),
+}
+
+
+@pytest.mark.parametrize("case", DISTURBANCES)
+def test_plain_volume_gets_a_snapshot_only_if_it_may_be_written(
+    run: Run, cluster: FakeCluster, devices: Path, monkeypatch: pytest.MonkeyPatch, case: str
+) -> None:
+    (sysfs := devices / "0:0").joinpath("queue").mkdir(parents=True)
+    idle = STAT.format(flushes=1, written=8, discarded=0)
+    unread = idle.replace("1 0 8", "0 0 0", 1)
+    for name, text in {"stat": unread, "inflight": "3 0", "queue/iostats": "0"}.items():
+        (sysfs / name).write_text(text)
+    monkeypatch.setattr("vastskyd.stream.write_watch.DEVICES", devices)
+    plain = replace(DATA, thin=False, snapshots=(), space_bytes=0, shared=case == "shared")
+    run_step = images._run
+
+    def disturb_last_step(arguments: list[str], used: list[images.Image], size: int = 0) -> str:
+        if case != "no statistics":
+            (sysfs / "stat").write_text(idle)
+        if size == SIZE % images.STEP_MIN_BYTES:
+            (sysfs / DISTURBANCES[case][0]).write_text(DISTURBANCES[case][1])
+        return run_step(arguments, used, size)
+
+    def create(request: object) -> None:
+        if isinstance(request, requests.CreateSnapshot):
+            assert not Path("out").exists()
+            cluster.volumes = (replace(DATA, snapshots=(replace(MONDAY, name=request.name),)),)
+            (devices / "data@monday").rename(devices / f"data@{request.name}")
+
+    monkeypatch.setattr(images, "_run", disturb_last_step)
+    cluster.volumes, cluster.refuse = (plain,), create
+    done = run("volume", "export", "data", "out", "--format", "raw")
+    assert done.exit_code == 0, done.output
+    is_idle = case == "flush"
+    assert Path("out").read_bytes() == (b"\7" * SIZE if is_idle else DISK)
+    assert bool(changes(cluster)) == ("volume compact data" in done.stderr) != is_idle

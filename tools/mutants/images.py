@@ -9,6 +9,13 @@ _NAMING = f"{_TESTS}::test_image_that_is_not_self_contained_never_reaches_qemu_i
 
 MUTANTS = (
     mutant(
+        "export-ignores-writes",
+        "the image of a volume mixes its contents before and after a write",
+        "vastskyd/stream/write_watch.py",
+        ("counters != self._first", "False"),
+        "tests/cli/test_images.py::test_plain_volume_gets_a_snapshot_only_if_it_may_be_written",
+    ),
+    mutant(
         "image-data-file-is-opened",
         "an image reads any file of the host into a volume",
         _IMAGES,

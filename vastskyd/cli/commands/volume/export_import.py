@@ -42,9 +42,9 @@ _FORMATS = click.Choice(["stream", "raw", "qcow2", "vmdk"], case_sensitive=False
 def export(name: str, file: str, format_: str | None, since: str, decrypt: bool, yes: bool) -> None:
     """Export a volume or snapshot as an image, to a block device, or as a stream.
 
-    Run this as root on the volume's head. An image is sparse, and a volume's is taken from a
-    temporary snapshot. A stream requires a snapshot, is checksummed, omits unwritten and zero
-    blocks, and can go to standard output (-).
+    Run this as root on the volume's head. An image is sparse. A volume's is taken from a temporary
+    snapshot, unless it is idle and has no thin pool. A stream requires a snapshot, is checksummed,
+    omits unwritten and zero blocks, and can go to standard output (-).
 
     \b
     Examples:

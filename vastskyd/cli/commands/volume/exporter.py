@@ -1,8 +1,10 @@
-"""Copies a snapshot to a stream or an image, for `vastskyctl volume export`."""
+"""Copies a snapshot or an idle volume to a stream or an image, for `vastskyctl volume export`."""
 
 import os
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -10,31 +12,66 @@ import click
 
 from vastskyd.cli.commands.volume.arguments import ask_snapshot, ask_volume, split_name
 from vastskyd.cli.commands.volume.changes import ask_changes
-from vastskyd.cli.connect import Client
+from vastskyd.cli.connect import Client, warn
 from vastskyd.cli.job_wait import run_quietly, show_progress
 from vastskyd.cli.new_file import new_file
 from vastskyd.cli.output.text import confirm, say
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.device_names import volume_device
-from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError, VastskyError
+from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ondisk.disk_metadata import SLOT_MAGIC, SLOT_OFFSETS_BYTES
 from vastskyd.stream import images
 from vastskyd.stream.device_writer import open_device, open_exclusive
 from vastskyd.stream.format import DATA_MAX_BYTES, StreamWriter
+from vastskyd.stream.write_watch import WriteWatch, WrittenError
 
 
 def export(
     client: Client, name: str, since: str, file: str, image_format: str
 ) -> tuple[views.VolumeCopy, int]:
     """Writes an image, or else a stream. Returns its source, and the disk's or stream's size."""
+    if "@" not in name and _is_plain(view := ask_volume(client, name)):
+        try:
+            return _export_idle(view, file, image_format), view.size_bytes
+        except WrittenError as error:
+            warn(
+                f"volume {view.name} needs a snapshot, because {error.message}. It keeps the thin"
+                f" pool; to remove that, detach it and run `vastskyctl volume compact {view.name}`"
+            )
     with _snapshot_of(client, name) as snapshot:
         copy = _describe(client, snapshot, since)
         with _snapshot_device(client, snapshot) as device, open_device(device, device) as fd:
             if image_format:
-                _export_image(client, copy, images.Image(fd, "raw"), file, image_format)
+                _export_image(fd, copy, partial(_ranges, client, copy), file, image_format)
                 return copy, copy.size_bytes
             with new_file(file) as output:
                 return copy, _export_stream(client, copy, fd, output)
+
+
+def _is_plain(view: views.VolumeView) -> bool:
+    """Returns whether a snapshot would be allowed, and would give the volume a thin pool."""
+    has_pool = view.thin or view.space_bytes or view.snapshots
+    return not (has_pool or view.origin or INCOMPLETE_IMPORT in view.labels)
+
+
+def _export_idle(view: views.VolumeView, file: str, format_: str) -> views.VolumeCopy:
+    """Copies the volume's own device. Raises WrittenError if the image might be inconsistent."""
+    if view.shared:  # the writes of other hosts bypass this device
+        raise WrittenError("it is shared")
+    device = volume_device(view.name)
+    try:
+        with open_device(device, device, os.O_RDONLY | os.O_EXCL):
+            pass  # keeping the claim would prevent mounting the volume for hours
+    except BusyError:
+        raise WrittenError("it is in use") from None
+    copy = views.VolumeCopy(
+        volume=view.name, snapshot="", size_bytes=view.size_bytes, made_s=time.time(), content="",
+        since="", since_content="", sector_bytes=view.sector_bytes, decrypted=bool(view.key_id),
+    )  # fmt: skip
+    with open_device(device, device) as fd:
+        _export_image(fd, copy, lambda: [(0, copy.size_bytes)], file, format_, WriteWatch(fd).check)
+    return copy
 
 
 def _describe(client: Client, name: str, since: str) -> views.VolumeCopy:
@@ -123,14 +160,25 @@ def check_output(file: str, format_: str, *, confirmed: bool) -> None:
 
 
 def _export_image(
-    client: Client, copy: views.VolumeCopy, source: images.Image, file: str, format_: str
+    fd: int,
+    copy: views.VolumeCopy,
+    ranges: Callable[[], list[tuple[int, int]]],
+    file: str,
+    format_: str,
+    check: Callable[[], None] = lambda: None,
 ) -> None:
-    size_bytes = copy.size_bytes
-    with show_progress(f"export to {file}", size_bytes) as show:
+    """`check` is called after each step, and so before the image is completed."""
+    source, size_bytes = images.Image(fd, "raw"), copy.size_bytes
+    with show_progress(f"export to {file}", size_bytes) as show_bar:
+
+        def show(done_bytes: int) -> None:
+            check()
+            show_bar(done_bytes)
+
         if not Path(file).is_block_device():
             with new_file(file) as output:
                 image = images.create(output.fileno(), format_, size_bytes, Path(file).name)
-                images.copy(source, image, _ranges(client, copy), show)
+                images.copy(source, image, ranges(), show)
             return
         with open_exclusive(file, file) as target:
             if os.pread(target, len(SLOT_MAGIC), SLOT_OFFSETS_BYTES[0]) == SLOT_MAGIC:

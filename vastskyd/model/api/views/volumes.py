@@ -90,7 +90,7 @@ class VolumeCopy(Record):
     volume: str
     """The name of the volume that was exported."""
     snapshot: str
-    """The name of the exported snapshot."""
+    """The name of the exported snapshot; empty for an image that needed none."""
     size_bytes: int
     """The size of the volume at that time."""
     made_s: PointInTime
