@@ -115,10 +115,12 @@ def main() -> int:
     inventory = collect_guest_tests()
     has_uml = ensure_template(kernel=STABLE).accel != "kvm" and uml_is_usable()
     tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, options.seed)]
+    compare = [sys.executable, "-m", "tools.releases", "compare", plan.UPGRADED_RELEASES[-1]]
     jobs = [
         Job("default", [*plan.PYTEST, "-n", str(min(CORES + 1, 8)), "--dist", "loadfile"], CORES),
         *rotating_host_jobs(options.seed),
         *plan.guest_jobs(inventory, tests, has_uml),
+        Job("commands", compare, plan.HOST_CORES),
         Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], plan.HOST_CORES),
     ]
     postponed = plan.postponed_contracts(jobs, options.seed) if has_uml else []

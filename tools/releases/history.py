@@ -71,7 +71,10 @@ def packages(version: str) -> tuple[Path, ...]:
 
 def run_python(version: str, *arguments: str, stdin: bytes = b"") -> bytes:
     """Runs Python with the modules of a release and the `samples` package. Returns its output."""
-    tree = source_tree(version)
+    return run_in_tree(source_tree(version), *arguments, stdin=stdin)
+
+
+def run_in_tree(tree: Path, *arguments: str, stdin: bytes = b"") -> bytes:
     path = (tree, Path(__file__).parent, *site.getsitepackages(), site.getusersitepackages())
     # Without -S, an editable install would supply current modules that the release lacks.
     command = [sys.executable, "-S", "-P", *arguments]

@@ -1,0 +1,51 @@
+"""The comparison with the previous release covers all commands, and accepts only listed changes."""
+
+import click
+
+from tests.samples import sample
+from tools.releases.compare import Accepted, Command, commands, problems
+from tools.releases.history import RELEASES, ROOT
+from tools.releases.samples.interfaces import all_commands
+from vastskyd.cli.main import main
+
+# These need a real host or real traffic.
+NOT_COMPARED = {
+    "backup extract", "cluster backup", "cluster key create", "cluster key load", "cluster restore",
+    "config show", "join", "objects locate", "objects top", "report", "top", "volume changes",
+    "volume export", "volume import", "volume leave", "volume take",
+}  # fmt: skip
+
+
+def test_every_released_command_is_compared() -> None:
+    released = sample([*RELEASES][-1], "offered")["commands"]
+    lines = [f"vastskyctl {each.line} " for each in commands()]
+    missing = {
+        name.removeprefix("vastskyctl ")
+        for name, command in all_commands(main, "vastskyctl").items()
+        if name in released and not isinstance(command, click.Group)
+        if not any(line.startswith(f"{name} ") for line in lines)
+    }
+    assert missing == NOT_COMPARED
+
+
+def test_accepted_changes_are_in_the_upgrade_notes() -> None:
+    notes = (ROOT / "docs/reference/releases.md").read_text()
+    for release, _, subject in (each for command in commands() for each in command.accepted):
+        section = notes.partition(f"## Changes since {release}")[2].partition("\n## ")[0]
+        assert f"\n| {subject} |" in section
+
+
+def test_only_incompatible_differences_are_reported() -> None:
+    old = {"changed": True, "jobs": [{"id": "a" * 16}], "message": "x"}
+
+    def found(*accepted: Accepted, status: int = 0, **members: object) -> list[str]:
+        results = {"exit": 0, "json": old}, {"exit": status, "json": old | members}
+        return [each.split()[1] for each in problems("0.6.0", Command("c", [*accepted]), *results)]
+
+    assert not found(added=1, message="y", jobs=[{"id": "b" * 16}])
+    assert found(changed=False) == found(changed=1) == [".changed"]
+    assert found(jobs=[{}]) == found(jobs=[{"id": ""}]) == [".jobs.id"]
+    assert found(jobs=[], message=None) == [".jobs", ".message"]
+    assert not found(Accepted("0.6.0", "exit", ""), status=4)
+    assert found(Accepted("0.5.0", "exit", ""), status=4) == ["exit"]
+    assert found(Accepted("0.6.0", "exit", "")) == ["exit"]

@@ -1,0 +1,87 @@
+"""Compares the exit codes and JSON of commands.txt between an earlier release and this tree."""
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from tools.releases import history
+
+# Only the types of these are compared: wording, times, random values, and the choice among disks.
+_VARYING = re.compile(
+    r"\.(message|hint|reason|\w+_note|version|number|token|secret|key_id|ca_certificate"
+    r"|(time|read|started|ended|created|made|verified|last_\w+|\w*expires)_s"
+    r"|takes_bytes|sets\.hosts|legs\.(node|disk_path|offset_bytes))$"
+)
+_GENERATED = re.compile(r"[0-9a-f]{16,}|\d{8}-\d{6}")
+
+
+class Accepted(NamedTuple):
+    release: str
+    members: str
+    subject: str
+
+
+class Command(NamedTuple):
+    line: str
+    accepted: list[Accepted]
+
+
+def commands() -> list[Command]:
+    found: list[Command] = []
+    for line in Path(__file__).with_name("commands.txt").read_text().splitlines():
+        if line.startswith(" "):
+            found[-1].accepted.append(Accepted(*line.strip().split(" | ")))
+        elif line and not line.startswith("#"):
+            found.append(Command(line, []))
+    return found
+
+
+def differences(old: Any, new: Any, path: str = "") -> Iterator[tuple[str, str]]:
+    """Yields the path and a description of each lost or changed member. New ones are compatible."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key in sorted(old.keys() - {"warnings", "changed_settings"}):
+            if key in new:
+                yield from differences(old[key], new[key], f"{path}.{key}")
+            else:
+                yield f"{path}.{key}", "is missing"
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for before, after in zip(old, new, strict=True):
+            yield from differences(before, after, path)
+    elif _comparable(old, path) != _comparable(new, path):
+        yield path, f"{old!r:.200} is now {new!r:.200}"
+
+
+def _comparable(value: object, path: str) -> object:
+    if _VARYING.search(path):
+        return type(value)
+    return type(value), _GENERATED.sub("ID", value) if isinstance(value, str) else value
+
+
+def problems(release: str, command: Command, old: Any, new: Any) -> Iterator[str]:
+    """Yields the differences that are not accepted, and the accepted ones that did not occur."""
+    if old.get("exit") == new.get("exit"):
+        found = dict(differences(old.get("json"), new.get("json")))
+    else:
+        found = {"exit": f"{old['exit']} is now {new['exit']}"}
+    later = [*history.RELEASES][[*history.RELEASES].index(release) :]
+    accepted = {m for e in command.accepted if e.release in later for m in e.members.split()}
+    for path in sorted(found.keys() ^ accepted):
+        yield f"{command.line}: {path} {found.get(path, 'is listed, but has not changed')}"
+
+
+def compare(release: str) -> str:
+    """Returns a summary, or raises ReleaseError."""
+    script = commands()
+    lines = "\n".join(each.line for each in script).encode()
+    old, new = (
+        json.loads(history.run_in_tree(tree, "-m", "samples.commands", stdin=lines))
+        for tree in (history.source_tree(release), history.ROOT)
+    )
+    if found := [
+        p for each in zip(script, old, new, strict=True) for p in problems(release, *each)
+    ]:
+        advice = "restore these results, or list them in releases.md and commands.txt"
+        raise history.ReleaseError("\n".join([*found, advice]))
+    return f"{sum(map(bool, old))} commands match {release}, apart from the documented changes"

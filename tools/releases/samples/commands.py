@@ -1,0 +1,54 @@
+"""Runs the commands on standard input in a simulated cluster, and prints their results as JSON."""
+
+import inspect
+import json
+import subprocess
+import sys
+import time
+from typing import Any
+
+from click.testing import CliRunner
+
+from vastskyd.cli.main import main
+from vastskyd.simulator.live.host import SimulatedHost
+from vastskyd.simulator.live.session import Session, open_session
+
+_WAIT_S = 120.0
+
+
+def _ctl(session: Session, line: str) -> dict[str, Any]:
+    is_old = "mix_stderr" in inspect.signature(CliRunner).parameters
+    options: dict[str, Any] = {"mix_stderr": False} if is_old else {}
+    done = CliRunner(**options).invoke(
+        main, [*line.split(), "--json-errors"], "a long password\n", session.environment, False
+    )
+    return {"exit": done.exit_code, "json": json.loads(done.stdout or "null")}
+
+
+def _wait(session: Session, line: str, text: str) -> None:
+    deadline_s = time.monotonic() + _WAIT_S
+    while text not in (printed := json.dumps(_ctl(session, line))):
+        if time.monotonic() > deadline_s:
+            sys.exit(f"`{line}` never printed {text}: {printed}")
+        time.sleep(0.05)
+
+
+def _run(session: Session, line: str) -> dict[str, Any]:
+    command, _, awaited = line.partition(" until ")
+    if awaited:
+        _wait(session, command, awaited)
+    elif line.startswith("sim "):
+        subprocess.run(line.split(), env=session.environment, check=True, stdout=sys.stderr)
+    else:
+        return _ctl(session, line)
+    return {}
+
+
+if __name__ == "__main__":
+    # Up to 0.6.0, the simulator has only one manager.
+    shape = dict.fromkeys(
+        {"one_manager"} & inspect.signature(SimulatedHost).parameters.keys(), True
+    )
+    with open_session(speed=5.0, **shape) as running:
+        results = [_run(running, line) for line in sys.stdin.read().splitlines()]
+    print(json.dumps(results))
