@@ -59,8 +59,8 @@ backup schedule a --every 1d --keep-daily 7
 node set host1 --rack r
     node host1: rack: none -> r
 share create docs 64M --address 192.0.2.10/24 --nfs 192.0.2.0/24
-share set docs --nfs 192.0.2.0/25
-    volume docs: NFS clients: 192.0.2.0/24 -> 192.0.2.0/25
+share set docs --nfs 192.0.2.0/25,insecure
+    volume docs: NFS clients: 192.0.2.0/24 -> 192.0.2.0/25 insecure
 objects create s 1G --address 192.0.2.20/24 --dns-name a.lan
 objects change s --dns-name b.lan
     volume s-index: DNS names: a.lan -> b.lan

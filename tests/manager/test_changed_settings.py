@@ -5,6 +5,7 @@ import re
 
 from vastskyd.manager.commands import changed_settings
 from vastskyd.model.cluster.records import VOLUME_FIELDS, Kept
+from vastskyd.model.cluster.serving import NfsNetwork, Serving, Share, ShareUser
 
 # The size is described as `usable_bytes`. The others are state, which users do not set.
 NOT_DESCRIBED = {
@@ -17,3 +18,9 @@ def test_every_lasting_field_of_a_volume_is_described() -> None:
     described = re.findall(r"volume\.(\w+)", inspect.getsource(changed_settings._of_volume))
     lasting = {name for name, field in VOLUME_FIELDS.items() if field.kept is not Kept.NEVER}
     assert lasting - {*described} == NOT_DESCRIBED
+
+
+def test_every_field_of_a_service_is_described_unless_secret_or_constant() -> None:
+    described = re.findall(r"\.(\w+)", inspect.getsource(changed_settings._of_serving))
+    fields = {f for kind in (Serving, Share, NfsNetwork, ShareUser) for f in kind.__struct_fields__}
+    assert fields - {*described} == {"secret", "nt_hash", "user", "uid", "store", "streams"}

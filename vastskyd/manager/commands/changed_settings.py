@@ -119,10 +119,13 @@ def _of_serving(serving: Serving) -> Settings:
             each.network
             + " read-only" * each.read_only
             + " no-root-squash" * (not each.root_squash)
+            + " all-squash" * each.all_squash
+            + " insecure" * each.insecure
             for each in (share.nfs if share else ())
         ),
         "SMB": share and share.smb,
-        "SMB users": share and tuple(user.name for user in share.users),
+        "SMB users": share and tuple(u.name + " read-only" * u.read_only for u in share.users),
+        "Time Machine": share and share.time_machine,
     }
 
 
