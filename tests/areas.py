@@ -59,7 +59,7 @@ AREAS = {
     ),
     "shares": Area(
         "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@ vastsky-nfs@"
-        " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases",
+        " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@",
         "/test_share_ /test_shares_ /test_serve_",
     ),
     "shared": Area(

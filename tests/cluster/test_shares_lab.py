@@ -1,6 +1,7 @@
 """Shares and other services that follow a volume, with Linux's clients on other hosts."""
 
 import re
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -13,6 +14,7 @@ from tools.cluster.hosts import MIB
 from tools.cluster.shares import (
     ADDRESS,
     BOTH,
+    NETWORK,
     NFS,
     PASSWORD,
     SMB,
@@ -39,7 +41,7 @@ shopt -s nullglob
 printf %s /run/netns/vastsky-* /run/vastsky/served/* /run/systemd/system/*.d/*vastsky*
 grep /srv/vastsky /proc/mounts
 ip -o link | grep vsky
-systemctl list-units --all --plain --no-legend vastsky-{mount,net,nfs,smb,tickle,address}@'*'
+systemctl list-units --all --plain --no-legend vastsky-{mount,net,nfs,smb,tickle,address,trim}@'*'
 """
 
 
@@ -88,6 +90,22 @@ def check_users(share: LabShare, client: Guest) -> None:
     assert "LOGON_FAILURE" in share.smbclient(client, "ls", "bob%third")
     assert output(client, f"cat {SMB}/by-smb") == client.name
     assert output(client, connection) == before != ""
+
+
+def check_sessions(share: LabShare, client: Guest) -> None:
+    connection = f"ss -Htn state established dst {ADDRESS}:445 | awk '{{print $3}}'"
+    before = output(client, connection)
+    assert client.address() in share.cluster.ctl(f"share sessions {share.name}", 120).stdout
+    share.cluster.ctl(f"share disconnect {share.name} --client {client.address()} --yes", 120)
+    eventually("it reconnects", lambda: client.run(f"echo photo >{SMB}/11:05.jpg", 120), 60)
+    assert output(client, connection) != before
+    assert output(client, f"cat {NFS}/11:05.jpg") == "photo"
+
+
+def check_trim(share: LabShare, head: Guest) -> None:
+    unit = f"vastsky-trim@{share.id}"
+    head.run(f"systemctl is-active {unit}.timer && systemctl start --wait {unit}.service", 120)
+    eventually("it has trimmed", lambda: "trimmed" in output(head, "journalctl -b -t fstrim"), 30)
 
 
 def check_growth(share: LabShare, client: Guest) -> None:
@@ -142,6 +160,8 @@ def test_a_share_is_usable_at_once_beside_the_heads_own_servers(cluster: Cluster
     check_users(share, client)
     check_growth(share, client)
     check_previous_versions(share, client)
+    check_trim(share, head)  # the snapshot has left a pool
+    check_sessions(share, client)
 
     secrets = f"grep -ci -e {PASSWORD} -e {nt_hash(PASSWORD)}"
     for name in (HEAD, STANDBY):
@@ -361,6 +381,41 @@ def test_a_share_returns_after_its_only_head_has_rebooted(cluster: Cluster) -> N
     finish_writers(writers)
     client.run(f"umount {NFS} {SMB}", 120)
     share.delete()
+
+
+# It writes when it is stopped, long after an unordered share would have gone.
+LAST_WRITER = (
+    f"systemd-run --collect -p RequiresMountsFor={NFS} -p RemainAfterExit=yes"
+    f""" -p 'ExecStop=/bin/sh -c "sleep 10; echo last >{NFS}/at-shutdown"' true"""
+)
+NEW_OPEN_MAX_S = 45
+
+
+def test_a_head_that_mounts_its_own_share_reboots_and_fails_over(cluster: Cluster) -> None:
+    share = LabShare(cluster, "docs", f"--head {HEAD} --no-standby --nfs {NETWORK}")
+    share.mount_nfs(cluster[HEAD])
+    cluster[HEAD].run(LAST_WRITER, 60)
+    cluster.reboot(HEAD)
+    cluster.online()
+    wait_until_served(cluster, share.name, HEAD)
+    cluster.ctl(f"share set docs --standby {STANDBY}", 120)
+    for name in (HEAD, STANDBY):
+        share.mount_nfs(cluster[name])
+        assert output(cluster[name], f"cat {NFS}/at-shutdown") == "last"
+    recorded = f"grep ' 2049 {cluster[HEAD].address()} ' /srv/vastsky/docs/state/connections"
+    eventually("the head is a client", lambda: cluster[HEAD].run(f"{recorded} && sync"), 30)
+
+    cluster[HEAD].kill()
+    wait_until_served(cluster, share.name, STANDBY)
+    served_s = time.monotonic()
+    cluster[STANDBY].run(f"echo new >{NFS}/after-failover", 180)
+    waited_s = time.monotonic() - served_s
+    print(f"a new open waited for {waited_s:.1f} s")
+    cluster[STANDBY].run(f"umount {NFS}", 120)
+    cluster.power_on(HEAD)
+    cluster.online()
+    share.delete()
+    assert waited_s <= NEW_OPEN_MAX_S
 
 
 UNIT_FILE = "/run/systemd/system/web.service"

@@ -30,6 +30,7 @@ EXPOSURE_MOST = {
     "vastsky-smb@.service": 29,
     "vastsky-tickle@.service": 21,
     "vastsky-sync@.service": 17,
+    "vastsky-trim@.service": 19,
     "vastsky-mount@.service": 47,
     "vastsky-net@.service": 42,
     "vastsky-nfs@.service": 49,
@@ -144,6 +145,12 @@ OPEN = {
         "IPAddressDeny",
         "PrivateUsers",
         "RestrictAddressFamilies_AF_PACKET",
+    },
+    "vastsky-trim@.service": ANY_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
+        "CapabilityBoundingSet_CAP_SYS_ADMIN",
+        "PrivateUsers",
     },
     "vastsky-sync@.service": ANY_OPEN
     | {

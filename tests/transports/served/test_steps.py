@@ -1,6 +1,8 @@
 """Runs steps.bash in private namespaces, with loop devices and virtual links."""
 
+import re
 import sys
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
@@ -10,13 +12,15 @@ from tests.kernel.loops import loop_device
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
 from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE
+from tests.units.unit_fixtures import UNITS
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Mount
 from vastskyd.model.cluster.stores import StorePart, foreign_cause
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import PreviousVersion
-from vastskyd.transports.served import file_system, plan
+from vastskyd.transports.served import file_system, plan, tickle
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
+from vastskyd.transports.served.tcp_table import Connection
 
 MOUNT = "/srv/vastsky/docs"
 NETNS = f"vastsky-{ID}"
@@ -31,6 +35,7 @@ VETH = """ip() {
 class Head:
     def __init__(self, space, path):
         self.sh, self.path, self._space = space.sh, space.path, space
+        self.start = space.start
         self.directory = SettingsDirectory(path / ID)
         self._stubs = path / "stubs"
         self.sh("mount -t tmpfs none /run; mount -t tmpfs none /srv")
@@ -380,6 +385,7 @@ NFS_STUBS = """mount() { :; }; exportfs() { :; }; grep() { :; }; rpc.mountd() { 
 def nfs_files(head):
     """Hides the files that `nfs_run` writes, some of which belong to the whole host."""
     head.configure(SHARE)
+    head.sh(f"mkdir -p {MOUNT}/state/nfs; echo 192.0.2.2 >{head.directory.path}/host-address")
     head.sh("mount -t tmpfs none /var/lib; mkdir /var/lib/nfs")
     head.sh("mount -t tmpfs none /proc/fs; mkdir /proc/fs/nfsd")
     head.sh(f"mount -t tmpfs none /proc/sys/fs && echo 0 >{LEASES}")
@@ -389,6 +395,66 @@ def test_a_daemon_that_ends_while_nfsd_starts_is_noticed(head, nfs_files):
     """`wait -n` ignores a process that has already ended."""
     stubs = NFS_STUBS + "\nunshare() { while kill -0 $! 2>/dev/null; do /bin/true; done; }"
     assert head.step("nfs_run", stubs) == "rpc.mountd did not start\n"
+
+
+def test_the_grace_period_is_short_only_after_a_head_that_was_a_client(head, nfs_files, announced):
+    stubs = NFS_STUBS + '\nunshare() { return 1; }; grep() { [[ $1 = -qs ]] || command grep "$@"; }'
+
+    def grace_s(port, client):
+        connection = Connection(
+            ip_address("192.0.2.10").packed, port, ip_address(client).packed, 700
+        )
+        tickle.store(str(head.path(f"{MOUNT}/state")), [connection])
+        assert "cannot start nfsd" in head.step("nfs_run", stubs)
+        return int(head.sh("cat /proc/fs/nfsd/nfsv4gracetime"))
+
+    assert grace_s(2049, "192.0.2.1") == grace_s(2049, "192.0.2.11") == 90
+    assert grace_s(445, "192.0.2.1") == 90
+    (head.directory.path / "host-address").write_text("192.0.2.2\n")
+    assert grace_s(2049, "192.0.2.1") == 30
+    assert grace_s(2049, "192.0.2.1") == 90
+
+
+@pytest.mark.parametrize(
+    ("state", "event", "waits"),
+    [
+        ("running", "", False),
+        ("stopping", "pkill --pidfile /run/client", True),
+        ("stopping", ': >"$SETTINGS/fenced"', True),
+        ("stopping", "SECONDS=120", True),
+    ],
+    ids=["detach", "unmounted", "fenced", "timeout"],
+)
+def test_a_shutdown_keeps_the_address_for_the_heads_own_mount(head, announced, state, event, waits):
+    listen = "import socket; s = socket.create_server(('', 2049)); input('ready\\n')"
+    connect = "echo $$ >/run/client; exec 3<>/dev/tcp/192.0.2.10/2049; echo ready; read"
+    for words in (
+        ("ip", "netns", "exec", NETNS, "/usr/bin/python3", "-Suc", listen),
+        ("bash", "-ec", connect),
+    ):
+        assert head.start(*words).stdout.readline() == "ready\n"
+    stubs = f"""systemctl() {{ echo {state}; return 1; }}
+        sleep() {{ ip route get 192.0.2.10 >/run/waited; {event or ":"} || :; }}"""
+    assert head.step("address_stop", stubs) == ""
+    assert ("vsky" in head.sh("cat /run/waited || :")) == waits
+    assert "vsky" not in head.sh("ip route")
+
+
+@pytest.mark.long
+def test_the_trim_unit_frees_the_space_of_deleted_files(head, device, tmp_path):
+    unit = dict(
+        re.findall(r"^(\w+)=(.*)", (UNITS / "vastsky-trim@.service").read_text(), re.MULTILINE)
+    )
+    paths = unit["BindPaths"].replace("%t/vastsky/served/%i", str(head.directory.path))
+    capabilities = unit["CapabilityBoundingSet"].replace("CAP_", ",+").replace(" ", "").lower()
+    assert head.step("mount_start") == ""
+    head.sh(
+        f"cd {MOUNT}; head -c 4M /dev/urandom >a; sync a; rm a; chown 7 .; chmod 700 .; sync -f ."
+    )
+    before = (tmp_path / "disk").stat().st_blocks
+    head.sh(f"mount -o bind,X-mount.mkdir {paths.replace(':', ' ')}")
+    head.sh(f"setpriv --bounding-set=-all{capabilities} {unit['ExecStart']}")
+    assert (before - (tmp_path / "disk").stat().st_blocks) * 512 > 3 * MIB
 
 
 def test_nfsd_starts_only_with_leases_disabled(head, nfs_files):

@@ -16,6 +16,8 @@ readonly DROP_IN=50-vastsky-$ID.conf
 readonly HOST_MAC=02:76:73:6b:79:01 SERVICE_MAC=02:76:73:6b:79:02
 # A volume's users choose its bytes, so they must not reach rarely used drivers and fsck programs.
 readonly SUPPORTED='^(ext[234]|xfs|btrfs)$'
+# systemd kills a service that uses a mount after 90 s.
+readonly OWN_MOUNTS_S=120
 # shellcheck source=/dev/null
 . "$SETTINGS/environment"
 
@@ -352,6 +354,7 @@ in_namespace() { must "$1" ip -netns "$NAMESPACE" -batch -; }
 net_start() {
     find_interface
     net_stop
+    echo "$HOST_ADDRESS" >"$SETTINGS/host-address"
     must "create the network namespace" ip netns add "$NAMESPACE"
     must "create an ipvlan link on $INTERFACE" \
         ip link add link "$INTERFACE" name service netns "$NAMESPACE" type ipvlan mode l2
@@ -437,6 +440,7 @@ address_stop() {
             must "remove the address" ip address delete "$ADDRESS" dev "$interface"
         done < <(ip -oneline address show to "${ADDRESS%/*}")
     elif [[ -e /run/netns/$NAMESPACE ]]; then
+        wait_for_own_mounts
         # The ipvlan link is deleted with its parent, for example when a bond is restarted.
         ip -netns "$NAMESPACE" -force -batch - <<<$'link set service down\nlink set host down' ||
             must "set the link down" links_are_down
@@ -446,6 +450,21 @@ address_stop() {
             "\`systemctl stop vastsky-net@$ID.service\`"
     fi
     rm -f "$SETTINGS/announced"
+}
+
+# At shutdown, systemd unmounts the head's own NFS and SMB mounts while this unit stops. Without the
+# server, they would hang and lose their cached writes. Connections also show the mounts of containers.
+wait_for_own_mounts() {
+    local ip=${ADDRESS%/*}
+    [[ $ip != *:* ]] || ip=[$ip]
+    while [[ -n $SMB_GROUP && ! -e $SETTINGS/fenced && -n $(ss -Htn state established dst "$ip") &&
+        $(systemctl is-system-running) == stopping ]]; do
+        if ((SECONDS >= OWN_MOUNTS_S)); then
+            echo "this host still uses share $NAME; stopping the share anyway"
+            return
+        fi
+        sleep 0.2
+    done
 }
 
 # At shutdown, the iSCSI target outlives the address, and could no longer close its connections.
@@ -474,6 +493,18 @@ disable_leases() {
     echo "fs.leases-enable is now 0, so that NFS locks stay exclusive during a failover"
 }
 
+# The grace period ends early only when all clients are back, which a failed head will not be. Linux
+# clients reconnect within a lease time, and repeat a refused open every 15 s at the latest.
+grace_seconds() {
+    local head=''
+    [[ ! -f $MOUNT/state/nfs/head ]] || read -r -n 64 head <"$MOUNT/state/nfs/head" || true
+    if [[ -f $MOUNT/state/connections ]] && grep -qF " 2049 $head " "$MOUNT/state/connections"; then
+        echo 30
+    else
+        echo 90
+    fi
+}
+
 # Runs in the unit's own mount namespace. It uses the files of nfsd(7) because rpc.nfsd would also
 # set the grace time of the host's lock manager.
 nfs_run() {
@@ -497,7 +528,9 @@ nfs_run() {
     done
     echo "-3 +4 -4.0 +4.1 +4.2" >"$nfsd/versions"
     echo 20 >"$nfsd/nfsv4leasetime"
-    echo 90 >"$nfsd/nfsv4gracetime"
+    grace_seconds >"$nfsd/nfsv4gracetime"
+    # A full volume must still be served.
+    dd "if=$SETTINGS/host-address" "of=$MOUNT/state/nfs/head" oflag=nofollow,sync status=none || true
     echo "tcp 2049" >"$nfsd/portlist"
     # Clients reclaim locks only from a server with the same scope, which is the host name.
     must "start nfsd" unshare --uts bash -c \
