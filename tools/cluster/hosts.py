@@ -94,6 +94,10 @@ class Hosts:
         guest.put(TIMEOUTS_FILE, GENEROUS_TIMEOUTS if generous else b"")
         guest.put(SETTINGS_FILE, settings.encode())
 
+    def prepare_with_defaults(self, guest: Guest) -> None:
+        """Prepares a host that keeps the product's timeouts."""
+        self.prepare(guest, generous=False)
+
     def put_programs(self, guest: Guest) -> None:
         """Copies the test programs to the guest. They are on a tmpfs, so a reboot removes them."""
         for name in ("writer.py", "evidence.py"):

@@ -20,7 +20,7 @@ SETTLED_S = 90
 def follow_readme(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
     """Runs the commands without a pause, with the lab's addresses and disks."""
     hosts = Hosts(lab, heads=HOSTS, stores=())
-    lab.up({name: [Disk("d1", 256 * MIB)] for name in HOSTS}, debs, hosts.prepare)
+    lab.up({name: [Disk("d1", 256 * MIB)] for name in HOSTS}, debs, hosts.prepare_with_defaults)
     disk = lab[FIRST].run(["realpath", lab[FIRST].disk_link("d1")]).stdout.strip()
     token, readme = "", (ROOT / "README.md").read_text()
     for host, line in re.findall(r"^(host\d)# (.*?)(?: +#.*)?$", readme, re.M):

@@ -57,7 +57,7 @@ def site(debs: tuple[Path, ...]) -> Iterator[Cluster]:
     with Lab(memory_mib=512, packages=PACKAGES) as lab:
         hosts = Hosts(lab, heads=names, stores=())
         plan = {name: [Disk("nvme0", 1024 * MIB)] for name in names}
-        lab.up(plan, (*debs, csi_deb), lambda guest: hosts.prepare(guest, generous=False))
+        lab.up(plan, (*debs, csi_deb), hosts.prepare_with_defaults)
         unite(hosts, "nvme0")
         hosts.each(lambda guest: guest.run("systemctl start vastsky-csi && sync", 120))
         csi(lab[FIRST], ("CreateVolume", new_volume("v", mib=32)), *start())

@@ -96,7 +96,7 @@ class Site:
 def _make_cluster(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
     hosts = Hosts(lab, heads=(MANAGER, HEAD), stores=STORES)
     plan = {name: [] if name == HEAD else [Disk(DISK, 384 * MIB)] for name in hosts.heads + STORES}
-    lab.up(plan, debs, lambda guest: hosts.prepare(guest, generous=False))
+    lab.up(plan, debs, hosts.prepare_with_defaults)
     cluster = Cluster(lab, hosts)
     hosts.init()
     hosts.join_all()

@@ -23,8 +23,7 @@ from vastskyd.model.cluster.jobs import JobKind
 pytestmark = pytest.mark.lab
 
 HEAD = HOSTS[1]
-# With the lab's dead_after_s, etcd's election and the lease take up to 40 s.
-DECIDED_S = 100
+DECIDED_S = 60
 
 
 def test_writes_continue_without_the_leader(readme: Cluster) -> None:
