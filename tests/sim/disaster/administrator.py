@@ -80,7 +80,7 @@ class Administrator:
             if has_manager:
                 await self._follow_guide()
         await self._follow_status()
-        if not self._roles(self.seat):  # `status` suggests this only if the disks hold volumes
+        if not self._roles(self.seat):  # `status` suggests this only on a host with disks
             await self._follow_one(self.seat, "`vastskyctl cluster init --from-disks`")
         return has_manager and not (self._tried or self._candidates) and self._is_healthy()
 

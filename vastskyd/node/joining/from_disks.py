@@ -161,8 +161,15 @@ def for_survivor(request: InitCluster, member: Identity) -> InitCluster:
 
 
 def no_cluster_error(found: Found) -> ConflictError:
-    if not any(each.has_volumes for each in found):
+    if not found:
         return ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
+    if not any(each.has_volumes for each in found):
+        return ConflictError(
+            "this host belongs to no cluster, but has empty disks of cluster"
+            f" {' and '.join(map(str, found))}",
+            hint="if that cluster has volumes on other hosts and all its managers are lost, run"
+            f" {FROM_DISKS} on one host; otherwise {NO_CLUSTER}",
+        )
     names = " and ".join(str(each) for each in found if each.has_volumes)
     return ConflictError(
         f"this host belongs to no cluster, but its disks hold volumes of cluster {names}",
