@@ -233,7 +233,9 @@ async def take_in_group(stages: list[str], late: str = "") -> None:
             raise TimeoutError
         stages.append(stage.upper())
 
-    await thin_pools.LinuxThinPools(InlineDm()).take_in_group(NAME, STEP, "volume", meet)
+    pools = thin_pools.LinuxThinPools(InlineDm())
+    await pools.write_back(NAME, STEP, "volume")
+    await pools.take_in_group(NAME, STEP, "volume", meet)
 
 
 @pytest.mark.parametrize(

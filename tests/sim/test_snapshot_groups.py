@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import random
 from collections.abc import Sequence
 
 import pytest
@@ -17,13 +18,14 @@ from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError, ExistsError, InvalidError, NotFoundError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.units import MIB, TIB
+from vastskyd.model.units import GIB, MIB, TIB
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 
 HEAD, OTHER = "n2", "n1"
 VOLUMES = ("db", "log")
 POINTS = (
+    "write_back",
     "take_in_group",
     *(f"take_step.{each}" for each in ("suspend", "copy", "resume", "number")),
     "take_step",
@@ -119,6 +121,41 @@ async def test_snapshots_are_consistent_although_one_volume_is_slow(cluster: Sim
     await chain.check()
     with pytest.raises(ExistsError):
         await cluster.ask(group())
+
+
+@pytest.mark.parametrize(
+    ("count", "longest_s", "thin"),
+    long_except([(3, 30.0, True), (8, 4.5, False), (32, 60.0, True)], (3, 30.0, True)),
+)
+@simulated(lambda: converged(7, 2, disks=1, disk_bytes=4 * GIB))
+async def test_busy_volumes_are_written_back_at_most_twice(
+    cluster: SimCluster, count: int, longest_s: float, thin: bool
+) -> None:
+    volumes, rng = [f"v{number}" for number in range(count)], random.Random(1)
+    await attach(cluster, *volumes, thin=thin)
+    delays = {"pools.write_back": longest_s, "pools.take_in_group": 4.5}
+    plan = cluster.world.plan = ScriptedFaults(
+        {
+            (HEAD, point, number): slow(rng.uniform(1, most_s))
+            for point, most_s in delays.items()
+            for number in range(1000)
+        }
+    )
+    chain, began_s = Chain(cluster, volumes), cluster.world.now_s()
+    assert (await cluster.job(await cluster.start_job(group(*volumes)))).state is JobState.DONE
+    assert cluster.world.now_s() - began_s < 2 * longest_s + 20
+    assert plan.passed[HEAD, "pools.write_back"] in (2 * count, count * (longest_s < 5))
+    assert plan.passed[HEAD, "pools.take_in_group"] == count
+    assert chain.longest_s < 1
+    await chain.check()
+
+
+@simulated(two_hosts)
+async def test_group_starts_again_if_a_member_is_late_before_the_pause(cluster: SimCluster) -> None:
+    await attach(cluster, *VOLUMES, thin=True)
+    plan = inject(cluster, "take_in_group", 1, slow(20.0))
+    await cluster.do(group())
+    assert plan.passed[HEAD, "pools.write_back"] > 2
 
 
 @simulated(lambda: converged(7, 3, disks=1))

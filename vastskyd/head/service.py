@@ -120,7 +120,7 @@ class HeadRole:
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._wake)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
-        self._groups = SnapshotGroups(kernel.pools)
+        self._groups = SnapshotGroups(kernel.pools, clock)
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
         self._uses = Uses(node, addresses, kernel, peers, clock, changed)

@@ -133,6 +133,10 @@ class ThinPools(Protocol):
         pool or its metadata is full.
         """
 
+    async def write_back(self, name: PoolName, step: PoolStep, volume: str) -> None:
+        """Writes the volume's cached data ahead of `take_in_group`, without pausing it. Raises
+        BusyError like `write_metadata`, or if the pool lacks the space for a snapshot."""
+
     async def take_in_group(self, name: PoolName, step: PoolStep, volume: str, meet: Meet) -> None:
         """Like `take_step`, creates a snapshot of the volume, but only while the whole group is
         suspended. Writes wait only after the first `meet`, and continue after any error. Completes

@@ -155,9 +155,14 @@ class LinuxThinPools:
             await freeze.thaw(owner)
             del self._frozen[name]
 
-    async def take_in_group(self, name: PoolName, step: PoolStep, volume: str, meet: Meet) -> None:
+    async def write_back(self, name: PoolName, step: PoolStep, volume: str) -> None:
         what, start = f"write back {volume}", partial(self._write_back, name, step, volume)
-        device, place = await self._in_background(what, (name, (step,)), start)
+        await self._in_background(what, (name, (step,)), start)
+        check = partial(pool_steps.check_space, name, volume)
+        await self._dm.ask(f"status of {name.dm_name()}", check)
+
+    async def take_in_group(self, name: PoolName, step: PoolStep, volume: str, meet: Meet) -> None:
+        device, place = await self._dm.ask(f"mounts of {volume}", partial(_origin, step, volume))
         change = partial(self._dm.change, volume, "take a snapshot of", timeout_s=STEP_TIMEOUT_S)
         await change(partial(pool_steps.prepare_snapshot, name, volume))
         await meet("ready")

@@ -203,6 +203,10 @@ class FakeThinPools(FakeDm):
             await self._door.point("pools.take_step.number")
             await self._message(name, lambda found: found.set_transaction_id(step.number))
 
+    async def write_back(self, name: PoolName, step: PoolStep, volume: str) -> None:
+        async with self._door.step("pools.write_back"):
+            self._check_space(name, self._present(volume))
+
     async def take_in_group(self, name: PoolName, step: PoolStep, volume: str, meet: Meet) -> None:
         async with self._door.step("pools.take_in_group"):
             if not await self._snapshot(name, step, self._present(volume), meet):
@@ -350,8 +354,7 @@ class FakeThinPools(FakeDm):
         if device is None or not is_origin:
             await self._message(name, change)
             return is_new
-        if obstacle := snapshot_obstacle(self._status(name), device.size_bytes):
-            raise BusyError(f"the snapshot waits, because {obstacle}")
+        self._check_space(name, device)
         await self._in_time(name, self._pool(name).commit())
         await meet("ready")
         await self._door.point("pools.take_step.suspend")
@@ -369,6 +372,10 @@ class FakeThinPools(FakeDm):
             raise
         device.resume()
         return is_new
+
+    def _check_space(self, name: PoolName, volume: DmBlock) -> None:
+        if obstacle := snapshot_obstacle(self._status(name), volume.size_bytes):
+            raise BusyError(f"the snapshot waits, because {obstacle}")
 
     async def _in_time(self, name: PoolName, work: Coroutine[Any, Any, None]) -> None:
         task = self._kernel.spawn(work)
