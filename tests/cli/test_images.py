@@ -3,6 +3,7 @@
 import fcntl
 import json
 import os
+import random
 import select
 import struct
 import subprocess
@@ -165,6 +166,89 @@ def test_truncated_image_is_refused(run: Run, cluster: FakeCluster, format_: str
     done = run("volume", "import", "data", "image", "--yes")
     assert "qemu-img check failed" in done.stderr, done.output
     assert not changes(cluster)
+
+
+@pytest.mark.default_cases("qcow2", "qcow2 -c", "vmdk")
+@pytest.mark.parametrize(
+    "options",
+    [
+        "qcow2", "qcow2 -c", "qcow2 -c -o compression_type=zstd", "qcow2 -o compat=0.10",
+        "qcow2 -o extended_l2=on", "qcow2 -o cluster_size=2M", "qcow2 -o preallocation=metadata",
+        "vmdk", "vmdk -o zeroed_grain=on", "vmdk -o subformat=streamOptimized",
+    ],
+)  # fmt: skip
+def test_image_that_ends_within_a_cluster_is_refused_unless_it_has_all_data(
+    run: Run, devices: Path, options: str
+) -> None:
+    disk = DISK[:MIB] + bytes(random.Random(1).choices(range(1, 17), k=100 * KIB))
+    Path("disk").write_bytes(disk)
+    qemu_img(f"convert -f raw -O {options} disk image")
+    whole = Path("image").read_bytes()
+    end = len(whole.rstrip(b"\0"))
+    for length in (len(whole), end - 20, end - 5000):
+        os.truncate("image", length)
+        done = run("volume", "import", "data", "image", "--yes")
+        assert done.exit_code == (length < end), (length, done.output)
+        assert done.exit_code or (devices / "data").read_bytes().startswith(disk)
+
+
+@pytest.mark.parametrize("format_", ["qcow2", "vmdk"])
+def test_empty_image_is_not_taken_for_truncated(run: Run, format_: str) -> None:
+    qemu_img(f"create -f {format_} image 4M")
+    assert run("volume", "import", "data", "image", "--yes").exit_code == 0
+
+
+CONTAINERS = {
+    **{
+        each: f"qemu-img convert -f raw -O {each} disk image"
+        for each in ("qcow2", "qcow", "vmdk", "vhdx", "vpc", "vdi", "qed", "parallels")
+    },
+    **{each: f"{each} < disk > image" for each in ("gzip", "xz")},
+    "tar": "tar cf image disk",
+    "zip": f"{sys.executable} -m zipfile -c image disk",
+    "html": "echo '<!DOCTYPE html>Not Found' > image",
+    "stream": "echo vastsky volume stream 1 > image",
+}
+
+
+@pytest.mark.default_cases("qcow2", "gzip")
+@pytest.mark.parametrize("case", CONTAINERS)
+def test_container_is_not_imported_as_raw_unasked(
+    run: Run, cluster: FakeCluster, case: str
+) -> None:
+    subprocess.run(["sh", "-c", CONTAINERS[case]], check=True)
+    done = run("volume", "import", "new", "image", "--format", "raw")
+    assert (done.exit_code, "image looks like" in said(done.stderr)) == (2, True), done.output
+    assert not changes(cluster)
+
+
+HEADERS = {
+    "gpt": struct.pack("<512x8s24xQ", b"EFI PART", SIZE // 512 - 1),
+    "dos": struct.pack("<450xB3xII48xH", 0x83, 2048, SIZE // 512 - 2048, 0xAA55),
+    "ntfs": struct.pack("<3x8sH27xQ", b"NTFS    ", 512, SIZE // 512 - 1),
+    "xfs": struct.pack(">4sIQ", b"XFSB", 4096, SIZE // 4096),
+}
+
+
+@pytest.mark.default_cases("ext4")
+@pytest.mark.parametrize("kind", ["ext4", *HEADERS])
+def test_disk_that_is_shorter_than_its_contents_gets_a_warning(run: Run, kind: str) -> None:
+    if kind in HEADERS:
+        Path("disk").write_bytes(HEADERS[kind].ljust(SIZE, b"\0"))
+    else:
+        subprocess.run([require_program("mkfs.ext4", "e2fsprogs"), "-qF", "disk"], check=True)
+    assert not run("volume", "import", "data", "disk", "--format", "raw", "--yes").stderr
+    os.truncate("disk", 4 * MIB)
+    qemu_img("convert -f raw -O qcow2 disk image")
+    for source in (["disk", "--format", "raw"], ["image"]):
+        done = run("volume", "import", "data", *source, "--yes")
+        assert (done.exit_code, "shorter than its" in said(done.stderr)) == (0, True), done.output
+
+
+def test_partition_table_for_other_sectors_gets_a_warning(run: Run) -> None:
+    Path("disk").write_bytes(bytes(4096) + b"EFI PART")
+    done = run("volume", "import", "data", "disk", "--format", "raw", "--yes")
+    assert "had 4096-byte sectors" in said(done.stderr)
 
 
 def test_format_is_not_guessed(run: Run, devices: Path) -> None:

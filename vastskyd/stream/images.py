@@ -19,6 +19,7 @@ from vastskyd.model.errors import FailedError, InvalidError
 from vastskyd.model.units import GIB, MIB
 from vastskyd.stream.device_writer import VolumeWriter
 from vastskyd.stream.format import Part
+from vastskyd.stream.truncation import is_truncated
 
 Show = Callable[[int], None]
 
@@ -72,6 +73,8 @@ def checked_size(image: Image, name: str) -> int:
             raise InvalidError(f"{name} {why}", hint=hint)
         # A truncated image would read as zeros. Status 3 means leaked clusters, which are harmless.
         _run(["check", image.name()], [image], os.lseek(image.fd, 0, os.SEEK_END), allowed=3)
+        if is_truncated(image.fd, image.format):
+            raise FailedError(f"{name} is truncated", hint="copy or download it again")
     return int(json.loads(_run(["info", "--output=json", image.name()], [image]))["virtual-size"])
 
 
@@ -95,15 +98,21 @@ def copy(source: Image, target: Image, ranges: list[tuple[int, int]], show: Show
         show(end)
 
 
+def read_start(source: Image, length: int) -> bytes:
+    """Returns the first bytes of the image's disk."""
+    with open(os.memfd_create("first"), "r+b") as first:
+        first.truncate(length)
+        copy(source, Image(first.fileno(), "raw"), [(0, length)], lambda _: None)
+        return first.read()
+
+
 def write_device(source: Image, size_bytes: int, fd: int, show: Show, blank: bool = False) -> None:
     """Zeroes a device unless it is `blank`, and copies the image to it, the first MiB last."""
     writer = VolumeWriter(fd, incremental=True, discard=True, show=show)
     if not blank:
         writer.write(Part(0, os.lseek(fd, 0, os.SEEK_END), b""))
-    with open(os.memfd_create("first"), "r+b") as first:
-        first.truncate(length := min(MIB, size_bytes))
-        copy(source, Image(first.fileno(), "raw"), [(0, length)], show)
-        writer.write(Part(0, length, first.read()))
+    length = min(MIB, size_bytes)
+    writer.write(Part(0, length, read_start(source, length)))
     copy(source, Image(fd, "raw"), [(MIB, size_bytes)] * (size_bytes > MIB), show)
     writer.end()
 

@@ -23,7 +23,7 @@ from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import BusyError, ConflictError, ExistsError, NotFoundError, VastskyError
 from vastskyd.model.units import MIB, SECTOR_BYTES
-from vastskyd.stream import images
+from vastskyd.stream import contents, images
 from vastskyd.stream.device_writer import VolumeWriter, open_device, open_exclusive
 from vastskyd.stream.format import StreamReader, is_zeros
 
@@ -38,7 +38,7 @@ def source(name: str) -> IO[bytes]:
 
 
 def format_of(file: str, given: str | None) -> str:
-    """A guest can write any header to its disk, so the contents of a device are never examined."""
+    """A guest can write any header to its disk, so a device's contents never select its format."""
     if file == "-" or not (Path(file).is_file() or Path(file).is_block_device()):
         if given not in (None, "stream"):
             raise click.UsageError("an image must be an existing file or a block device")
@@ -58,9 +58,15 @@ def import_image(
     """Writes an image to the volume `new`, which is created with the image's size if necessary."""
     with open_device(file, file, os.O_RDONLY | os.O_EXCL) as fd:
         image, before = images.Image(fd, format_), os.fstat(fd)
-        size_bytes, sector_bytes = images.checked_size(image, file), SECTOR_BYTES
+        size_bytes = images.checked_size(image, file)
         if not size_bytes:
             raise click.UsageError(f"{file} is empty")
+        header = images.read_start(image, min(size_bytes, contents.HEADER_BYTES))
+        if doubt := contents.doubt(header.ljust(contents.HEADER_BYTES, b"\0"), size_bytes):
+            what = file if format_ == "raw" else f"the data in {file}"
+            say(f"warning: {what} {doubt}", err=True)
+            confirm("Import it as it is?", yes=confirmed)
+        sector_bytes = contents.gpt_sector_bytes(header) or SECTOR_BYTES
         if format_ == "raw" and stat.S_ISBLK(before.st_mode):
             sector_bytes = int.from_bytes(fcntl.ioctl(fd, _BLKSSZGET, bytes(4)), sys.byteorder)
         view, is_new = _target(client, new, size_bytes)
