@@ -530,6 +530,8 @@ def test_a_manager_of_the_release_reads_todays_records(
     for volume in written["volumes"].values():
         if volume.get("restoring"):
             volume.pop("origin", None)  # only a database rebuild needs it to recognize a restore
+        if volume.get("attachment"):
+            volume["attachment"].pop("origin", None)  # it only guides the choice of heads
     for event in written["events"].values():
         del event["user"]  # an older manager does not show it, and never rewrites an event
     read = released_program(version, program, cluster_backup(state))

@@ -18,7 +18,7 @@ from tests.manager.reconcile_fixtures import (
     volume_of,
 )
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, scrub_volume
-from vastskyd.manager.rules.attachment.attach import next_standby
+from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import PlanningContext

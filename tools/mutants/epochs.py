@@ -345,7 +345,7 @@ MUTANTS = (
         "failover-at-once",
         "a volume fails over without the failover delay",
         _MOVING,
-        ("if away_s > 0 and away_s >= patience_s and standby", "if away_s > 0 and standby"),
+        ("if away_s > 0 and away_s >= patience_s and", "if away_s > 0 and"),
         f"{_MOVES}::test_failover_waits_for_its_delay",
     ),
     mutant(
@@ -359,7 +359,7 @@ MUTANTS = (
     mutant(
         "failover-to-a-head-that-is-away",
         "a volume fails over to an unreachable standby head",
-        _MOVING,
+        "vastskyd/manager/rules/attachment/head_choice.py",
         ("node.maintenance is None and status.online", "node.maintenance is None"),
         f"{_MOVES}::test_failover_chooses_an_online_head",
     ),

@@ -7,7 +7,7 @@ from vastskyd.manager.commands.maintenance import check_not_held, hold_node
 from vastskyd.manager.commands.managers import set_managers
 from vastskyd.manager.commands.nodes import remove_node
 from vastskyd.manager.commands.volumes import attach_volume, detach_volume
-from vastskyd.manager.rules.attachment.attach import successors
+from vastskyd.manager.rules.attachment.head_choice import successors, tiebreaker
 from vastskyd.manager.rules.hosts.certificates import warn_of_tokens
 from vastskyd.manager.rules.hosts.disk_retirement import check_sole_data, retire
 from vastskyd.manager.rules.hosts.maintenance import bytes_on, use_error
@@ -97,7 +97,8 @@ def _replace_standby(
     taken = (*volume.standby, on.head if on else node)
     heads = [head for head in successors(context, volume, first) if head not in taken]
     apart = spread(context.records.nodes, heads, {*taken} - {node})
-    new = (heads if first in heads else apart)[:1]
+    last = tiebreaker(context)
+    new = (heads if first in heads else sorted(apart, key=lambda head: head == last))[:1]
     standby = tuple(head for old in volume.standby for head in (new if old == node else [old]))
     if is_lost := not new and len(standby) < 2:
         context.warnings.append(f"no head can replace {node} as a standby of {volume.name}")

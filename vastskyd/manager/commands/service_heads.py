@@ -9,7 +9,7 @@ import ipaddress
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.settings import standby_heads
 from vastskyd.manager.commands.volumes import check_attachable
-from vastskyd.manager.rules.attachment.attach import can_take_over
+from vastskyd.manager.rules.attachment.head_choice import by_load, can_take_over, tiebreaker
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.racks import spread
 from vastskyd.model.cluster.records import Node, Role, Volume
@@ -58,16 +58,14 @@ def _joined(
 
 def _ranked(context: PlanningContext, volume: Volume) -> list[Node]:
     """Returns all heads, the best first."""
-    attached = context.records.indexes.attached_on
+    nodes = map(context.records.nodes.__getitem__, by_load(context, context.records.nodes))
     return sorted(
-        (node for node in context.records.nodes.values() if Role.HEAD in node.roles),
+        (node for node in nodes if Role.HEAD in node.roles),
         key=lambda node: (
             not can_take_over(context, volume, node.id),
             not context.node_status[node.id].online,
             node.id not in volume.standby,
             not _is_in_network(context, node, volume),
-            len(attached.get(node.id, ())),
-            node.id,
         ),
     )
 
@@ -95,8 +93,9 @@ def _spare(
         and (_is_in_network(context, node, volume) or not _is_in_network(context, head, volume))
     )
     apart = spread(context.records.nodes, suitable, [head.id])
-    apart.sort(key=lambda node: not can_take_over(context, volume, node))
-    return tuple(apart[:_CHOSEN_STANDBYS])
+    last = tiebreaker(context)
+    apart.sort(key=lambda node: (not can_take_over(context, volume, node), node == last))
+    return tuple(sorted(apart[:_CHOSEN_STANDBYS], key=lambda node: node == last))
 
 
 def _is_in_network(context: PlanningContext, node: Node, volume: Volume) -> bool:

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import can_take_over
+from vastskyd.manager.rules.attachment.head_choice import can_take_over
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs, withdraw_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_cluster

@@ -23,9 +23,9 @@ from vastskyd.manager.rules.attachment.attach import (
     detach,
     head_with_access,
     is_interrupted,
-    next_standby,
 )
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
+from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool

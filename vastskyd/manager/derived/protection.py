@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-from vastskyd.manager.rules.attachment.attach import next_standby, takes_any_head
+from vastskyd.manager.rules.attachment.head_choice import has_standby, takes_any_head
 from vastskyd.manager.rules.hosts.managers import (
     AUTO_MANAGERS,
     able_candidates,
@@ -37,7 +37,7 @@ def without_failover(context: PlanningContext) -> Iterator[tuple[Volume, bool]]:
             for covered in (indexes.standby_for.get(each, ()) for each in (head, ANY_HEAD)):
                 wanted -= wanted.intersection(covered).difference(indexes.attached_on.get(head, ()))
     for volume in map(context.records.volumes.__getitem__, wanted):
-        if (on := volume.user_attachment()) is None or next_standby(context, volume):
+        if (on := volume.user_attachment()) is None or has_standby(context, volume):
             continue
         standby = (*heads, ANY_HEAD) if takes_any_head(context, volume) else volume.standby
         others = [nodes.get(head) for head in standby if head != on.head]

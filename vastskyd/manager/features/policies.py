@@ -11,6 +11,7 @@ from vastskyd.manager.commands import settings, snapshots
 from vastskyd.manager.commands.nodes import set_cluster
 from vastskyd.manager.commands.service_heads import with_head
 from vastskyd.manager.features.backups.commands import new_plan
+from vastskyd.manager.rules.attachment.head_choice import tiebreaker
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension, Phase
 from vastskyd.manager.state.services import lists_own_head
@@ -168,6 +169,9 @@ def _without_head(
     heads = [n.id for n in nodes.values() if Role.HEAD in n.roles and n.id not in named]
     kept = nodes.keys() & {*named} - {request.node}
     others = spread(nodes, filter(context.takes_extents, heads), kept)
+    # New volumes should fail over to the head that the existing ones have just received.
+    last, standby_for = tiebreaker(context), context.records.indexes.standby_for
+    others.sort(key=lambda head: (head == last, not standby_for.get(head)))
     new = [NodeId(request.successor)] if request.successor in heads else others[:1]
     standby = (head for old in named for head in (new if old == request.node else [old]))
     return replace(policy, standby=tuple(standby))

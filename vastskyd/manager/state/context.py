@@ -134,6 +134,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     started: set[str] = set()
     displaced: list[NodeId] = []  # managers that must give up the role before the command counts
     may_wait: bool = False
+    successor_ranks: dict[NodeId, dict[NodeId, int]] = {}
 
     def volumes(self) -> list[Volume]:
         """Returns the volumes to examine in this pass.

@@ -337,7 +337,7 @@ HEAD_HAS_VOLUME = (AttachmentState.ATTACHING, AttachmentState.ATTACHED, Attachme
 
 
 class Attachment(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2, "origin": 5}
 
     head: NodeId
     epoch: int
@@ -356,6 +356,9 @@ class Attachment(SparseRecord):
     """The previous head, which is being fenced."""
     boot_id: str = ""
     """The head's boot id when it began to attach, repair or detach the volume, or empty."""
+    origin: NodeId | None = None
+    """The head from which the volume has moved here. It only guides the choice of heads, so an
+    older manager may drop it."""
 
 
 class Kept(Enum):

@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.features.objects.state import store_of
 from vastskyd.manager.rules.attachment.detached_repair import ready_heads
+from vastskyd.manager.rules.attachment.head_choice import tiebreaker
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.cluster.backups import (
@@ -243,7 +244,8 @@ def usable_heads(context: PlanningContext, target: str) -> list[NodeId]:
     known = context.records.backup_targets.get(target)
     if known is not None and known.access.url.startswith("/") and known.head in heads:
         return [known.head]
-    return sorted(heads)
+    last = tiebreaker(context)
+    return sorted(heads, key=lambda head: (head == last, head))
 
 
 def find_target(context: PlanningContext, name: str) -> BackupTarget:

@@ -34,6 +34,7 @@ from vastskyd.manager.features.backups.state import (
 from vastskyd.manager.features.backups.times import lag_s
 from vastskyd.manager.rules.attachment.attach import begin_attachment, is_interrupted
 from vastskyd.manager.rules.attachment.detached_repair import RepairCheck
+from vastskyd.manager.rules.attachment.head_choice import tiebreaker
 from vastskyd.manager.state.absences import awaits_storage_host
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
@@ -147,10 +148,11 @@ def rival_on(context: PlanningContext, task: BackupTask, head: NodeId) -> Backup
 
 
 def free_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
-    """Returns the heads that can start the task now, idle ones first."""
+    """Returns the heads that can start the task now, idle ones first and the tiebreaker last."""
     heads = [head for head in possible_heads(context, task) if not rival_on(context, task, head)]
     busy = {other.head for other in _active(context)}
-    return sorted(heads, key=busy.__contains__)
+    last = tiebreaker(context)
+    return sorted(heads, key=lambda head: (head == last, head in busy))
 
 
 def _assign(context: PlanningContext, task: BackupTask, head: NodeId) -> None:

@@ -25,7 +25,7 @@ from vastskyd.manager.features.objects.state import (
     part_of,
     put_settings,
 )
-from vastskyd.manager.rules.attachment.attach import successors, takes_any_head
+from vastskyd.manager.rules.attachment.head_choice import successors, takes_any_head
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests

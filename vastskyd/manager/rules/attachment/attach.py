@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import absence_limit_s
@@ -12,14 +13,13 @@ from vastskyd.model.cluster.records import (
     HEAD_HAS_VOLUME,
     Attachment,
     AttachmentState,
-    Role,
     Severity,
     Transport,
     Volume,
 )
 from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import ANY_HEAD, NodeId
+from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import VolumeCondition
 from vastskyd.model.times import format_duration
@@ -28,18 +28,26 @@ _EXPORT_KEY_DIGITS = 32
 
 
 def attach_on(
-    context: PlanningContext, volume: Volume, head: NodeId, why: str = "", *, forced: bool = False
+    context: PlanningContext,
+    volume: Volume,
+    head: NodeId,
+    why: str = "",
+    *,
+    forced: bool = False,
+    origin: NodeId | None = None,
 ) -> Job:
     """Starts attaching the volume on `head` and returns the job.
 
     If another head has the volume, that head is fenced, and `why` is the reason given in the event.
+    `origin` is the head that has just detached it for this move.
     """
     old = volume.user_attachment()
     if old is not None and old.head != head:
         message = f"volume {volume.name} moves from {old.head}, {why}, to {head}"
         context.fail_jobs(volume.id, ConflictError(message), JobKind.ATTACH, JobKind.DETACH)
         context.event(Severity.WARNING, "head-fenced", volume.id, message)
-    begin_attachment(context, volume, head, forced=forced)
+        origin = old.head
+    begin_attachment(context, volume, head, forced=forced, origin=origin)
     # A job may have been started while another head repaired the volume.
     return context.ensure_job(JobKind.ATTACH, volume.id, volume.name)
 
@@ -51,6 +59,7 @@ def begin_attachment(
     *,
     forced: bool = False,
     mending: bool = False,
+    origin: NodeId | None = None,
 ) -> None:
     """Gives the volume a new epoch and the state `fencing`.
 
@@ -68,6 +77,7 @@ def begin_attachment(
         forced=forced,
         mending=mending,
         fences=last,
+        origin=origin,
     )
     volume = with_unclean_head(context, volume)
     if last is not None:
@@ -192,37 +202,6 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
     context.records.update(volume, attachment=changed)
 
 
-def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
-    """Returns the first of the volume's standby heads that is online and can serve it, or None.
-    The users of a shared volume come first. Any head may succeed one that is being replaced,
-    except during an outage that its programs may survive."""
-    old = context.records.nodes.get(volume.attachment.head) if volume.attachment else None
-    heads = [*staying_users(volume), *volume.standby]
-    plan = old.maintenance if old and (old.lost or context.node_status[old.id].online) else None
-    if (plan and plan.replacing) or takes_any_head(context, volume):
-        heads = successors(context, volume, plan.successor if plan else None)
-    others = (head for head in heads if old is None or head != old.id)
-    return next((head for head in others if can_take_over(context, volume, head)), None)
-
-
-def takes_any_head(context: PlanningContext, volume: Volume) -> bool:
-    return ANY_HEAD in volume.standby and ANY_HEAD not in context.records.nodes
-
-
-def successors(context: PlanningContext, volume: Volume, first: NodeId | None) -> list[NodeId]:
-    """Returns all heads that can take the volume over, the best first."""
-    attached = context.records.indexes.attached_on
-    others = sorted(context.records.nodes, key=lambda node: (len(attached.get(node, ())), node))
-    heads = (first, *staying_users(volume), *volume.standby, *others)
-    return [head for head in heads if head and can_take_over(context, volume, head)]
-
-
-def can_take_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
-    node, status = context.records.nodes.get(head), context.node_status[head]
-    is_ready = node and Role.HEAD in node.roles and node.maintenance is None and status.online
-    return bool(is_ready and status.can_serve(volume))
-
-
 def fail_over(context: PlanningContext) -> None:
     """Moves volumes to a standby head when no host can reach their head.
 
@@ -240,8 +219,7 @@ def fail_over(context: PlanningContext) -> None:
             continue
         away_s = context.node_status[attachment.head].unreachable_s(context.monotonic_s)
         patience_s = failover_delay_s(context, attachment.head)
-        standby = next_standby(context, volume)
-        if away_s > 0 and away_s >= patience_s and standby is not None:
+        if away_s > 0 and away_s >= patience_s and (standby := next_standby(context, volume)):
             attach_on(context, volume, standby, f"unreachable for {format_duration(away_s)}")
 
 

@@ -8,7 +8,8 @@ import math
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import fence_dead_head, next_standby
+from vastskyd.manager.rules.attachment.attach import fence_dead_head
+from vastskyd.manager.rules.attachment.head_choice import has_standby
 from vastskyd.manager.state import leg_status
 from vastskyd.manager.state.clones import is_on_source, is_tentative
 from vastskyd.manager.state.context import DEAD_S, PlanningContext
@@ -33,7 +34,7 @@ def fence_blocking_heads(context: PlanningContext) -> None:
         patience_s = _patience_s(context, volume)
         if patience_s == math.inf or not all(_is_gone(context, each, patience_s) for each in hosts):
             continue
-        if volume.serving or next_standby(context, volume):
+        if volume.serving or has_standby(context, volume):
             continue
         # Otherwise it may be the manager that is cut off.
         if all(leg_status.is_readable(context, s) for s in leg_status.required_segments(volume)):

@@ -18,6 +18,7 @@ from vastskyd.manager.rules.attachment.attach import (
     failover_delay_s,
     with_unclean_head,
 )
+from vastskyd.manager.rules.attachment.head_choice import by_load
 from vastskyd.manager.rules.legs.layout_changes import is_copied
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds, is_gone
 from vastskyd.manager.state.clones import has_readers, readers_of
@@ -273,7 +274,6 @@ def _choose_head(
     chosen only if there is no other. A backup needs the head that is reserved for it."""
     if (source := volume.backup_source) is not None and source.head != excluded:
         return source.head if source.head in ready_heads(context) else None
-    has = context.records.indexes.attached_on
     # Moves can take hours, and must not keep a repair from starting.
     is_move = has_marks(volume)
     attachments = [each.attachment for each in context.volumes() if is_move or not has_marks(each)]
@@ -286,7 +286,7 @@ def _choose_head(
         and mends[head] < REPAIRS_MAX
         and context.node_status[head].can_use(volume)
     ]
-    return min(free, key=lambda head: (head == failed, len(has.get(head, ())), head), default=None)
+    return min(by_load(context, free), key=lambda head: head == failed, default=None)
 
 
 # --- following repairs -------------------------------------------------------------------

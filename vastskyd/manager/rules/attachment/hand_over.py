@@ -2,13 +2,9 @@
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import (
-    attach_on,
-    begin_detach,
-    next_standby,
-    with_unclean_head,
-)
+from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach, with_unclean_head
 from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
+from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind
@@ -50,7 +46,7 @@ def continue_hand_over(context: PlanningContext, volume: Volume, old: Attachment
         is_usable = context.node_status[old.head].online
         target = old.head if is_usable else next_standby(context, volume) or target
     free = msgspec.structs.replace(with_unclean_head(context, volume), attachment=None)
-    attach_on(context, free, target)
+    attach_on(context, free, target, origin=old.head)
 
 
 def refuse_hand_over(context: PlanningContext, volume: Volume, users: str) -> None:

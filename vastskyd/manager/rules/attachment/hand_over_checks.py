@@ -1,6 +1,7 @@
 """Decides whether the head of a shared volume can change now."""
 
-from vastskyd.manager.rules.attachment.attach import can_take_over, is_interrupted
+from vastskyd.manager.rules.attachment.attach import is_interrupted
+from vastskyd.manager.rules.attachment.head_choice import can_take_over
 from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import leg_statuses, reachable, required_segments
 from vastskyd.manager.state.pools import pool_report

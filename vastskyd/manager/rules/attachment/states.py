@@ -7,9 +7,7 @@ import msgspec
 from vastskyd.manager.rules.attachment.attach import (
     attach_on,
     begin_detach,
-    can_take_over,
     is_interrupted,
-    next_standby,
     with_boot_id,
     with_unclean_head,
 )
@@ -19,6 +17,7 @@ from vastskyd.manager.rules.attachment.hand_over import (
     fall_back,
     refuse_hand_over,
 )
+from vastskyd.manager.rules.attachment.head_choice import can_take_over, next_standby
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.absences import is_restarting, stopped_nodes
 from vastskyd.manager.state.clones import (
@@ -544,7 +543,8 @@ def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) 
     if attachment.then is not None:  # the head is entering maintenance
         free = context.records.volumes[volume.id]
         head = attachment.then if can_take_over(context, free, attachment.then) else None
-        attach_on(context, free, head or next_standby(context, free) or attachment.head)
+        head = head or next_standby(context, volume) or attachment.head
+        attach_on(context, free, head, origin=attachment.head)
 
 
 def _unfenced(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:

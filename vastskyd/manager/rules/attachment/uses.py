@@ -6,13 +6,8 @@ several users names its node; the others are the attachment's jobs.
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import (
-    attach_on,
-    begin_detach,
-    can_take_over,
-    is_interrupted,
-    next_standby,
-)
+from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach, is_interrupted
+from vastskyd.manager.rules.attachment.head_choice import best_first, can_take_over, next_standby
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext
@@ -132,7 +127,8 @@ def end_use(context: PlanningContext, volume: Volume, use: Use) -> None:
     may_be_served = use.has_access and on is not None and on.head != use.node
     volume = with_state(volume, use, UseState.REVOKED if may_be_served else None)
     if on is not None and use.node == (volume.move_to or on.then or on.head):
-        users = (*staying_users(volume), *(each.node for each in live_uses(volume)))
+        staying = best_first(context, volume, staying_users(volume))
+        users = (*staying, *(each.node for each in live_uses(volume)))
         heirs = (node for node in users if can_take_over(context, volume, node))
         volume = msgspec.structs.replace(volume, move_to=next(heirs, None))
     context.records.put(volume)

@@ -3,7 +3,8 @@ are not rebuilt while they are off."""
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import begin_detach, next_standby
+from vastskyd.manager.rules.attachment.attach import begin_detach
+from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.hosts.cluster_stop import follow_stop
 from vastskyd.manager.rules.hosts.switch_off import (
     attached_to,

@@ -1,0 +1,125 @@
+"""Chooses heads, wherever the user has left the choice to the cluster.
+
+The cluster does not know which volumes belong to one application, so all that leave a head stay
+together. Only shares and object stores, which depend on no other local volume, are spread.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.uses import staying_users
+from vastskyd.model.cluster.records import Attachment, Role, Volume
+from vastskyd.model.ids import ANY_HEAD, NodeId
+
+# How long a volume that has moved attracts those that it left behind.
+FOLLOW_S = 3600.0
+
+
+def tiebreaker(context: PlanningContext) -> NodeId | None:
+    """Returns the only head without disks, or else the only such head among several managers.
+    Where more heads lack disks, they are meant to run the volumes."""
+    records = context.records
+    heads = (node.id for node in records.nodes.values() if Role.HEAD in node.roles)
+    found = [head for head in heads if not records.indexes.disks_of.get(head)]
+    if len(found) > 1:
+        found = [head for head in found if head in records.the_cluster().managers]
+    return found[0] if len(found) == 1 else None
+
+
+def by_load(context: PlanningContext, heads: Iterable[NodeId]) -> list[NodeId]:
+    """Sorts the heads by their number of volumes, with the tiebreaker last."""
+    last, attached = tiebreaker(context), context.records.indexes.attached_on
+    return sorted(heads, key=lambda head: (head == last, len(attached.get(head, ())), head))
+
+
+def can_take_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
+    node, status = context.records.nodes.get(head), context.node_status[head]
+    is_ready = node and Role.HEAD in node.roles and node.maintenance is None and status.online
+    return bool(is_ready and status.can_serve(volume))
+
+
+def takes_any_head(context: PlanningContext, volume: Volume) -> bool:
+    return ANY_HEAD in volume.standby and ANY_HEAD not in context.records.nodes
+
+
+def has_standby(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether `next_standby` would find a head, at a fraction of its cost."""
+    return any(_options(context, volume, context.records.nodes))
+
+
+def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
+    """Returns the head to which the volume would fail over now, or None."""
+    heads = _options(context, volume, context.records.nodes)
+    return next(iter(best_first(context, volume, heads)), None)
+
+
+def successors(context: PlanningContext, volume: Volume, first: NodeId | None) -> list[NodeId]:
+    """Returns all heads that can take the volume over, the best first."""
+    others = best_first(context, volume, context.records.nodes)
+    heads = (first, *staying_users(volume), *volume.standby, *others)
+    return [head for head in heads if head and can_take_over(context, volume, head)]
+
+
+def best_first(context: PlanningContext, volume: Volume, heads: Iterable[NodeId]) -> list[NodeId]:
+    """Sorts heads that are equally acceptable to the volume's user."""
+    found, on = list(heads), _application_attachment(volume)
+    if len(found) < 2:
+        return found
+    if on is None:
+        return by_load(context, found)
+    if on.head not in context.successor_ranks:
+        context.successor_ranks[on.head] = _successor_ranks(context, on.head)
+    ranks = context.successor_ranks[on.head]
+    return sorted(found, key=lambda head: ranks.get(head, len(ranks)))
+
+
+def _application_attachment(volume: Volume) -> Attachment | None:
+    is_independent = volume.serving and (volume.serving.share or volume.serving.store)
+    return None if is_independent else volume.user_attachment()
+
+
+def _options(context: PlanningContext, volume: Volume, nodes: Iterable[NodeId]) -> Iterator[NodeId]:
+    """Yields the heads among which the cluster may choose: the users of a shared volume, or else
+    the first usable standby head, or else all `nodes`. Any head may succeed one that is being
+    replaced, except during an outage that its programs may survive."""
+    own = volume.attachment.head if volume.attachment else None
+    old = context.records.nodes.get(own) if own else None
+    plan = old.maintenance if old and (old.lost or context.node_status[old.id].online) else None
+    named = [plan.successor] if plan and plan.successor else []
+    others = nodes if (plan and plan.replacing) or takes_any_head(context, volume) else ()
+    for heads in (named, staying_users(volume), *([each] for each in volume.standby), others):
+        usable = (head for head in heads if head != own and can_take_over(context, volume, head))
+        if first := next(usable, None):
+            yield first
+            yield from usable
+            return
+
+
+def _successor_ranks(context: PlanningContext, old: NodeId) -> dict[NodeId, int]:
+    """Ranks the heads by how many volumes of `old` have moved there, or could. A move to the best
+    head only widens its lead, so later passes and other managers choose it too."""
+    nodes, last = by_load(context, context.records.nodes), tiebreaker(context)
+    plans = ((node.id, node.maintenance) for node in context.records.nodes.values())
+    replaced = {node for node, plan in plans if plan and plan.replacing}
+    votes = Counter[NodeId]()
+    for volume, on in _companions(context, old):
+        target = volume.move_to or on.then or on.head
+        if target != old and can_take_over(context, volume, target):
+            votes[target] += 1
+        elif replaced.isdisjoint(volume.standby):
+            votes.update(_options(context, volume, nodes))
+        else:  # it is about to get another standby head
+            votes.update(head for head in nodes if can_take_over(context, volume, head))
+    ranked = sorted(dict.fromkeys((*votes, *nodes)), key=lambda head: (-votes[head], head == last))
+    return {head: rank for rank, head in enumerate(ranked)}
+
+
+def _companions(context: PlanningContext, head: NodeId) -> list[tuple[Volume, Attachment]]:
+    """Returns the head's volumes, and those that recently shared a head with them."""
+    volumes = context.records.volumes.values()
+    attached = [(each, on) for each in volumes if (on := _application_attachment(each))]
+    moved = [(v, on) for v, on in attached if on.origin and context.wall_s - on.since_s < FOLLOW_S]
+    origins = {head, *(on.origin for _, on in moved if on.head == head)}
+    away = [(each, on) for each, on in moved if on.head != head and on.origin in origins]
+    return [(each, on) for each, on in attached if on.head == head] + away
