@@ -421,5 +421,6 @@ def test_plain_volume_gets_a_snapshot_only_if_it_may_be_written(
     done = run("volume", "export", "data", "out", "--format", "raw")
     assert done.exit_code == 0, done.output
     is_idle = case == "flush"
-    assert Path("out").read_bytes() == (b"\7" * SIZE if is_idle else DISK)
+    is_equal = Path("out").read_bytes() == (b"\7" * SIZE if is_idle else DISK)
+    assert is_equal  # a diff of the images would take minutes
     assert bool(changes(cluster)) == ("volume compact data" in done.stderr) != is_idle
