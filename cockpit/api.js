@@ -8,8 +8,8 @@ const ROWS_PER_PAGE = 200;
 const MAX_EVENTS = 1000;
 const MAX_PROBLEMS = 20;
 const UNKNOWN_OPTION = / has no option '(\w+)'/;
-// The reply of a manager of release 0.3.0 or earlier.
-const UNKNOWN_REQUEST = /there is no request '\w+' here/;
+// The reply of a manager of an older release.
+const UNKNOWN_REQUEST = /unknown request '\w+'/;
 
 // What the local vastskyd does not support: "Method" or "Method option".
 const unsupported = new Set();

@@ -154,7 +154,7 @@ def test_the_target_is_read_on_request_and_in_steps(show: Show) -> None:
 
 def test_an_older_manager_is_not_reported_as_a_failure(show: Show) -> None:
     cluster = ScriptedCluster()
-    cluster.fault = InvalidError("there is no request 'list_shares' here")
+    cluster.fault = InvalidError("unknown request 'list_shares'")
     show(cluster).go("shares").shows("Not available in this release")
 
 
