@@ -16,7 +16,7 @@ import pytest
 
 from tests.fakes.etcd import one_member
 from tests.model.metadata_fixtures import parity_slot
-from tests.peers.level_fixtures import name_in
+from tests.peers.level_fixtures import RETIRED_FLAGS, name_in
 from tests.samples import SAMPLES, lost, require_history, sample, since
 from tools.releases.history import RELEASES, run_python
 from tools.releases.samples import cluster, devices, interfaces, level_4, streams
@@ -36,9 +36,11 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.ondisk.disk_metadata_codec import decode, encode
 from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
-from vastskyd.model.protocol.levels import adapt, adapt_request
+from vastskyd.model.protocol.levels import OLDEST, adapt_request
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, ApplyDesiredState
+from vastskyd.model.state.capabilities import REPORTED_NAMES
 from vastskyd.model.state.desired_state import DiskSpec, NodeDesiredState, StorageDesiredState
+from vastskyd.model.state.reported_state import NodeReportedState
 from vastskyd.node import backup, bootstrap
 from vastskyd.peers.ca import NodeKey, check_issued, parse_certificate
 from vastskyd.peers.join_token import parse_token
@@ -57,16 +59,15 @@ ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2}
 FORMER_IMPORTS = {
     "model.disk_metadata_codec": "ondisk.codec",
     "model.requests": "core.api",
-    "model.peer_requests": "core.api",
     "model.host_inventory": "core.witness",
     "model.record": "core.model",
     "manager.commands.dispatch": "roles.acts",
     "peers.messages": "wire.messages",
-    "ApplyDesiredState": "ApplyDocument",
 }
 
 all_releases = pytest.mark.parametrize("version", RELEASES)
 since_0_3 = since(1)
+peer_releases = since(OLDEST)
 
 
 @pytest.fixture
@@ -230,13 +231,14 @@ def test_a_join_token(state: Path) -> None:
     assert (token.manager, token.port, token.roles) == ("n1", 8884, (Role.STORAGE,))
 
 
-@since_0_3
+@peer_releases
 def test_peer_messages(version: str) -> None:
+    retired = {f".report.{flag}" for flag in RETIRED_FLAGS}
     for method, pair in sample(version, "messages").items():
         request = BY_METHOD[method]
         for kind, content in zip((request, ANSWERS[request]), map(unpack, pair), strict=True):
             now = whole(msgspec.msgpack.decode(content, type=kind))
-            assert list(lost(msgspec.msgpack.decode(content), now)) == [], method
+            assert set(lost(msgspec.msgpack.decode(content), now)) <= retired, method
 
 
 @since_0_3
@@ -453,7 +455,7 @@ def test_defaults_never_change(version: str) -> None:
                 assert list(lost(before, whole(field.default))) == [], f"{kind} {field.name}"
 
 
-@all_releases
+@peer_releases
 def test_the_release_reads_todays_desired_state(version: str) -> None:
     """Some members have other names in today's code than on the wire."""
     disk = DiskSpec(id=DiskId("d"), path="/dev/sdb", serial="s", enrol=True, automatic=True)
@@ -480,17 +482,12 @@ def capture(level: int) -> cluster.Capture:
         if level < 4:  # a host without identities
             compaction = "vastskyd.manager.features.reclaim.compaction"
             patch.setattr(f"{compaction}.hosts_without", lambda *_: ["n1"])
-        if level < 3:
-            patch.setattr("vastskyd.simulator.cluster.SEALING_KEY", "")
-        if level < 2:
-            patch.setattr("vastskyd.manager.state.pools.supports_unzeroed", lambda *_: False)
         return cluster.capture(level)
 
 
 @pytest.fixture
 def captured(version: str) -> cluster.Capture:
-    """The sample cluster, run by current code. It uses no feature newer than the release, and
-    creates its pools as it would beside a host of that release."""
+    """The sample cluster, run by current code. It uses no feature newer than the release."""
     return capture(RELEASES[version].level)
 
 
@@ -503,7 +500,7 @@ def test_policies_survive_a_cluster_backup(tmp_path: Path) -> None:
     assert (volume.protected, volume.standby, len(volume.applied)) == (True, ("n1", "any"), 4)
 
 
-@since_0_3
+@peer_releases
 def test_a_manager_of_the_release_reads_todays_records(
     version: str, captured: cluster.Capture, tmp_path: Path
 ) -> None:
@@ -525,8 +522,6 @@ def test_a_manager_of_the_release_reads_todays_records(
     }
     for job in written["jobs"].values():
         assert job.pop("waiting") is None  # it is derived for answers, and never stored
-    for job in written["jobs"].values() if version == "0.3.0" else ():
-        assert not job.pop("node")  # it is set only for shared volumes, which need newer managers
     for volume in written["volumes"].values():
         if volume.get("restoring"):
             volume.pop("origin", None)  # only a database rebuild needs it to recognize a restore
@@ -547,14 +542,14 @@ def test_a_manager_of_the_release_reads_todays_records(
     ] == []
 
 
-@since_0_3
+@peer_releases
 def test_the_release_reads_todays_messages(version: str, captured: cluster.Capture) -> None:
     level, messages, sent = RELEASES[version].level, {}, {}
     for method, (asked, answered) in captured.messages.items():
         request = msgspec.msgpack.decode(asked, type=BY_METHOD[method])
         answer = msgspec.msgpack.decode(answered, type=ANSWERS[type(request)])
         messages[method] = whole((request, answer))
-        sent[method] = adapt_request(request, level), adapt(answer, level)
+        sent[method] = adapt_request(request, level), answer
     program = """if True:
         import json, sys, msgspec
         from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD
@@ -566,3 +561,16 @@ def test_the_release_reads_todays_messages(version: str, captured: cluster.Captu
     read = released_program(version, program, msgspec.msgpack.encode(sent))
     assert {"create_volume", "clone_volume"} < read.keys()
     assert list(lost(read, messages)) == []
+
+
+@peer_releases
+def test_a_manager_of_the_release_finds_its_capabilities_in_todays_report(version: str) -> None:
+    program = """if True:
+        import json, sys, msgspec
+        from vastskyd.model.state.capabilities import NodeReportedState, missing_from
+        report = msgspec.json.decode(sys.stdin.buffer.read(), type=NodeReportedState)
+        print(json.dumps([each.name for each in missing_from(report)]))"""
+    report = NodeReportedState(
+        boot_id="b", life="l", sequence=1, revision=1, capabilities=REPORTED_NAMES
+    )
+    assert released_program(version, program, msgspec.json.encode(report)) == []

@@ -28,7 +28,7 @@ def test_completion_fetches_only_names(cluster: FakeCluster, command: str) -> No
     assert {type(each) for each in cluster.asked} == {requests.ListVolumeNames}
 
 
-@pytest.mark.parametrize("level", [0, 4])
+@pytest.mark.parametrize("level", [3, 4])
 @pytest.mark.parametrize(
     "refusal",
     [InvalidError("unknown request"), ProtocolError("UnknownMethod", "no such method")],

@@ -42,9 +42,7 @@ def test_settings_with_a_job_are_one_request(run: Run, cluster: FakeCluster) -> 
     ]  # fmt: skip
 
 
-@pytest.mark.parametrize(
-    "refusal", ["unknown request 'set_volume'", "there is no request 'set_volume' here", "local"]
-)
+@pytest.mark.parametrize("refusal", ["unknown request 'set_volume'", "local"])
 def test_older_release_gets_the_job_last(
     run: Run, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, refusal: str
 ) -> None:

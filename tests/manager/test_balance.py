@@ -42,7 +42,7 @@ from vastskyd.model.state.reported_state import NodeReportedState
 from vastskyd.model.units import MIB
 
 replace = msgspec.structs.replace
-REPORT = NodeReportedState(boot_id="b", life="l", sequence=1, revision=1, layouts=tuple(Layout))
+REPORT = NodeReportedState(boot_id="b", life="l", sequence=1, revision=1)
 SEEDS = long_except(range(200), *range(8))
 ROUNDS_MAX = 2000
 

@@ -52,8 +52,8 @@ async def test_legs_that_differ_are_checked_separately(tmp_path: Path) -> None:
     context = (await cluster(tmp_path / "db", 60, 4)).manager._context()
     records, node = context.records, context.records.nodes[NODE]
     records.update(node, maintenance=Maintenance(until_s=NEVER_S, empty=True))
-    older = scale.node_id(0)
-    context.node_status[older] = replace(context.node_status[older], lacks=(Capability.MIRROR,))
+    late = scale.node_id(0)
+    context.node_status[late] = replace(context.node_status[late], lacks=(Capability.REPORTED,))
     kinds = cycle([*product((GIB, 5000 * GIB), (Layout.RAID1, Layout.MIRROR)), (GIB, Layout.RAID1)])
     for volume, (length_bytes, layout) in zip(list(records.volumes.values()), kinds, strict=False):
         segment = replace(volume.segments[0], length_bytes=length_bytes)

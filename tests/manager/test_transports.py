@@ -20,17 +20,16 @@ from vastskyd.manager.state.space.leg_placement import place_replacement
 from vastskyd.model.api.requests import SetVolumeTransport
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import missing_from
 
 TO_NVME = SetVolumeTransport(volume="v", transport=Transport.NVME)
 
 
-def upgraded(node_status: NodeStatuses, *older: str) -> NodeStatuses:
-    """Makes all nodes but these report that they serve legs by every transport."""
+def with_transports(node_status: NodeStatuses) -> NodeStatuses:
+    """Makes all nodes report that they support every transport."""
     for node, status in list(node_status.items()):
-        if node not in older and status.report is not None:
-            report = replace(status.report, targets=tuple(Transport), transports=tuple(Transport))
+        if status.report is not None:
+            report = replace(status.report, transports=tuple(Transport))
             node_status[node] = replace(status, report=report, lacks=missing_from(report))
     return node_status
 
@@ -49,30 +48,11 @@ def with_sectors(transaction: Transaction, *sizes: int) -> Transaction:
     return transaction
 
 
-def test_an_older_storage_host_keeps_volumes_on_nbd() -> None:
-    context = unencrypted(Transaction(cluster((IN, IN))), upgraded(statuses_of(2), "s1"))
-    with pytest.raises(ConflictError, match="transport nvme is not supported on s1,"):
-        set_volume_transport(context, TO_NVME)
-    context = unencrypted(Transaction(cluster((IN, IN))), upgraded(statuses_of(2)))
-    set_volume_transport(context, TO_NVME)
-    assert context.records.volumes[VOLUME].transport is Transport.NVME
-
-
-def test_an_older_storage_host_gets_no_leg_that_it_cannot_serve() -> None:
-    context = unencrypted(two_heads(3, None), upgraded(statuses_of(3), "s2"))
-    spaces = [space for space in context.free_spaces() if space.location.node == NodeId("s2")]
-    assert spaces
-    for transport in Transport:
-        volume = replace(context.records.volumes[VOLUME], transport=transport)
-        found = place_replacement(context, volume, volume.segments[0], extent_id(2), spaces)
-        assert (found is not None) is (transport is Transport.NBD)
-
-
 def test_switch_to_nvme_keeps_the_sector_size() -> None:
     """The head would see those of the disks themselves."""
     for sizes, fits in (((512, 512), True), ((4096, 512), False)):
         transaction = with_sectors(Transaction(cluster((IN, IN))), *sizes)
-        context = unencrypted(transaction, upgraded(statuses_of(2)))
+        context = unencrypted(transaction, with_transports(statuses_of(2)))
         if fits:
             set_volume_transport(context, TO_NVME)
             continue
@@ -82,7 +62,7 @@ def test_switch_to_nvme_keeps_the_sector_size() -> None:
 
 def test_new_nvme_leg_has_the_sector_size_of_the_others() -> None:
     transaction = with_sectors(two_heads(3, None), 512, 512, 512)
-    context = unencrypted(transaction, upgraded(statuses_of(3)))
+    context = unencrypted(transaction, with_transports(statuses_of(3)))
     volume = replace(context.records.volumes[VOLUME], sector_bytes=4096)
     spaces = context.free_spaces()
     for transport, fits in ((Transport.ISCSI, True), (Transport.NVME, False)):

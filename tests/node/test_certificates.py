@@ -351,31 +351,6 @@ async def test_standby_rejects_a_removed_host_until_a_recovery(hosts: Hosts) -> 
     assert await gone.node.hub.probe(M1, (HOST,), host.node.hub.port)
 
 
-async def test_older_host_is_reported_and_keeps_working(
-    hosts: Hosts, caplog: pytest.LogCaptureFixture
-) -> None:
-    """Release 0.2.0 does not know these requests."""
-
-    async def answer(request: Record) -> Record:
-        if isinstance(request, peer_requests.TellTrust):
-            raise InvalidError("unknown request 'tell_trust' here")
-        return requests.Done()
-
-    manager = await hosts.add(M1)
-    tls = hosts.lab.enrol(S1, now_s=NOW_S - 4.5 * YEAR_S)
-    older = await hosts.lab.node(S1, directory=tls)
-    older.answer = answer
-    older.hub.keep(M1, (HOST,), manager.node.hub.port)
-    await until(lambda: "node s1 runs an older vastskyd" in caplog.text)
-    # The manager learns of its certificate by the handshake.
-    await until(lambda: 0 < ends_s(manager, S1) < NOW_S + YEAR_S)
-    events = await asked(manager, requests.ListEvents())
-    assert isinstance(events, EventList)
-    (event,) = (event for event in events.events if event.subject == S1)
-    assert "the certificate of node s1 expires on" in event.message
-    assert older.changes == [(M1, True)]
-
-
 def ca_change(manager: Host) -> CaChange:
     assert manager.manager is not None
     return manager.manager.records.the_cluster().ca

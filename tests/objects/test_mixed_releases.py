@@ -3,19 +3,11 @@
 import asyncio
 import textwrap
 
-import msgspec
 import pytest
 
 from tests.objects.gateways import SMALL, assert_no_leaks, get, options_for, payload, sql
 from tests.samples import require_history
 from tools.releases.history import run_python
-from vastskyd.model.cluster.object_services import (
-    GatewayConfig,
-    GatewayKey,
-    ObjectService,
-    TlsIdentity,
-)
-from vastskyd.objects.cluster.plan import store_config
 from vastskyd.objects.gateway import open_store
 from vastskyd.objects.values import Attributes, BucketSettings
 
@@ -86,22 +78,3 @@ async def test_older_gateway_reads_but_cannot_change_a_bucket_with_object_lock(o
         assert all(isinstance(each, msgspec.ValidationError) for each in results), results
         """)
     assert await core.head("l", b"k") == info
-
-
-def test_append_only_key_is_read_only_on_an_older_head():
-    require_history("0.4.0")
-    key = GatewayKey(id="a", secret="b", read_only=True, append_only=True)
-    config, identity = (
-        GatewayConfig(keys=(key,), reclaimed_ms=1),
-        TlsIdentity(certificate="", key=""),
-    )
-    service = ObjectService(set_id=1, port=1, authority="", identity=identity, config=config)
-    program = """if True:
-        import sys, msgspec
-        from vastskyd.objects.cluster.plan import ObjectService, store_config
-        service = msgspec.json.decode(sys.stdin.read(), type=ObjectService)
-        print(store_config(service.config).keys[0].read_only, service.digest())"""
-    printed = run_python("0.4.0", "-c", program, stdin=msgspec.json.encode(service))
-    assert printed.decode().split() == ["True", service.at_level_2().digest()]
-    (current,) = store_config(config).keys
-    assert (current.read_only, current.append_only) == (False, True)

@@ -20,6 +20,7 @@ from vastskyd.model.api.requests import Done, ListVolumes
 from vastskyd.model.api.views import VolumeList
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.protocol.certificates import ShownCertificate
+from vastskyd.model.protocol.levels import LEVEL
 from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.model.record import Record
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
@@ -180,6 +181,7 @@ class Lab:
 def hello(node: NodeId, /, **changes: Any) -> dict[str, Any]:
     members = {
         "versions": [1],
+        "level": LEVEL,
         "cluster": CLUSTER,
         "node": node,
         "boot_id": "raw",

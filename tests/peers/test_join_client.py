@@ -26,10 +26,9 @@ from vastskyd.model.errors import (
     DamagedError,
     DeniedError,
     FailedError,
-    InvalidError,
     UnreachableError,
 )
-from vastskyd.model.protocol.peer_requests import BY_METHOD, Join, Joined, Ping
+from vastskyd.model.protocol.peer_requests import BY_METHOD, Joined, Ping
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
 from vastskyd.peers.join_client import Applicant, join
 from vastskyd.peers.join_token import JoinToken, parse_token
@@ -143,21 +142,6 @@ async def test_manager_may_rename_a_node_derived_from_a_host_name(lab: Lab) -> N
     joined = await enter(token, applicant(host="s1.site-b"), NodeKey.create())
     assert joined.node == S2
     assert registrar.seen[-1][0].host == "s1.site-b"
-
-
-async def test_a_manager_of_the_first_release_lets_hosts_join(lab: Lab) -> None:
-    """It refuses requests with members that it does not know."""
-    answer = Registrar(lab.ca).on_join
-
-    async def first_release(request: Join, address: str) -> Joined:
-        for name in ("host", "replace"):
-            if getattr(request, name):
-                raise InvalidError(f"join: Object contains unknown field `{name}` - at `$[0]`")
-        return await answer(request, address)
-
-    manager = await lab.node(M1, on_join=first_release)
-    token = token_for(lab, manager)
-    assert await enter(token, applicant(host="s1.site-b", replace=True), NodeKey.create())
 
 
 async def test_internal_join_error_hides_its_details(lab: Lab) -> None:

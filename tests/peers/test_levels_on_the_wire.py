@@ -1,18 +1,14 @@
 """Questions over a connection of their own, beside the session or without one."""
 
 import asyncio
-from enum import StrEnum
 
-import msgspec
 import pytest
 
 from tests.peers.lab import BOUND_S, HOST, M1, S1, S2, Lab, until
-from vastskyd.model.api.requests import Done, ListVolumes
-from vastskyd.model.api.views import VolumeList
+from vastskyd.model.api.requests import Done
 from vastskyd.model.errors import (
     BusyError,
-    InvalidError,
-    OlderReleaseError,
+    DeniedError,
     RefusedError,
     UnreachableError,
 )
@@ -20,7 +16,7 @@ from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.levels import OLDEST
 from vastskyd.model.protocol.peer_requests import EndPaths, Ping
 from vastskyd.model.record import Record
-from vastskyd.peers import hello, messages
+from vastskyd.peers import hello
 
 ASKED = EndPaths(extent=ExtentId("1" * 16), epoch=3)
 
@@ -92,54 +88,33 @@ async def test_errors_keep_their_meaning(lab: Lab) -> None:
         await head.hub.reach(S1, (HOST,), port, ASKED, BOUND_S)
 
 
-async def test_older_release_is_detected(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-    class Why(StrEnum):
-        SESSION = "session"
-        PROBE = "probe"
+@pytest.mark.parametrize("level", range(OLDEST))
+@pytest.mark.parametrize(("message", "older"), [("Hello", S1), ("Welcome", M1)])
+async def test_a_release_before_0_5_is_refused_but_not_taken_for_dead(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, message: str, older: str, level: int
+) -> None:
+    kind = getattr(hello, message)
+    monkeypatch.setattr(hello, message, lambda **members: kind(**members | {"level": level}))
+    manager, storage = await lab.node(M1), await lab.node(S1)
+    address = M1, (HOST,), manager.hub.port
+    with pytest.raises(DeniedError, match=f"node {older} runs a vastskyd older than 0.5.0"):
+        await storage.hub.reach(*address, ASKED, BOUND_S)
+    storage.hub.keep(*address)
+    await until(lambda: storage.hub.refusal(M1))
+    assert f"upgrade {older} to 0.6.0" in storage.hub.refusal(M1).hint
+    assert manager.seen == storage.changes == []
+    assert await storage.hub.probe(*address)
 
-    class Hello(messages.Hello, frozen=True, kw_only=True):
-        purpose: Why  # type: ignore[assignment]
 
-    head, storage = await lab.node(S2), await lab.node(S1)
-    monkeypatch.setattr(messages, "_HELLO", msgspec.msgpack.Decoder(tuple[Hello]))
-    monkeypatch.setattr(hello, "LEVEL", OLDEST)
-    with pytest.raises(OlderReleaseError, match="older release"):
-        await head.hub.reach(S1, (HOST,), storage.hub.port, ASKED, BOUND_S)
-    assert storage.seen == []
-
-
-@pytest.mark.parametrize(("level", "kind"), [(1, UnreachableError), (2, RefusedError)])
-async def test_refusals_are_marked_from_level_2(lab: Lab, level: int, kind: type) -> None:
+async def test_the_oldest_level_gets_sessions_and_marked_refusals(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
     async def refuse(_: Record) -> Record:
         raise RefusedError("node s2 is unreachable")
 
+    monkeypatch.setattr(hello, "LEVEL", OLDEST)
     manager, storage = await lab.pair()
     manager.answer = refuse
-    session = manager.hub._sessions[S1]
-    session.peer = msgspec.structs.replace(session.peer, level=level)
-    with pytest.raises(UnreachableError, match="node s2") as caught:
+    with pytest.raises(RefusedError, match="node s2") as caught:
         await storage.hub.call(M1, Ping(), BOUND_S)
-    assert (type(caught.value), caught.value.code) == (kind, "Unreachable")
-
-
-async def test_older_release_gets_no_oversized_frame(lab: Lab) -> None:
-    manager, storage = await lab.pair()
-    request = ListVolumes(volume="x" * 5_000_000)
-    assert await storage.hub.call(M1, request, BOUND_S) == VolumeList(volumes=())
-    session = storage.hub._sessions[M1]
-    session.peer = msgspec.structs.replace(session.peer, level=OLDEST)
-    with pytest.raises(InvalidError, match="bytes"):
-        await storage.hub.call(M1, request, BOUND_S)
-    assert manager.seen == [(S1, request)]
-
-
-async def test_level_1_peers_accept_calls_and_large_frames(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(hello, "LEVEL", 1)
-    manager, storage = await lab.pair()
-    assert storage.hub._sessions[M1].peer.level == 1
-    assert await manager.hub.reach(S1, (HOST,), storage.hub.port, ASKED, BOUND_S) == (Done(), HOST)
-    request = ListVolumes(volume="x" * 5_000_000, brief=True)
-    assert await storage.hub.call(M1, request, BOUND_S) == VolumeList(volumes=())
-    assert manager.seen == [(S1, request)]
+    assert caught.value.code == "Unreachable"

@@ -24,11 +24,9 @@ from tests.sim.backups import (
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import reboot_head, skip
 from tests.sim.fixtures.legs import flip, scrub
-from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.manager.features.backups.times import DAY_S
 from vastskyd.model.api import requests
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError, NoSpaceError
-from vastskyd.model.state.backup_state import RunInput
 from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 
@@ -144,19 +142,6 @@ async def test_comparison_on_two_targets_continues_after_a_reboot(cluster: SimCl
     job = await start_copying(cluster, COMPARE)
     await reboot_head(cluster)
     assert (await succeeds(cluster, job)).message.count("matches its snapshot") == 2
-
-
-def test_comparison_fails_on_a_head_that_ignores_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def older_input(_, run):
-        return RunInput(work=msgspec.structs.replace(run.work, compare=False, device=0))
-
-    async def body(cluster: SimCluster) -> None:
-        await prepare(cluster)
-        await cluster.do(BACK_UP)
-        monkeypatch.setattr(BackupRuns, "_input", older_input)
-        assert "older vastskyd" in (await fails(cluster, COMPARE, "Conflict")).message
-
-    simulate(body)
 
 
 def test_backup_outlasts_a_long_listing_of_changes(monkeypatch: pytest.MonkeyPatch) -> None:

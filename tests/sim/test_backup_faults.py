@@ -9,7 +9,6 @@ from tests.sim import shapes
 from tests.sim.backups import (
     BACK_UP,
     GRAINS,
-    URL,
     add_target,
     assert_contents,
     assert_restores,
@@ -20,7 +19,6 @@ from tests.sim.backups import (
     listed,
     prepare,
     problems,
-    shown,
     simulate,
     simulated,
     start_copying,
@@ -30,11 +28,10 @@ from tests.sim.backups import (
 )
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import reboot_head
-from tests.sim.fixtures.releases import run_older
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
-from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
+from vastskyd.model.errors import BusyError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
@@ -235,29 +232,6 @@ async def test_base_is_given_up_before_writes_block(cluster: SimCluster) -> None
     assert not (await status_of(cluster)).incremental
     events = (await cluster.ask(requests.ListEvents())).events
     assert "backup-base-deleted" in [each.kind for each in events]
-
-
-@pytest.mark.long
-def test_hosts_of_an_older_release_get_no_backup_work(monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, {"n3"})
-
-    async def body(cluster: SimCluster) -> None:
-        with pytest.raises(ConflictError, match=r"backing up .* not supported on n3"):
-            await add_target(cluster)
-        await cluster.do(requests.SetManagers(managers=(NodeId("n1"),)), 300)
-        await asyncio.sleep(30)
-        await prepare(cluster, "n3")
-        with pytest.raises(ConflictError, match=r"backing up .* not supported on n3"):
-            await cluster.ask(BACK_UP)
-        with pytest.raises(ConflictError, match=r"backing up .* not supported on n3"):
-            await cluster.ask(requests.SetManagers(managers=tuple(map(NodeId, cluster.heads))))
-        await cluster.detach()
-        job = await start_copying(cluster)
-        assert "n3" not in (await shown(cluster, job)).message
-        await succeeds(cluster, job)
-        assert cluster.world.backup_targets[URL].backups[0].grains == contents(cluster)
-
-    simulate(body, three)
 
 
 @pytest.mark.long

@@ -12,7 +12,6 @@ from tests.sim import backups
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.pools import attach_idle, attach_thin, overwrite, spacious
 from tests.sim.fixtures.recovery import PATIENT, lose, reboot_all, recover, settings
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.snapshots import HEAD, OTHER, copied, make
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
@@ -152,17 +151,6 @@ async def test_schedules_continue_and_old_backups_remain(cluster: SimCluster) ->
     await backups.assert_contents(cluster, "old", contents)
     await cluster.do(requests.RestoreBackup(backup="v", name="new"))
     await backups.assert_contents(cluster, "new", backups.contents(cluster))
-
-
-def test_older_storage_host_prevents_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, {"s1"}, "0.4.0")
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, thin=True))
-        with pytest.raises(ConflictError, match="not supported on s1"):
-            await cluster.ask(COMPACT)
-
-    simulate(body, spacious)
 
 
 @dataclass

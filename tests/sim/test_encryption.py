@@ -11,7 +11,6 @@ from tests.sim.encryption import plaintext
 from tests.sim.fixtures.encrypted import GRAINS, KEY_ID, OTHER_KEY, Body, new_volume
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shares import new_share, served, share_view
 from tests.sim.sharing import device_of
 from vastskyd.model.api import requests
@@ -440,30 +439,14 @@ async def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(
     assert device_of(cluster, HEAD, "r") is None, "an incomplete restore has no device"
 
 
-def test_older_hosts_get_no_encrypted_volume(monkeypatch: pytest.MonkeyPatch) -> None:
-    older: set[str] = set()
-    run_older(monkeypatch, older)
+def _disk_of_first_leg(cluster: SimCluster) -> str:
+    return cluster.state().disk_of(cluster.state_of("v").segments[0].legs[0].extent).id
 
+
+def test_its_disks_require_the_feature() -> None:
     async def body(cluster: SimCluster) -> None:
         await written(cluster)
-        await cluster.detach()
-        used = {leg.node for leg in (await cluster.volume("v")).segments[0].legs}
-        older.update({"s1", "s2", "s3", HEAD} - used)
-        for node in older:
-            cluster.world.kill_daemon(node)
-        await asyncio.sleep(10)
-        managers = requests.SetManagers(managers=(MANAGER, *sorted(older)))
-        for request in (attach(), new_volume("w"), managers):
-            with pytest.raises(ConflictError, match=r"encryption .* an older vastskyd runs"):
-                await cluster.ask(request)
-        await cluster.start_job(requests.RetireDisk(disk=_disk_of_first_leg(cluster)))
-        await asyncio.sleep(120)
-        assert {leg.node for leg in (await cluster.volume("v")).segments[0].legs} == used
         slots = tuple(header_places(cluster)[0][0].slots)
         assert "encryption" in choose(slots).description.required_features
 
     simulate(body)
-
-
-def _disk_of_first_leg(cluster: SimCluster) -> str:
-    return cluster.state().disk_of(cluster.state_of("v").segments[0].legs[0].extent).id

@@ -8,7 +8,6 @@ from tests.sim import backups, shapes
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import are_on, with_4kn_disks
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import device, grow
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
@@ -180,43 +179,3 @@ def test_database_rebuild(monkeypatch: pytest.MonkeyPatch, is_stored: bool) -> N
     if not is_stored:
         monkeypatch.setattr(desired_state, "settings_of", lambda _: None)
     simulate(body, lambda: SimCluster(5))
-
-
-@simulated(lambda: SimCluster(6))
-async def test_older_head_gets_no_guest_disk(
-    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await cluster.do(guest(standby=("h2",)))
-    run_older(monkeypatch, {"h2"})
-    cluster.world.kill_daemon("h2")
-    await asyncio.sleep(10)
-    await cluster.attach(head="h1")
-    with pytest.raises(ConflictError, match="no standby head"):
-        await cluster.ask(requests.FailoverVolume(volume="v"))
-    await cluster.detach()
-    for for_guest in (True, False):  # its size stays odd
-        await cluster.ask(requests.SetForGuest(volume="v", for_guest=for_guest))
-        with pytest.raises(ConflictError, match="a guest disk is not supported on h2"):
-            await cluster.attach(head="h2")
-    with pytest.raises(ConflictError, match="guest disk, which is in use"):
-        await cluster.ask(requests.SetManagers(managers=tuple(map(NodeId, ("h1", "h2", "s1")))))
-
-
-def test_older_manager_gets_no_record_that_it_would_damage(monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, {"n2"})
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.start_job(requests.CloneVolume(volume="v", name="w"))
-        with pytest.raises(ConflictError, match="cannot grow yet"):
-            await grow(cluster, 48 * MIB, "w")
-        for request in (
-            requests.CreateVolume(name="x", size_bytes=8 * MIB, for_guest=True),
-            requests.CloneVolume(volume="v", name="x", labels=("a",)),
-            requests.SetLabels(volume="v", add=("a",), remove=()),
-            requests.SetForGuest(volume="v", for_guest=True),
-        ):
-            with pytest.raises(ConflictError, match="is not supported on n2"):
-                await cluster.ask(request)
-
-    simulate(body, lambda: shapes.converged(7, 3, managers=3))

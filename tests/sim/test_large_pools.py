@@ -9,6 +9,7 @@ from tests.sim import shapes
 from tests.sim.cluster import TUNING, SimCluster
 from tests.sim.fixtures.pools import TWO_STORES, attach_idle, problems, spacious
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import create_zeroed_pools
 from tests.sim.fixtures.snapshots import HEAD, make
 from tests.sim.shapes import simulated
 from vastskyd.manager.state import pools
@@ -111,7 +112,7 @@ def test_pool_gets_space_during_a_long_growth_of_its_volume(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Growth takes long only if the pool is zeroed."""
-    monkeypatch.setattr(pools, "supports_unzeroed", lambda *_: False)
+    create_zeroed_pools(monkeypatch)
 
     async def body(cluster: SimCluster) -> None:
         await cluster.create()

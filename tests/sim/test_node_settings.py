@@ -4,12 +4,10 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.managers import settle_on
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import simulate, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError, InvalidError
-from vastskyd.model.protocol.levels import adapt_request
 from vastskyd.model.units import MIB
 
 BOTH = (Role.STORAGE, Role.HEAD)
@@ -43,10 +41,8 @@ async def test_an_offline_host_stores_its_rack_when_it_returns(cluster: SimClust
     await cluster.until("it has the rack", 60, lambda: cluster.members["s1"].identity.rack == "b")
 
 
-def test_refusals(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_refusals() -> None:
     async def body(cluster: SimCluster) -> None:
-        with pytest.raises(ConflictError, match="older vastskyd"):
-            await cluster.ask(requests.SetNode(node="s2", rack="b"))
         for request in (
             requests.SetNode(node="s1", rack="a b"),
             requests.SetNode(node="s1", roles=tuple(Role)),
@@ -55,11 +51,4 @@ def test_refusals(monkeypatch: pytest.MonkeyPatch) -> None:
             with pytest.raises(InvalidError):
                 await cluster.ask(request)
 
-    run_older(monkeypatch, {"s2"}, "0.4.0")
     simulate(body, lambda: SimCluster(1))
-
-
-def test_an_older_manager_is_asked_for_two_copies() -> None:
-    request = requests.ExplainPlacement(size_bytes=MIB, copies=0)
-    assert [adapt_request(request, level).copies for level in (2, 3)] == [2, 0]
-    assert adapt_request(requests.SetLayout(volume="a", layout="raid1"), 2).copies == 0

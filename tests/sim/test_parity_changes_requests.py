@@ -6,7 +6,6 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.layout_changes import RAID1, RAID5, RAID6, check_geometry, new, refusal, to
-from tests.sim.fixtures.releases import run_older
 from tests.sim.parity import create_parity, parity_cluster
 from tests.sim.shapes import converged, simulate, simulated
 from tests.tiers import long_except
@@ -78,40 +77,6 @@ async def test_refusals_name_the_missing_hosts(cluster: SimCluster) -> None:
     said = await refusal(cluster, new(legs=3))
     assert "n3 is unreachable" in said
     assert "use --layout raid1" in said
-
-
-@pytest.mark.long
-def test_older_hosts_get_no_parity(monkeypatch: pytest.MonkeyPatch) -> None:
-    older = {"n4"}
-    run_older(monkeypatch, older)
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create("m")
-        await cluster.attach("m", "n4")
-        convert = requests.SetLayout(volume="m", layout=RAID5, legs=3)
-        assert "not supported on n4" in await refusal(cluster, new(legs=3), ConflictError)
-        cluster.world.power_cut("n4")
-        await asyncio.sleep(15)
-        assert "not supported on n4" in await refusal(cluster, convert, ConflictError)
-        await create_parity(cluster, auto_legs=True)
-        cluster.power_on("n4")
-        await asyncio.sleep(30)
-        await cluster.do(requests.GrowVolume(volume="v", size_bytes=48 * MIB))
-        check_geometry(cluster, RAID5, 3)
-        extents = list(cluster.state().extents.values())
-        on_n4 = {each.volume for each in extents if cluster.state().disks[each.disk].node == "n4"}
-        assert cluster.state_of("v").id not in on_n4
-        for request in (
-            requests.AttachVolume(volume="v", head=NodeId("n4")),
-            requests.SetManagers(managers=tuple(map(NodeId, ("n1", "n2", "n4")))),
-        ):
-            with pytest.raises(ConflictError, match=r"parity.* not supported on n4"):
-                await cluster.ask(request)
-        older.clear()
-        cluster.world.kill_daemon("n4")
-        await cluster.until("it is widened", 30, lambda: cluster.state_of("v").copies == 4)
-
-    simulate(body, lambda: parity_cluster(7, 4))
 
 
 @pytest.mark.long

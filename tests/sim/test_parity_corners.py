@@ -11,7 +11,6 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import maintain
 from tests.sim.fixtures.layout_changes import RAID1, RAID5, check_geometry, new, refusal, to
 from tests.sim.fixtures.legs import flip
-from tests.sim.fixtures.releases import run_older
 from tests.sim.parity import create_parity, fill, hosts_of, parity_cluster
 from tests.sim.shapes import converged, simulate, simulated
 from vastskyd.manager.rebuild.settings import with_settings
@@ -123,23 +122,6 @@ def test_waiting_moves_do_not_each_examine_all_volumes(monkeypatch: pytest.Monke
 
     monkeypatch.setattr(Manager, "_reconcile", noted)
     simulate(body, lambda: parity_cluster(3, disk_bytes=256 * MIB))
-
-
-def test_an_older_host_with_a_leg_prevents_a_conversion(monkeypatch: pytest.MonkeyPatch) -> None:
-    """If it returned, the metadata of its leg would name a layout that it cannot decode."""
-    run_older(monkeypatch, {"n4"})
-
-    async def body(cluster: SimCluster) -> None:
-        for name in "vw":
-            await cluster.create(name)
-        name = next(n for n in "vw" if "n4" in hosts_of(cluster, cluster.state_of(n).segments[0]))
-        await cluster.attach(name, "n1")
-        cluster.world.power_cut("n4")
-        await asyncio.sleep(15)
-        convert = requests.SetLayout(volume=name, layout=RAID5, legs=3)
-        assert "not supported on n4" in await refusal(cluster, convert, ConflictError)
-
-    simulate(body, lambda: parity_cluster(4, 4))
 
 
 @simulated(parity_cluster)

@@ -6,7 +6,6 @@ import pytest
 
 from tests.sim import season, shapes, storm
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.releases import run_older
 from tests.sim.sharing import TWO_HOSTS
 from vastskyd.manager.derived import desired_state_builder
 from vastskyd.manager.service import Manager
@@ -67,13 +66,6 @@ def test_lost_patch_is_made_up_for(monkeypatch: pytest.MonkeyPatch, kind: Any, f
         await cluster.attach("v", "h1")
 
     run(body)
-
-
-def test_older_host_gets_no_patch(monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, ["h1"], "0.4.0")
-    seen = intercept(monkeypatch, PatchDesiredState | PatchReport)
-    run(lambda cluster: cluster.create("v", 8 * MIB))
-    assert not seen
 
 
 @pytest.mark.long

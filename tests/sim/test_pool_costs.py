@@ -8,7 +8,7 @@ import pytest
 
 from tests.sim import shapes
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.releases import run_older
+from tests.sim.fixtures.releases import create_zeroed_pools
 from tests.sim.fixtures.snapshots import copied, make
 from tests.tiers import long_except
 from vastskyd.manager.state.pools import allocated
@@ -87,7 +87,8 @@ async def attach_thin(cluster: SimCluster, size_bytes: int, layout: Layout = Lay
 def test_thin_volume_is_usable_after_few_writes(
     written: Written, monkeypatch: pytest.MonkeyPatch, kind: str, size_bytes: int
 ) -> None:
-    run_older(monkeypatch, {OTHER} if kind == "older" else ())
+    if kind == "older":
+        create_zeroed_pools(monkeypatch)
 
     async def body(cluster: SimCluster) -> None:
         written.forget()

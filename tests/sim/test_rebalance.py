@@ -18,7 +18,6 @@ from tests.sim.fixtures.rebalancing import (
     used_volume,
 )
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.moves import add_disk, all_extents, legs_by_disk, plan, redundancy_kept
 from tests.sim.parity import hosts_of
 from tests.sim.shapes import INSTANT, converged, simulate, simulated
@@ -26,7 +25,7 @@ from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.errors import CancelledError, ConflictError
+from vastskyd.model.errors import CancelledError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB, TIB
 
@@ -277,19 +276,3 @@ async def test_large_volume_is_spread_over_new_disks(cluster: SimCluster) -> Non
     assert len(legs_by_disk(cluster)) == 4
     await second_run_moves_nothing(cluster)
     await cluster.checker.read_all("n1", "v")
-
-
-def test_older_manager_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, {"n3"})
-
-    async def body(cluster: SimCluster) -> None:
-        if len(cluster.managers) > 1:
-            request: requests.ChangeRequest = REBALANCE
-        else:
-            await cluster.do(REBALANCE)
-            request = requests.SetManagers(managers=tuple(map(NodeId, ("n1", "n2", "n3"))))
-        with pytest.raises(ConflictError, match=r"rebalancing.* not supported on n3"):
-            await cluster.ask(request)
-
-    simulate(body, hosts)
-    simulate(body, partial(hosts, managers=3))

@@ -193,9 +193,7 @@ async def test_no_change_drops_one_of_two_undecided_copies(cluster: SimCluster) 
 
 
 @simulated(lambda: parity_cluster(1, 1, disks=3))
-async def test_kept_copy_must_be_unambiguous(
-    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_kept_copy_must_be_unambiguous(cluster: SimCluster) -> None:
     await cluster.create(size_bytes=8 * MIB)
     await cluster.attach(head="n1")
     before, state = data(cluster), cluster.state()
@@ -207,10 +205,6 @@ async def test_kept_copy_must_be_unambiguous(
             await cluster.ask(requests.ScrubVolume(volume="v", keep=keep))
     await cluster.do(requests.ScrubVolume(volume="v", keep=f"n1:{right.path}"))
     assert data(cluster) == before
-    run_older(monkeypatch, {"n1"}, "0.4.0")
-    await asyncio.sleep(60)
-    with pytest.raises(ConflictError, match="not supported on n1"):
-        await cluster.ask(requests.ScrubVolume(volume="v", keep=right.id))
 
 
 def test_three_different_copies_have_no_majority() -> None:

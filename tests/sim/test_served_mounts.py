@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import POLICY, TUNING, SimCluster
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.served import (
     ADDRESS,
@@ -15,7 +14,6 @@ from tests.sim.served import (
     hosts,
     kernel_of,
     mounted,
-    problem_kinds,
     serve,
     served_on,
     service,
@@ -175,34 +173,6 @@ async def test_a_head_runs_only_the_units_that_it_lists(cluster: SimCluster) -> 
     await asyncio.sleep(1)
     await cluster.do(requests.FailoverVolume(volume="v"))
     await until_state(cluster, "serving")
-
-
-def test_an_older_head_never_gets_a_mount(monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, {"n2"})
-
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create()
-        await cluster.attach(head="n2")
-        with pytest.raises(ConflictError, match="not supported on n2"):
-            await serve(cluster)
-        await cluster.do(requests.FailoverVolume(volume="v", head=N1))
-        await serve(cluster)
-        for request in (
-            requests.FailoverVolume(volume="v", head=N2),
-            requests.SetStandby(volume="v", heads=(N2,)),
-        ):
-            with pytest.raises(ConflictError, match="not supported on n2"):
-                await cluster.ask(request)
-        await cluster.ask(requests.StopServing(volume="v"))
-        await cluster.do(requests.FailoverVolume(volume="v", head=N2))
-        cluster.world.kill_daemon("n2", down_s=10)
-        await asyncio.sleep(8)
-        await serve(cluster)  # an offline head cannot be checked
-        await asyncio.sleep(15)
-        assert "an older vastskyd" in (await problem_kinds(cluster))["service-failed"]
-        assert not kernel_of(cluster, "n2").served
-
-    simulate(body, hosts)
 
 
 @pytest.mark.long

@@ -6,7 +6,6 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN, KINDS, ended
 from tests.sim.shapes import INSTANT, LARGE_TUNING
 from tests.sim.shares import new_share
@@ -248,30 +247,3 @@ async def test_user_is_removed_from_the_cluster_only_when_dead(rig: Rig) -> None
     await rig.all_proceed(but=("h2",))
     assert await rig.users() == {"h1": "attached"}
     await rig.finish()
-
-
-def test_older_hosts_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    older = {"s3"}
-    run_older(monkeypatch, older)
-
-    async def downgrade(rig: Rig, host: str) -> None:
-        older.clear()
-        older.add(host)
-        for name in ("s3", host):
-            rig.world.kill_daemon(name)
-        await asyncio.sleep(10)
-
-    async def body(rig: Rig) -> None:
-        with pytest.raises(ConflictError, match="sharing a volume is not supported on s3"):
-            await rig.start("h1")
-        await downgrade(rig, "nobody")
-        await rig.start("h1", standby=(NodeId("h3"),))
-        await downgrade(rig, "h3")
-        for request in (attach("h3", also=True), move("h3")):
-            with pytest.raises(ConflictError, match="not supported on h3"):
-                await rig.cluster.ask(request)
-        rig.world.power_cut("h1")
-        await asyncio.sleep(60)
-        assert rig.cluster.owner("v") == "h1"
-
-    run(body)

@@ -8,12 +8,10 @@ import pytest
 from tests.sim import runs, sharing
 from tests.sim.cache_invariant import caching_hosts, watch_caches
 from tests.sim.fixtures.caches import lose_all_cached_writes
-from tests.sim.fixtures.releases import run_older
 from tests.sim.sharing import HEADS, TWO_HOSTS, Rig, attach, detach, device_of, move
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CacheMode
 from vastskyd.model.record import Record
-from vastskyd.model.state.desired_state import LegSpec
 from vastskyd.simulator.cluster import Shape
 
 SWITCHES = pytest.mark.parametrize(
@@ -165,17 +163,3 @@ async def test_restart_of_the_manager_keeps_the_mode(rig: Rig) -> None:
     await asyncio.sleep(15)
     assert server.exports == before
     await rig.finish()
-
-
-def test_older_head_stays_write_through(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would export the volume without waiting for its legs."""
-
-    async def body(rig: Rig) -> None:
-        assert not caching(rig)
-        assert "older vastskyd" in (await rig.cluster.volume("v")).cache_note
-        await rig.cluster.do(move("h2"))
-        await rig.finish()
-
-    run_older(monkeypatch, {"h1", "h2"}, "0.4.0")
-    monkeypatch.setattr(LegSpec, "wants_write_back", property(lambda leg: leg.write_back))
-    run(body)

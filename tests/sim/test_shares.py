@@ -8,7 +8,6 @@ import pytest
 
 from tests.sim import backups, shapes
 from tests.sim.cluster import TOGETHER, SimCluster
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import simulate, simulated
 from tests.sim.shares import ADDRESS, LAN, add_user, new_share, served, share_view
 from tests.tiers import long_except
@@ -194,29 +193,6 @@ async def test_a_user_is_added_with_several_managers(cluster: SimCluster) -> Non
     await cluster.do(new_share())
     await cluster.do(add_user())
     assert (await share_view(cluster)).users
-
-
-def test_older_managers_and_shares_exclude_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        async def set_managers(*names: str) -> None:
-            await cluster.do(requests.SetManagers(managers=names))
-            await asyncio.sleep(15)
-
-        await cluster.ask(requests.SetStorageTrust(trusted=True))
-        await set_managers("n1", "n2", "n3")
-        cluster.world.power_cut("n3")
-        await asyncio.sleep(15)
-        with pytest.raises(ConflictError, match="not supported on n3"):
-            await cluster.ask(new_share())
-        cluster.power_on("n3")
-        await set_managers("n1")
-        await cluster.do(new_share())
-        assert "n3" not in cluster.state_of("docs").standby
-        with pytest.raises(ConflictError, match="not supported on n3"):
-            await set_managers("n1", "n2", "n3")
-
-    run_older(monkeypatch, {"n3"})
-    simulate(body, lambda: shapes.converged(15, 3))
 
 
 @simulated(lambda: shapes.converged(16, 2))

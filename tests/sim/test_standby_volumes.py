@@ -22,7 +22,6 @@ from tests.sim.backups import (
 )
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover
-from tests.sim.fixtures.releases import run_older
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.errors import (
@@ -295,16 +294,13 @@ async def test_a_standby_of_16_tib(cluster: SimCluster) -> None:
     await assert_contents(cluster, "s", contents(cluster))
 
 
-def test_refusals(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_refusals() -> None:
     async def body(cluster: SimCluster) -> None:
         await prepare(cluster)
         for backup, every_s in (("v@1", 300.0), ("v", 1.0), ("v", -1.0), ("v", float("nan"))):
             with pytest.raises(InvalidError):
                 await cluster.ask(requests.RestoreBackup(backup=backup, name="s", every_s=every_s))
-        with pytest.raises(ConflictError, match="not supported on n2"):
-            await cluster.ask(STANDBY)
         with pytest.raises(ConflictError, match="not a standby"):
             await cluster.ask(requests.PromoteVolume(volume="v"))
 
-    run_older(monkeypatch, {"n2"}, "0.4.0")
     simulate(body)

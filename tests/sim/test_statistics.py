@@ -6,10 +6,9 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.shapes import simulate, simulated
-from vastskyd.manager.statistics import show_statistics
 from vastskyd.model.api import requests
 from vastskyd.model.api.statistics import ShowStatistics
-from vastskyd.model.errors import ConflictError, InvalidError, NotFoundError, UnreachableError
+from vastskyd.model.errors import ConflictError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
@@ -47,9 +46,6 @@ async def test_snapshots_use_space_only_for_overwritten_blocks(cluster: SimClust
 
 
 def test_refused_without_a_head_that_answers() -> None:
-    class OlderHead:
-        async def call(self, *_: object) -> None:
-            raise InvalidError("there is no request 'read_statistics' here")
 
     async def body(cluster: SimCluster) -> None:
         with pytest.raises(NotFoundError):
@@ -59,8 +55,6 @@ def test_refused_without_a_head_that_answers() -> None:
             await cluster.ask(REQUEST)
         await cluster.attach(head="h2")
         manager = cluster.members[cluster.manager].manager
-        with pytest.raises(ConflictError, match="h2 runs an older vastskyd"):
-            await show_statistics(manager.records, OlderHead(), REQUEST)
         cluster.world.power_cut("h2")
         with pytest.raises(UnreachableError):
             async with asyncio.timeout(10):

@@ -10,7 +10,6 @@ from tests.sim import runs, shapes, stores
 from tests.sim.cluster import KEY, SimCluster
 from tests.sim.fixtures.encrypted import KEY_ID, OTHER_KEY, Body, new_volume
 from tests.sim.fixtures.recovery import heard, lose, recover, settings
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.shares import add_user, new_share
 from vastskyd.dbus.interfaces import INTERFACES
@@ -214,19 +213,6 @@ async def test_a_storage_token_cannot_take_over_the_name_of_a_head(cluster: SimC
     )  # fmt: skip
     with pytest.raises(DeniedError, match="cannot replace h2"):
         await cluster.members["h1"].manager.admit(join)
-
-
-def test_older_hosts_cannot_enforce_the_restriction(monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, {"s1"}, "0.4.0")
-
-    async def body(cluster: SimCluster) -> None:
-        with pytest.raises(ConflictError, match="not supported on s1"):
-            await cluster.ask(requests.SetManagers(managers=("h1", "h2", "s1")))
-        await cluster.ask(TRUST)
-        with pytest.raises(ConflictError, match="not supported on s1"):
-            await cluster.ask(RESTRICT)
-
-    simulate(body)
 
 
 @pytest.mark.parametrize("left", ["access file", "old backup", "nothing"])

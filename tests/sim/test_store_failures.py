@@ -8,7 +8,6 @@ import pytest
 from tests.sim import shapes
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover, settings
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import REVOKE, problems
 from tests.sim.stores import (
     SIZE_BYTES,
@@ -30,7 +29,7 @@ from vastskyd.manager.service import Manager
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobState
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.errors import ConflictError, DeviceError, UnreachableError
+from vastskyd.model.errors import DeviceError, UnreachableError
 from vastskyd.simulator.kernel.gateways import INDEX_WAIT_S
 
 
@@ -121,20 +120,11 @@ async def test_a_set_that_is_down_blocks_only_a_revocation(cluster: SimCluster) 
 
 
 @pytest.mark.long
-def test_a_standby_without_the_package_or_of_an_older_release_is_skipped(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    older: set[str] = set()
-    run_older(monkeypatch, older)
-
+def test_a_standby_without_the_package_is_skipped() -> None:
     async def body(cluster: SimCluster) -> None:
-        await cluster.do(new_store(head="n2", standby=("n3", "n4", "n1")))
+        await cluster.do(new_store(head="n2", standby=("n4", "n1")))
         cluster.world.hosts["n4"].kernel.missing_packages = {"index": "postgresql"}
-        older.add("n3")
-        cluster.world.kill_daemon("n3")
         await asyncio.sleep(20)
-        with pytest.raises(ConflictError, match="older"):
-            await cluster.ask(new_set(head="n3"))
         cluster.world.power_cut("n2")
         await until_state(cluster, "failed")
         view = await until_state(cluster, "serving")

@@ -1,39 +1,16 @@
-"""Tests the settings of object stores that release 0.4.0 lacks."""
+"""Tests the settings of object stores that a gateway of release 0.4.0 would mishandle."""
 
 import pytest
-from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.releases import run_older
 from tests.sim.stores import gateways, new_key, new_store, simulate, store_view
-from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.object_services import ObjectService
-from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.errors import InvalidError
 
 RECLAIM = requests.SetStore(store="media", reclaim=True)
 
 
-def test_append_only_keys_and_reclaiming_beside_an_older_head(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    with_report, digest, older_digests = NodeStatus.with_report, ObjectService.digest, {"": ""}
-
-    def recorded(service):
-        older_digests[digest(service)] = digest(service.at_level_2())
-        return digest(service)
-
-    def aged(status, report, *more):
-        volumes = tuple(
-            replace(
-                v,
-                service=v.service and replace(v.service, objects=older_digests[v.service.objects]),
-            )
-            for v in report.head.volumes
-        )
-        report = replace(report, head=replace(report.head, volumes=volumes))
-        return with_report(status, report, *more)
-
+def test_append_only_keys_and_reclaiming() -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.do(new_store(head="n2"))
         with pytest.raises(InvalidError, match="either"):
@@ -47,21 +24,10 @@ def test_append_only_keys_and_reclaiming_beside_an_older_head(
             assert (key.read_only, key.append_only) == (True, True)
             assert service.config.reclaimed_ms
 
-        monkeypatch.setattr(NodeStatus, "with_report", aged)
-        run_older(monkeypatch, cluster.heads, "0.4.0")
-        await cluster.do(new_key("bob"))
-        for request in (new_key("carol", append_only=True), RECLAIM):
-            with pytest.raises(ConflictError, match="where an older vastskyd runs"):
-                await cluster.ask(request)
-
-    monkeypatch.setattr(ObjectService, "digest", recorded)
     simulate(body)
 
 
 def test_only_a_command_after_the_upgrade_certifies_bucket_names(monkeypatch) -> None:
-    older = {"n1"}
-    run_older(monkeypatch, older, "0.4.0")
-
     async def body(cluster: SimCluster) -> None:
         async def wildcards_after(request, store="media"):
             await cluster.do(request)
@@ -71,10 +37,9 @@ def test_only_a_command_after_the_upgrade_certifies_bucket_names(monkeypatch) ->
             return requests.SetStore(store="media", **settings)
 
         names = {"dns_names": ("s3.example",)}
-        assert await wildcards_after(new_store(head="n2", **names)) == []
-        assert await wildcards_after(change(**names)) == []
-        older.clear()
-        await cluster.do(new_store("reported", head="n1", address="192.0.2.22/24"))
+        with monkeypatch.context() as patch:  # as release 0.4.0 created it
+            patch.setattr("vastskyd.manager.features.objects.creation.bucket_names", lambda _: ())
+            assert await wildcards_after(new_store(head="n2", **names)) == []
         assert await wildcards_after(change(address="192.0.2.30/24")) == []
         assert await wildcards_after(change(**names)) == ["*.s3.example"]
         assert await wildcards_after(change(address="192.0.2.31/24")) == ["*.s3.example"]

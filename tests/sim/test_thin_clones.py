@@ -8,9 +8,8 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.fault_plans import ScriptedFaults
-from tests.sim.fixtures.pools import TWO_STORES, attach_thin, problems, spacious
+from tests.sim.fixtures.pools import TWO_STORES, attach_thin, spacious
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.snapshots import HEAD, OTHER, at_the_end, copied, fail_steps, make, write_to
 from tests.sim.shapes import converged, simulate, simulated
 from tests.tiers import long_except
@@ -249,25 +248,3 @@ async def test_deleted_source_is_kept_if_its_clone_fails(cluster: SimCluster) ->
     host = cluster.world.hosts[HEAD]
     assert {number: await host.read(name, number) for number in then} == then
     assert "is kept" in ended.message
-
-
-@pytest.mark.parametrize("is_online", [True, False], ids=["online", "offline"])
-def test_clone_is_thick_beside_a_host_of_an_older_release(
-    monkeypatch: pytest.MonkeyPatch, is_online: bool
-) -> None:
-    run_older(monkeypatch, {HEAD})
-
-    async def body(cluster: SimCluster) -> None:
-        await write_source(cluster, 40 * MIB)
-        if not is_online:
-            cluster.world.power_cut(HEAD)
-            await cluster.until("it is unreachable", 30, partial(problems, cluster))
-        cloning = cluster.spawn(cluster.checker.snapshots.clone("v", "w", OTHER))
-        await cluster.until("it is recorded", 10, partial(cluster.find, "w"))
-        assert not (await cluster.volume("w")).thin
-        if not is_online:
-            cluster.power_on(HEAD)
-        await copied(cluster, await cloning)
-        await at_the_end(cluster, v=HEAD, w=OTHER)
-
-    simulate(body, small)

@@ -20,7 +20,7 @@ from tests.sim.fixtures.pools import (
     with_old_contents,
 )
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
+from tests.sim.fixtures.releases import create_zeroed_pools
 from tests.sim.fixtures.snapshots import HEAD, OTHER, make
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
@@ -30,11 +30,9 @@ from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout
-from vastskyd.model.errors import BusyError, ConflictError
+from vastskyd.model.errors import BusyError
 from vastskyd.model.ondisk.disk_metadata import UNZEROED_POOL_FEATURE
 from vastskyd.model.ondisk.disk_metadata_slots import choose
-from vastskyd.model.protocol.levels import adapt
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import KIB, MIB
 from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 from vastskyd.simulator.kernel.md import FakeMd
@@ -293,8 +291,8 @@ def status_of(cluster: SimCluster, host: str) -> NodeStatus:
 
 
 @pytest.mark.parametrize("thin", [True, False], ids=["thin", "snapshot"])
-def test_pool_is_zeroed_beside_an_older_host(monkeypatch: pytest.MonkeyPatch, thin: bool) -> None:
-    run_older(monkeypatch, {OTHER})
+def test_pool_is_zeroed_in_the_older_format(monkeypatch: pytest.MonkeyPatch, thin: bool) -> None:
+    create_zeroed_pools(monkeypatch)
 
     async def body(cluster: SimCluster) -> None:
         await (attach_thin if thin else attach_idle)(cluster, 2)
@@ -307,36 +305,11 @@ def test_pool_is_zeroed_beside_an_older_host(monkeypatch: pytest.MonkeyPatch, th
     simulate(body, used)
 
 
-def test_older_host_gets_no_unzeroed_pool(monkeypatch: pytest.MonkeyPatch) -> None:
-    older: set[str] = set()
-    run_older(monkeypatch, older)
-
-    async def body(cluster: SimCluster) -> None:
-        await attach_thin(cluster, 2)
-        before = set(cluster.state().extents)
-        older.update((OTHER, "s3"))
-        for host in sorted(older):
-            await cluster.until(
-                "it has reported",
-                90,
-                lambda h=host: not status_of(cluster, h).has(Capability.UNZEROED_POOLS),
-            )
-        with pytest.raises(ConflictError, match=r"thin pool .* older vastskyd"):
-            await cluster.ask(requests.FailoverVolume(volume="v", head=OTHER))
-        await overwrite(cluster)
-        state = cluster.state()
-        assert {state.disk_of(each).node for each in state.extents.keys() - before} == {"s1", "s2"}
-
-    simulate(body, used)
-
-
 @simulated(used)
 async def test_older_release_cannot_use_the_record_of_an_unzeroed_pool(cluster: SimCluster) -> None:
     await attach_thin(cluster, 3)
     description = choose(tuple(cluster.world.hosts["s1"].media[0].slots)).description
     assert UNZEROED_POOL_FEATURE in description.required_features
-    with pytest.raises(ConflictError, match="older vastskyd"):
-        adapt(description, 1)
 
 
 @simulated(used)

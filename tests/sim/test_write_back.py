@@ -12,7 +12,6 @@ from tests.sim.fixtures.caches import check_writers_are_killed_first, lose_all_c
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import has_old_contents, used
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.fixtures.write_back import (
     BACK,
@@ -39,12 +38,11 @@ from vastskyd.model.cluster.records import (
     Layout,
     Transport,
 )
-from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
-from vastskyd.storage.service import StorageRole
 
 
 def run(
@@ -454,40 +452,6 @@ async def test_request_is_refused_and_default_falls_back(
     assert (view.cache, view.cache_note.startswith("not used, because")) == (BACK, True)
     assert not any(leg.write_back for leg in view.segments[0].legs)
     assert (await cluster.volume("older")).cache is THROUGH
-
-
-def test_older_storage_host_is_write_through(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked = []
-
-    async def as_older(*arguments: object, write_back: bool) -> str:
-        asked.append(arguments)
-        raise InvalidError("there is no request 'flush_paths' here")
-
-    async def body(rig: Rig) -> None:
-        await rig.write()
-        assert rig.durable() == [CACHED, CACHED]
-        assert "does not offer it" in (await rig.cluster.volume("v")).cache_note
-        assert len(asked) == 2
-
-    monkeypatch.setattr(StorageRole, "flush_paths", as_older)
-    run(body)
-
-
-@simulated()
-async def test_older_head_gets_no_write_back_volume(
-    rig: Rig, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    cluster = rig.cluster
-    await cluster.detach()
-    run_older(monkeypatch, {HEAD})
-    rig.world.kill_daemon(HEAD)
-    await asyncio.sleep(10)
-    attach = requests.AttachVolume(volume="v", head=NodeId(HEAD))
-    for request in (attach, new_volume("w", cache=BACK), requests.SetClusterCache(cache=BACK)):
-        with pytest.raises(ConflictError, match="write-back is not supported"):
-            await cluster.ask(request)
-    with pytest.raises(ConflictError, match="write-back, which is in use"):
-        await cluster.ask(requests.SetManagers(managers=(MANAGER, HEAD, "s1")))
 
 
 @simulated()

@@ -73,13 +73,6 @@ MUTANTS = (
         f"{_CONTENTS}::test_causes_of_a_full_read[replaced-leg]",
     ),
     mutant(
-        "backup-comparison-unconfirmed",
-        "a comparison that an older head has skipped succeeds",
-        "vastskyd/manager/features/backups/results.py",
-        ("if not status.compared:", "if False:"),
-        f"{_CONTENTS}::test_comparison_fails_on_a_head_that_ignores_it",
-    ),
-    mutant(
         "backup-of-replaced-volume-expires",
         "the schedule of a replaced volume deletes its successor's only backups",
         _TASKS,

@@ -32,13 +32,6 @@ MUTANTS = (
         f"{_SHARED}change_waits_for_a_leg_that_cannot_switch",
     ),
     mutant(
-        "cache-shared-older-head",
-        "a head of 0.4.0 uses write-back for a shared volume",
-        "vastskyd/manager/derived/desired_state.py",
-        ("write_back and not volume.shared", "write_back"),
-        f"{_SHARED}older_head_stays_write_through",
-    ),
-    mutant(
         "cache-undoes-detach",
         "lost caches attach a shared volume that is being detached",
         _RULES,
@@ -178,13 +171,6 @@ MUTANTS = (
         ("    if has_cached_paths(spec, observed):\n", "    if False:\n"),
         "volume_is_served_only_after_its_legs_are_write_through",
     ),
-    _simulated(
-        "older-head",
-        "a head that does not compare bitmaps gets a write-back volume",
-        "vastskyd/model/state/capabilities.py",
-        ("report: report.write_back", "report: True"),
-        "older_head_gets_no_write_back_volume",
-    ),
     mutant(
         "cache-clean-leg-believed",
         "a leg that md marked as clean prevents the resync of the others",
@@ -214,11 +200,11 @@ MUTANTS = (
         f"{_DIRECT}fencing_ends_the_direct_reads",
     ),
     mutant(
-        "write-back-on-older-standby",
+        "older-standby-accepted",
         "a head that cannot attach a volume is accepted as its standby",
         "vastskyd/manager/commands/settings.py",
-        ("cached=cached), heads)", "cached=cached), ())"),
+        ("check_heads(context, volume, heads)", "pass"),
         "tests/manager/test_capabilities.py"
-        "::test_a_head_that_cannot_attach_a_volume_is_refused_as_its_standby",
+        "::test_an_older_host_is_refused_as_a_standby_head_and_as_a_manager",
     ),
 )

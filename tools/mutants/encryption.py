@@ -99,18 +99,4 @@ MUTANTS = (
         ("draft.actions += plan_unencrypted_device(spec, draft.observed)", "pass"),
         "database_rebuild_during_a_restore_leaves_no_unencrypted_device",
     ),
-    _simulated(
-        "on-older-storage",
-        "a leg moves to a host that drops the key's id from its disk",
-        "vastskyd/manager/state/space/leg_placement.py",
-        (".lacks_for(volume, Role.STORAGE)", ".lacks[:0]"),
-        "older_hosts_get_no_encrypted_volume",
-    ),
-    mutant(
-        "crypt-on-older-head",
-        "a downgraded head exposes the ciphertext as a plain volume",
-        "vastskyd/model/protocol/levels.py",
-        ("request = _without_encrypted_devices(request)", "pass"),
-        "tests/peers/test_levels.py::test_older_head_does_not_expose_an_encrypted_volume",
-    ),
 )

@@ -134,7 +134,7 @@ MUTANTS = (
         "a volume moves and its exports keep their names",
         _MOVING,
         (
-            "export_key=context.new_token(_key_digits(context, volume, head))",
+            "export_key=context.new_token(_key_digits(volume))",
             'export_key=volume.attachment.export_key if volume.attachment else "k"',
         ),
         f"{_MOVES}::test_a_move_raises_the_epoch_and_fences_first",

@@ -22,13 +22,6 @@ MUTANTS = (
         f"{_GUESTS}::test_guest_disk_uses_only_512_byte_sectors[thick]",
     ),
     mutant(
-        "guest-disk-on-older-standby",
-        "a guest disk fails over to a head that would activate its contents",
-        "vastskyd/model/state/capabilities.py",
-        ("volumes=Volume.needs_guest_support", "volumes=_never"),
-        f"{_GUESTS}::test_older_head_gets_no_guest_disk",
-    ),
-    mutant(
         "guest-disk-restored-visible",
         "a restored guest disk is probed by its head",
         "vastskyd/manager/features/backups/restores.py",

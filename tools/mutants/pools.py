@@ -101,11 +101,4 @@ MUTANTS = (
         ("s.length_bytes - s.map_bytes for", "s.length_bytes for"),
         f"{_TESTS}::test_scrub_repairs_mapped_blocks_and_ignores_the_others",
     ),
-    mutant(
-        "pool-given-to-older-host",
-        "a host of release 0.3.0 gets an unzeroed pool",
-        "vastskyd/model/state/capabilities.py",
-        ("volume.pool and volume.pool.unzeroed", "False"),
-        f"{_TESTS}::test_older_host_gets_no_unzeroed_pool",
-    ),
 )

@@ -25,8 +25,8 @@ _WITHOUT_PASSWORD = (
     requests.DeleteVolume, requests.DetachVolume, requests.ScrubVolume,
     requests.FailNode, requests.RemoveNode, requests.ResumeNode,
 )  # fmt: skip
-# How a running vastskyd, a manager of 0.2.0 or 0.3.0, and a later one refuse a newer request.
-_UNKNOWN = ("the running vastskyd does not understand", "there is no request", "unknown request")
+# How a running vastskyd and a manager refuse a newer request.
+_UNKNOWN = ("the running vastskyd does not understand", "unknown request")
 
 
 def is_unknown_request(error: VastskyError) -> bool:

@@ -1,19 +1,8 @@
-"""Lists volumes without the details that a caller does not need, also with an older manager."""
-
-from msgspec.structs import replace
+"""Lists the names of volumes, also with an older manager."""
 
 from vastskyd.cli.connect import Client
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import ConflictError, FailedError, InvalidError
-
-
-def ask_volumes(client: Client, request: requests.ListVolumes) -> views.VolumeList:
-    try:
-        return client.ask(request, views.VolumeList)
-    except ConflictError:  # release 0.2.0 lacks `brief`
-        if not request.brief:
-            raise
-        return client.ask(replace(request, brief=False), views.VolumeList)
+from vastskyd.model.errors import FailedError, InvalidError
 
 
 def ask_names(client: Client, request: requests.ListVolumeNames) -> views.VolumeNames:
@@ -21,7 +10,7 @@ def ask_names(client: Client, request: requests.ListVolumeNames) -> views.Volume
         return client.ask(request, views.VolumeNames)
     except (InvalidError, FailedError):  # how an older manager or local daemon refuses it
         older = requests.ListVolumes(labels=request.labels, brief=not request.with_snapshots)
-    return names_in(ask_volumes(client, older).volumes, request)
+    return names_in(client.ask(older, views.VolumeList).volumes, request)
 
 
 def names_in(

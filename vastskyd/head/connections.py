@@ -17,7 +17,7 @@ from vastskyd.head.planning.actions import Connect
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.head.request_timeouts import Connection
 from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
-from vastskyd.model.errors import InvalidError, OlderReleaseError, UnreachableError
+from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint
@@ -207,32 +207,21 @@ class Connections:
 
     async def _end_paths(self, action: Connect) -> tuple[str, str]:
         """Asks the storage host to close earlier connections. Returns the address at which it
-        answered, and the id of the disk's cache if that is needed and known.
-
-        Release 0.3.0 knows only the second request, and 0.2.0 neither.
-        """
+        answered, and the id of the disk's cache if that is needed and known."""
         extent, epoch = action.extent, action.epoch
-        requests: list[FlushPaths | EndPaths] = [EndPaths(extent=extent, epoch=epoch)]
+        request: FlushPaths | EndPaths = EndPaths(extent=extent, epoch=epoch)
         if action.write_back or action.cached:
-            requests.insert(0, FlushPaths(extent=extent, epoch=epoch, write_back=action.write_back))
+            request = FlushPaths(extent=extent, epoch=epoch, write_back=action.write_back)
         addresses = tuple(endpoint.address for endpoint in action.endpoints)
         port = action.port or self._port
         async with self._asking[action.server]:
             if action.server in self.silent:
                 raise UnreachableError(f"{action.server} answers on no network")
-            for request in requests:
-                try:
-                    answer, address = await self._peers.reach(
-                        action.server, addresses, port, request, _END_PATHS_TIMEOUT_S
-                    )
-                except InvalidError as error:
-                    if isinstance(request, EndPaths) and not isinstance(error, OlderReleaseError):
-                        raise
-                    log.debug("%s", error.message)
-                else:
-                    cache = answer.cache if isinstance(answer, Flushed) else ""
-                    return address, cache if _CACHE_ID.fullmatch(cache) else ""
-        return "", ""
+            answer, address = await self._peers.reach(
+                action.server, addresses, port, request, _END_PATHS_TIMEOUT_S
+            )
+        cache = answer.cache if isinstance(answer, Flushed) else ""
+        return address, cache if _CACHE_ID.fullmatch(cache) else ""
 
     async def _connect_by(
         self, endpoint: Endpoint, action: Connect, cache: str, timeout_s: int

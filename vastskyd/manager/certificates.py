@@ -20,7 +20,6 @@ from vastskyd.model.cluster.records import CaChange, CaStep
 from vastskyd.model.errors import (
     ConflictError,
     DamagedError,
-    InvalidError,
     NotFoundError,
     VastskyError,
 )
@@ -122,7 +121,6 @@ class Certifier:
         self._manager = manager
         self._peers = peers
         self._clock = clock
-        self._outdated: set[NodeId] = set()
         # The message that each node was sent last (None if that failed), and when.
         self._sent: dict[NodeId, tuple[peer_requests.TellTrust | None, float]] = {}
         self._answers: dict[NodeId, peer_requests.Trusting] = {}
@@ -272,19 +270,10 @@ class Certifier:
                     answer: Record = await apply(trust)
                 else:
                     answer = await self._peers.call(node, trust, _SEND_TIMEOUT_S)
-        except InvalidError:  # its release does not support the request
-            if node not in self._outdated:
-                self._outdated.add(node)
-                log.warning(
-                    "node %s runs an older vastskyd, which neither renews its certificate nor "
-                    "rejects removed hosts: upgrade it",
-                    node,
-                )
         except VastskyError as error:
             log.info("cannot send the trusted certificates to node %s: %s", node, error.message)
             self._sent[node] = (None, self._clock.monotonic_s())
         else:
-            self._outdated.discard(node)
             if isinstance(answer, peer_requests.Trusting):
                 self._answers[node] = answer
                 life = Validity(begins_s=answer.begins_s, ends_s=answer.ends_s)

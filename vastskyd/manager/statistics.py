@@ -37,13 +37,7 @@ async def show_statistics(records: ClusterState, peers: Peers, request: ShowStat
         raise ConflictError(
             f"volume {volume.name} is not attached", hint="only an attached volume has statistics"
         )
-    try:
-        return await peers.call(attachment.head, ReadStatistics(volume=volume.id), _TIMEOUT_S)
-    except InvalidError as error:  # how a host refuses a method that it does not know
-        raise ConflictError(
-            f"{attachment.head} runs an older vastskyd, which does not report statistics",
-            hint="upgrade vastskyd there",
-        ) from error
+    return await peers.call(attachment.head, ReadStatistics(volume=volume.id), _TIMEOUT_S)
 
 
 class Statistics:

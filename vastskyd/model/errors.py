@@ -29,10 +29,6 @@ class InvalidError(VastskyError):
     code = "Invalid"
 
 
-class OlderReleaseError(InvalidError):
-    """The other host's release does not support the request. Sent to peers as InvalidError."""
-
-
 class NotFoundError(VastskyError):
     """No such object."""
 
@@ -69,7 +65,7 @@ class UnreachableError(VastskyError):
 
 class RefusedError(UnreachableError):
     """The leader refused the request because another host is unreachable. Unlike a lost answer,
-    this is not retried. Users and older releases receive UnreachableError."""
+    this is not retried. Users receive UnreachableError."""
 
     peer_code: ClassVar[str] = "Refused"
 

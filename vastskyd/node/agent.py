@@ -18,7 +18,7 @@ from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.protocol.patches import desired_after, report_patch
 from vastskyd.model.record import Record
 from vastskyd.model.revisions import generation_of
-from vastskyd.model.state.capabilities import RELEASE_REPORT
+from vastskyd.model.state.capabilities import REPORTED_NAMES
 from vastskyd.model.state.desired_state import (
     ExtentSpec,
     HeadDesiredState,
@@ -303,7 +303,7 @@ class NodeAgent:
     def _content(self) -> _Content:
         parts = {name: reported for name, (reported, _) in self._reported.items()}
         parts["transports"] = self._kernel.initiator.transports()
-        parts.update(RELEASE_REPORT, version=__version__)
+        parts.update(capabilities=REPORTED_NAMES, version=__version__)
         parts["key_ids"] = self._kernel.crypt.key_ids()
         parts["can_manage"] = self._can_manage()
         parts.update(self._fields)

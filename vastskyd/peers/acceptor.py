@@ -216,7 +216,7 @@ class Acceptor:
         except VastskyError as error:
             await stream.send(encode_error(request.id, error, limit_bytes))
             raise
-        await stream.send(encode_result(request.id, answer, limit_bytes, None))
+        await stream.send(encode_result(request.id, answer, limit_bytes))
 
     async def _answer_anonymous(self, request: Record, address: str) -> Record:
         on_join = self._options.on_join

@@ -12,13 +12,10 @@ import msgspec
 from vastskyd.model.errors import (
     BusyError,
     DeniedError,
-    InvalidError,
-    OlderReleaseError,
     UnreachableError,
     VastskyError,
 )
 from vastskyd.model.ids import NodeId
-from vastskyd.model.protocol.levels import OLDEST
 from vastskyd.model.protocol.peer_requests import Ping
 from vastskyd.model.record import Record
 from vastskyd.peers.acceptor import Acceptor, AcceptorOptions, Met, OnJoin
@@ -226,24 +223,12 @@ class PeerHub:
         try:
             with self._acceptor.rivals.handshake(node):
                 peer = await greet(stream, self._me, node, Purpose.CALL, self._limits)
-        except BaseException as error:
+        except BaseException:
             stream.abort()
-            if isinstance(error, InvalidError):
-                await self._check_release(node, addresses, port)
             raise
         session = Session(stream, peer, self._context)
         session.start()
         return session
-
-    async def _check_release(self, node: NodeId, addresses: tuple[str, ...], port: int) -> None:
-        """Raises OlderReleaseError if the node does not support calls without a session."""
-        stream = await self._open(node, addresses, port)
-        try:
-            peer = await greet(stream, self._me, node, Purpose.PROBE, self._limits)
-        finally:
-            stream.abort()
-        if peer.level == OLDEST:
-            raise OlderReleaseError(f"node {node} runs an older release of vastskyd")
 
     def _stop_dialing(self, node: NodeId) -> None:
         kept = self._kept.pop(node, None)

@@ -105,25 +105,16 @@ async def _apply(
     try:
         joined = await _ask(stream, request, limits)
     except InvalidError as error:
-        if not _is_unknown_member(error, request):
+        # Managers before 0.7.0 refuse this member.
+        if not (request.survivor and "unknown field `survivor`" in error.message):
             raise
-        if request.survivor:
-            plain = msgspec.structs.replace(request, survivor=False)
-            return await _apply(token, plain, now_s, limits)
-        # The first release does not know these members. It identifies hosts by name only.
-        plain = msgspec.structs.replace(request, host="", replace=False)
+        plain = msgspec.structs.replace(request, survivor=False)
         return await _apply(token, plain, now_s, limits)
     finally:
         await stream.close()
     if not isinstance(joined, Joined):
         raise TypeError(f"join is answered by {type(joined).__name__}")
     return joined, ca_pem
-
-
-def _is_unknown_member(error: InvalidError, request: Join) -> bool:
-    """Returns whether the manager runs an older release, which refuses a new member."""
-    sent = [name for name in Join.ADDED if getattr(request, name)]
-    return any(f"unknown field `{name}`" in error.message for name in sent)
 
 
 def _check_joined(joined: Joined, applicant: Applicant, key: NodeKey, ca_pem: str) -> None:

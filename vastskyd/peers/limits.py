@@ -2,7 +2,6 @@
 
 import msgspec
 
-from vastskyd.model.protocol.levels import OLDEST
 from vastskyd.model.units import KIB, MIB
 
 
@@ -15,7 +14,6 @@ class WireLimits(msgspec.Struct, frozen=True):
 
     # frames and queues
     frame_bytes: int = 16 * MIB
-    frame_of_0_2_bytes: int = 4 * MIB
     unauthenticated_frame_bytes: int = 16 * KIB
     send_queue_frames: int = 1024
     send_queue_bytes: int = 32 * MIB
@@ -54,7 +52,3 @@ class WireLimits(msgspec.Struct, frozen=True):
     # logging
     log_window_s: float = 60.0
     log_lines_per_window: int = 100
-
-    def frame_to(self, level: int) -> int:
-        """Returns the largest frame size that a peer of this protocol level accepts."""
-        return self.frame_bytes if level > OLDEST else self.frame_of_0_2_bytes

@@ -18,7 +18,7 @@ from vastskyd.model.errors import (
     from_code,
 )
 from vastskyd.model.ids import ClusterId, NodeId
-from vastskyd.model.protocol.levels import LEVEL, OLDEST, adapt, adapt_request, error_code
+from vastskyd.model.protocol.levels import LEVEL, adapt_request, error_code
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, JOIN_REQUESTS, method_of
 from vastskyd.model.record import Record
 from vastskyd.peers.framing import Response, encode_frame
@@ -35,7 +35,7 @@ SAME_VERSION: Final = "check that `vastskyd --version` is the same on all hosts"
 class Purpose(StrEnum):
     SESSION = "session"
     PROBE = "probe"  # a liveness check
-    CALL = "call"  # a single request, independent of any session; since level 1
+    CALL = "call"  # a single request, independent of any session
 
 
 class Hello(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,7 +47,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True):
     node: NodeId
     boot_id: str
     purpose: Purpose
-    level: int = OLDEST
+    level: int = 0
     history: int | None = None
 
 
@@ -58,7 +58,7 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True):
     cluster: ClusterId
     node: NodeId
     boot_id: str
-    level: int = OLDEST
+    level: int = 0
 
 
 class FetchCa(Record):
@@ -111,17 +111,13 @@ def encode_hello(message_id: int, hello: Hello, limit_bytes: int) -> bytes:
     return _encode([0, message_id, HELLO_METHOD, [hello]], limit_bytes)
 
 
-def encode_result(
-    message_id: int, result: msgspec.Struct, limit_bytes: int, level: int | None = LEVEL
-) -> bytes:
-    return _encode([1, message_id, None, adapt(result, level)], limit_bytes)
+def encode_result(message_id: int, result: msgspec.Struct, limit_bytes: int) -> bytes:
+    return _encode([1, message_id, None, result], limit_bytes)
 
 
-def encode_error(
-    message_id: int, error: VastskyError, limit_bytes: int, level: int = OLDEST
-) -> bytes:
+def encode_error(message_id: int, error: VastskyError, limit_bytes: int) -> bytes:
     message, hint = error.message[:TEXT_LENGTH_MAX], error.hint[:TEXT_LENGTH_MAX]
-    return _encode([1, message_id, [error_code(error, level), message, hint], None], limit_bytes)
+    return _encode([1, message_id, [error_code(error), message, hint], None], limit_bytes)
 
 
 def encode_heartbeat() -> bytes:

@@ -107,7 +107,7 @@ class Session:
         if self.state is not RunState.RUNNING:
             raise UnreachableError(f"the session with node {self.peer.node} ended: {self.reason}")
         message_id = self._next_id()
-        limit_bytes = self._limits.frame_to(self.peer.level)
+        limit_bytes = self._limits.frame_bytes
         frame = encode_request(message_id, request, limit_bytes, self.peer.level)
         waiting: asyncio.Future[Response] = asyncio.get_running_loop().create_future()
         self._waiting[message_id] = waiting
@@ -237,12 +237,12 @@ class Session:
             self._context.log.detail("answer-lost", self.peer.node, error.message)
 
     async def _answer(self, message_id: int, request: Record) -> bytes:
-        limit_bytes = self._limits.frame_to(self.peer.level)
+        limit_bytes = self._limits.frame_bytes
         try:
             answer = await self._handle(request)
-            return encode_result(message_id, answer, limit_bytes, self.peer.level)
+            return encode_result(message_id, answer, limit_bytes)
         except VastskyError as error:
-            return encode_error(message_id, error, limit_bytes, self.peer.level)
+            return encode_error(message_id, error, limit_bytes)
         except Exception:  # noqa: BLE001 - logged, and reported to the peer
             self._context.log.internal_error(
                 "handler-bug", self.peer.node, f"{method_of(type(request))} failed"

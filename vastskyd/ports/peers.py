@@ -42,8 +42,7 @@ class Peers(Protocol):
         timeout_s: float,
     ) -> tuple[Record, str]:
         """Sends a request over a new connection, which needs no session. Returns the answer and the
-        address that answered first. Raises the errors of `call`, and OlderReleaseError if the
-        node's release does not accept such connections."""
+        address that answered first. Raises the errors of `call`."""
 
     def listen(self, handler: Handler, changed: Callable[[NodeId, bool], None]) -> None:
         """Registers `handler` for requests from other nodes, and `changed`, which is called with a

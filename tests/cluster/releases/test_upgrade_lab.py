@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.releases.upgrade_fixtures import LIMIT_S, overwrite, verify
+from tests.cluster.releases.upgrade_fixtures import LIMIT_S, overwrite, stages, verify
 from tests.samples import require_history
 from tools.cluster.cluster import Cluster, Writer, eventually, make_cluster
 from tools.cluster.copies import compare_copies
@@ -42,11 +42,13 @@ def cluster(version: str, debs: tuple[Path, ...], lab_template: None) -> Iterato
 def test_a_cluster_is_upgraded_host_by_host(
     version: str, cluster: Cluster, debs: tuple[Path, ...]
 ) -> None:
+    steps = stages(version, debs)
     with cluster.new_volume("data", 32, HEAD) as device:
         writer = Writer(cluster[HEAD], device, "upgrade")
         with nullcontext() if version == "0.2.0" else feature_volumes(cluster):
             writer.begin().goes_on()
-            upgrade(cluster, version, debs, writer)
+            for replaced, packages in steps.items():
+                upgrade(cluster, replaced, packages, writer)
         token = "vastskyctl cluster token"
         if history.RELEASES[version].level < 3:  # their clusters trust storage hosts
             cluster["store1"].run(token, LIMIT_S)

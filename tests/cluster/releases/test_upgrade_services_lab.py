@@ -1,12 +1,13 @@
 """Parity, encrypted and shared volumes, a share, backups and an object store outlast an upgrade."""
 
 from collections.abc import Iterator
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from tests.cluster.apart.object_fixtures import ADDRESS, DISK, JOB_S, MEMORY_MIB, PACKAGES
-from tests.cluster.releases.upgrade_fixtures import overwrite, verify
+from tests.cluster.releases.upgrade_fixtures import overwrite, stages, verify
 from tests.samples import require_history, since
 from tools.cluster.cluster import Cluster, Writer, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
@@ -22,6 +23,12 @@ pytestmark = [pytest.mark.lab, since(2)]
 FIRST, LAST = "head2", "head3"
 ORDER = (FIRST, MANAGER, LAST)
 VOLUMES = {"parity": "--layout raid5 --legs 3", "secret": "--encrypt", "vm": "--shared"}
+Steps = list[tuple[tuple[Path, ...], str]]
+
+
+@pytest.fixture
+def steps(version: str, debs: tuple[Path, ...]) -> Steps:
+    return list(product(stages(version, debs).values(), ORDER))
 
 
 def with_objects(debs: tuple[Path, ...]) -> tuple[Path, ...]:
@@ -54,7 +61,7 @@ def move(cluster: Cluster, volume: str, head: str) -> None:
     cluster.ctl(f"volume attach {volume} {head}", JOB_S)
 
 
-def test_volumes_and_backups(cluster: Cluster, debs: tuple[Path, ...]) -> None:
+def test_volumes_and_backups(steps: Steps, cluster: Cluster) -> None:
     key = cluster.ctl("cluster key create").stdout.encode()
     for name in (FIRST, LAST):
         cluster[name].run("vastskyctl cluster key load", 120, stdin=key)
@@ -68,7 +75,7 @@ def test_volumes_and_backups(cluster: Cluster, debs: tuple[Path, ...]) -> None:
     cluster.ctl("backup create secret", JOB_S)
     backups = {cluster.volume("secret").backups[0].last_backup: digests["secret"]}
     writer = Writer(cluster[LAST], "/dev/vastsky/vm", "upgrade").begin()
-    for host in ORDER:
+    for debs, host in steps:
         upgrade(cluster, debs, host)
         writer.goes_on(5, 120)
         verify(cluster[FIRST], digests)
@@ -88,7 +95,7 @@ def test_volumes_and_backups(cluster: Cluster, debs: tuple[Path, ...]) -> None:
     verify(cluster[LAST], digests)
 
 
-def test_share_and_object_store(cluster: Cluster, debs: tuple[Path, ...], tmp_path: Path) -> None:
+def test_share_and_object_store(steps: Steps, cluster: Cluster, tmp_path: Path) -> None:
     def is_serving() -> bool:
         return cluster.hosts.look(views.StoreList, "ListStores").stores[0].state == "serving"
 
@@ -103,7 +110,7 @@ def test_share_and_object_store(cluster: Cluster, debs: tuple[Path, ...], tmp_pa
     writers = share.start_writers(cluster[MANAGER])
     with verifying_client(cluster.lab.segments.reach("A"), *arguments) as client:
         client.check()
-        for host in ORDER:
+        for debs, host in steps:
             upgrade(cluster, debs, host)
             keep_writing(writers)
             with client.paused():  # gateways of both releases then share the index

@@ -1,8 +1,22 @@
 """Writes and verifies a volume's data across an upgrade."""
 
+from pathlib import Path
+
+from tests.samples import require_history
 from tools.lab.guest import Guest
+from tools.releases import history
+from vastskyd.model.protocol.levels import OLDEST
 
 LIMIT_S = 300
+INTERMEDIATE = "0.6.0"
+
+
+def stages(version: str, debs: tuple[Path, ...]) -> dict[str, tuple[Path, ...]]:
+    """Returns the packages that the upgrade guide installs, by the release that they replace."""
+    if history.RELEASES[version].level >= OLDEST:
+        return {version: debs}
+    require_history(INTERMEDIATE)
+    return {version: history.packages(INTERMEDIATE), INTERMEDIATE: debs}
 
 
 def overwrite(head: Guest, volume: str) -> str:

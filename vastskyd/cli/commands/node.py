@@ -26,7 +26,6 @@ from vastskyd.cli.output.volume import health
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Role
-from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -94,12 +93,7 @@ def show(name: str, watch: bool) -> None:
 
 
 def _volumes_on(client: Client, node: NodeId) -> Sequence[views.VolumeView]:
-    try:
-        request = requests.ListVolumes(head=node, brief=True)
-        return client.ask(request, views.VolumeList).volumes
-    except ConflictError:  # an older manager does not know these options
-        volumes = client.ask(requests.ListVolumes(), views.VolumeList).volumes
-        return [volume for volume in volumes if volume.head == node]
+    return client.ask(requests.ListVolumes(head=node, brief=True), views.VolumeList).volumes
 
 
 def _capacity(view: views.NodeView) -> str:

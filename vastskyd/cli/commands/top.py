@@ -10,7 +10,6 @@ from vastskyd.cli.options import Choice, json_option, option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.load import ask_load
 from vastskyd.cli.output.text import has_screen, print_json
-from vastskyd.cli.volume_lists import ask_volumes
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.times import format_duration
@@ -80,7 +79,7 @@ def _ask(client: Client, sort: requests.LoadOrder) -> "Sample":
         status=client.ask(requests.ShowStatus(), views.ClusterStatus),
         nodes=client.ask(requests.ListNodes(), views.NodeList).nodes,
         disks=client.ask(requests.ListDisks(), views.DiskList).disks,
-        volumes=ask_volumes(client, requests.ListVolumes(brief=True)).volumes,
+        volumes=client.ask(requests.ListVolumes(brief=True), views.VolumeList).volumes,
         jobs=client.ask(requests.ListJobs(running=True), views.JobList).jobs,
         events=client.ask(requests.ListEvents(limit=EVENTS), views.EventList).events,
     )

@@ -3,22 +3,18 @@
 from vastskyd.manager.commands.nodes import set_cluster
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterCache
 from vastskyd.model.cluster.records import CacheMode, Volume
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.state.capabilities import Capability
 
 
 def set_cluster_cache(context: PlanningContext, request: SetClusterCache) -> None:
     """Sets the cache mode of new volumes."""
-    if request.cache is CacheMode.WRITE_BACK is not context.records.the_cluster().cache:
-        check_cluster(context, Capability.WRITE_BACK)
     message = f"new volumes use {request.cache} from now on"
     set_cluster(context, "default-cache-set", message, cache=request.cache)
 
 
-def check_cache(context: PlanningContext, volume: Volume) -> None:
+def check_cache(_context: PlanningContext, volume: Volume) -> None:
     """Raises ConflictError if the volume cannot use its cache mode."""
     if volume.cache is not CacheMode.WRITE_BACK:
         return
@@ -28,6 +24,3 @@ def check_cache(context: PlanningContext, volume: Volume) -> None:
             hint="write-back needs layout raid1, two or more copies and transport nbd, and a volume"
             " that is not served",
         )
-    heads = () if volume.attachment is None else (volume.attachment.head,)
-    named = context.records.nodes.keys() & volume.standby
-    check_cluster(context, Capability.WRITE_BACK, also=(*heads, *named))

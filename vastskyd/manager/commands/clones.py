@@ -25,12 +25,11 @@ from vastskyd.manager.state.pools import (
     metadata_for,
     metadata_left_bytes,
     pool_report,
-    supports_unzeroed,
 )
 from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, rounded_size, wanted_copies
 from vastskyd.manager.state.space.new_segments import check_thin_size, place_for
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
-from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts, hosts_without
+from vastskyd.manager.state.support import check_hosts, check_online_hosts
 from vastskyd.manager.state.volumes import check_name_free, new_volume
 from vastskyd.model.api.requests import CloneVolume
 from vastskyd.model.clone_sources import source_disk
@@ -69,7 +68,7 @@ def add_clone(context: PlanningContext, request: CloneVolume, *, compacts: bool 
     name = volume_name(request.name)
     check_name_free(context, name)
     snapshot = get_snapshot(context, source.id, request.snapshot)[2] if request.snapshot else None
-    check_cluster(context, Capability.POOLS, "a clone")
+    check_online_hosts(context)
     check_copied(context, source, "be cloned")
     check_formatted(source, "be cloned")
     heads = [node.id for node in context.records.nodes.values() if Role.HEAD in node.roles]
@@ -87,14 +86,13 @@ def add_clone(context: PlanningContext, request: CloneVolume, *, compacts: bool 
         clone = msgspec.structs.replace(clone, layout=source.layout)
     clone = _with_options(context, source, clone, request)
     space = PoolSpace(0, align_up(clone.size_bytes))
-    if is_thin(source) and _supports_thin_clones(context, source):
+    if is_thin(source):
         if clone.size_bytes > size_bytes:
             check_pool_size(msgspec.structs.replace(clone, pool=pool), clone.usable_bytes)
             policy = placement_policy(context, clone.copies, clone.layout, key_id=clone.key_id)
             check_thin_size(clone.size_bytes, policy)
         space = _thin_space(context, source, pool, clone, sparse=compacts)
-        unzeroed = pool.unzeroed or supports_unzeroed(context, ())
-        own = Pool(device=0, last=0, mapped=True, unzeroed=unzeroed, block_bytes=pool.block_bytes)
+        own = Pool(device=0, last=0, mapped=True, unzeroed=True, block_bytes=pool.block_bytes)
         clone = msgspec.structs.replace(clone, pool=own)
     pool = with_clone(pool, pool.device if snapshot is None else snapshot.device, clone, space)
     context.records.update(source, pool=pool)
@@ -128,16 +126,8 @@ def _with_options(
     clone = msgspec.structs.replace(
         clone, size_bytes=size_bytes, labels=labels, for_guest=for_guest, home=near, **given
     )
-    check_volume(context, clone, ("layout", *given))
+    check_volume(context, clone, given)
     return clone
-
-
-def _supports_thin_clones(context: PlanningContext, source: Volume) -> bool:
-    """Returns whether the hosts that are online support thin clones. So must all managers, since an
-    older one would drop them from the pool's record, and the source's head, since an older one
-    would export the plain contents in place of a pool."""
-    heads = () if source.attachment is None else (source.attachment.head,)
-    return not hosts_without(context, Capability.THIN_CLONES, (*heads, *all_managers(context)))
 
 
 def _thin_space(

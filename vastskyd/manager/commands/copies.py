@@ -26,13 +26,10 @@ from vastskyd.manager.state.space.new_segments import conversion_shortage
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
 from vastskyd.manager.state.support import (
-    all_managers,
-    check_cluster,
     check_hosts,
+    check_online_hosts,
     check_reported,
     check_support,
-    is_in_use,
-    reported_hosts,
 )
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.api.requests import SetCopies, SetLayout
@@ -48,7 +45,7 @@ from vastskyd.model.cluster.records import (
     Volume,
 )
 from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, UnreachableError
-from vastskyd.model.state.capabilities import FOR_LAYOUT, Capability
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import format_size
 
 
@@ -198,29 +195,17 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
                 f"volume {volume.name} is growing, with segments of layout {volume.layout}",
                 hint="wait until it has grown: `vastskyctl job list --running` shows its job",
             )
-        check_layout(context, layout)
+        check_online_hosts(context)
         check_safe_transport(msgspec.structs.replace(volume, layout=layout, segments=()))
-        check_cluster(context, Capability.LAYOUT_CHANGES)
         if has_parity and not uses_parity(volume):
-            _check_hosts(context, volume)
+            _check_head(context, volume)
 
 
-def _check_hosts(context: PlanningContext, volume: Volume) -> None:
-    """Raises an error unless the volume's hosts support its first parity, even if offline."""
+def _check_head(context: PlanningContext, volume: Volume) -> None:
+    """Raises an error unless the volume's head supports its first parity, even if offline."""
     heads = [] if volume.attachment is None else [volume.attachment.head]
-    legs = (leg for segment in volume.all_segments() for leg in segment.all_legs())
-    hosts = sorted({node for leg in legs if (node := context.node_of(leg.extent))})
     check_reported(context, heads, UnreachableError)
-    check_hosts(context, Capability.PARITY, (*heads, *reported_hosts(context, hosts)))
     check_hosts(context, Capability.RAID456, heads)
-
-
-def check_layout(context: PlanningContext, layout: Layout) -> None:
-    """Raises an error unless the managers, and all hosts that may get a leg, support the layout."""
-    if capability := FOR_LAYOUT.get(layout):
-        check_cluster(context, capability)
-    if capability is Capability.PARITY and not is_in_use(context, capability):
-        check_reported(context, all_managers(context), UnreachableError)
 
 
 def _space_hint(context: PlanningContext) -> str:

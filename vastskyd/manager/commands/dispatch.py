@@ -31,7 +31,7 @@ from vastskyd.model.cluster.jobs import KINDS, Job, JobKind, JobState, Trait
 from vastskyd.model.cluster.manager_records import Remembered
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import JobId, NodeId
-from vastskyd.model.protocol.levels import adapt, with_fixed_copies
+from vastskyd.model.protocol.levels import with_fixed_copies, without_unused_fields
 from vastskyd.model.protocol.peer_requests import method_of
 from vastskyd.model.record import Record
 
@@ -141,8 +141,8 @@ def _digest(request: ChangeRequest) -> str:
         bare = msgspec.structs.replace(
             bare, index_url=bare.index_url.rpartition("@")[2].partition("?")[0]
         )
-    content = method_of(type(request)).encode() + b"\0" + msgspec.msgpack.encode(adapt(bare, None))
-    return hashlib.sha256(content).hexdigest()
+    encoded = msgspec.msgpack.encode(without_unused_fields(bare))
+    return hashlib.sha256(method_of(type(request)).encode() + b"\0" + encoded).hexdigest()
 
 
 def _answer_again(context: PlanningContext, request: ChangeRequest, before: Remembered) -> Record:

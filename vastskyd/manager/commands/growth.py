@@ -1,20 +1,16 @@
 """Executes the request to grow a volume."""
 
 from vastskyd.manager.rules.pools.growth import begin_growth
-from vastskyd.manager.state.clones import check_copied, source_of
+from vastskyd.manager.state.clones import source_of
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import check_pool_created, check_pool_size, is_growing, is_thin
 from vastskyd.manager.state.space.capacity import rounded_size
 from vastskyd.manager.state.space.new_segments import check_thin_size, place_for
-from vastskyd.manager.state.support import check_hosts, hosts_without
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created
 from vastskyd.model.api.requests import GrowVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.state.capabilities import Capability
-from vastskyd.model.state.reported_state import VolumeCondition
 from vastskyd.model.units import align_up, format_unrounded
 
 
@@ -48,8 +44,6 @@ def _repeated(context: PlanningContext, volume: Volume) -> Job:
 
 def _queue(context: PlanningContext, clone: Volume, size_bytes: int) -> None:
     """A clone's size determines where its contents are in its source's pool, so it must wait."""
-    if hosts_without(context, Capability.LABELS):
-        check_copied(context, clone, "grow")
     if not is_thin(clone) and (more_bytes := align_up(size_bytes) - align_up(clone.size_bytes)):
         place_for(context, clone, more_bytes)
     context.records.update(clone, queued_bytes=size_bytes)
@@ -66,14 +60,6 @@ def _check(context: PlanningContext, volume: Volume, size_bytes: int) -> None:
             hint="specify a larger size, or +SIZE to add to the current one",
         )
     check_pool_size(volume, size_bytes - volume.header_bytes)
-    check_head_release(context, volume)
     if is_thin(volume):
         policy = placement_policy(context, volume.copies, volume.layout, key_id=volume.key_id)
         check_thin_size(size_bytes, policy)
-
-
-def check_head_release(context: PlanningContext, volume: Volume) -> None:
-    """Raises ConflictError if the volume's device is active on a head that cannot change it."""
-    on, status = volume.attachment, volume_status(context, volume)
-    if on is not None and status is not None and status.condition is VolumeCondition.ACTIVE:
-        check_hosts(context, Capability.DEVICE_CHANGES, [on.head])

@@ -1,13 +1,11 @@
 """Records the cluster key's id, and checks requests for encrypted volumes."""
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import check_cluster, check_hosts
 from vastskyd.model.api.requests import SetKey
 from vastskyd.model.cluster.keys import CHOOSE_HINT, is_key_id, load_hint
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 
 _KEYS_NAMED_MAX = 5
 
@@ -25,7 +23,6 @@ def set_key(context: PlanningContext, request: SetKey) -> None:
         )
     is_first = not cluster.key_id and len(known) <= 1
     if cluster.key_id != request.key_id and (request.replace or is_first):
-        check_cluster(context, Capability.ENCRYPTION)
         context.records.update(cluster, key_id=request.key_id, key_choices=())
         message = f"new encrypted volumes use key {request.key_id} from now on"
         context.event(Severity.INFO, "key-set", cluster.id, message)
@@ -47,7 +44,6 @@ def key_for_new_volume(context: PlanningContext) -> str:
             hint="create one with `vastskyctl cluster key create`, and run `vastskyctl cluster key"
             " load` on each head",
         )
-    check_cluster(context, Capability.ENCRYPTION)
     return key_id
 
 
@@ -57,7 +53,6 @@ def check_key(context: PlanningContext, volume: Volume, *heads: NodeId) -> None:
     for head in heads if volume.key_id else ():
         status = context.node_status[head]
         if status.online and status.report is not None and not status.has_key_of(volume):
-            check_hosts(context, Capability.ENCRYPTION, [head])
             raise ConflictError(
                 f"volume {volume.name} is encrypted with key {volume.key_id}, which {head} lacks",
                 hint=load_hint(head),

@@ -33,8 +33,6 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
         check_not_held(node)
         if _gives_up_manager_role(context, node, force=request.force):
             make_way(context, node.id, for_good=False)
-    if request.empty and only_copies(context, node):
-        check_cluster(context, Capability.LAYOUT_CHANGES, "moving a single copy")
     if not (request.empty or request.force or request.shutting_down):
         _check_dispensable(context, node)
     if node.maintenance is None or not request.shutting_down:

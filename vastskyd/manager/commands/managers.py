@@ -1,7 +1,6 @@
 """Chooses which hosts run the cluster's managers."""
 
 from vastskyd.manager.rules.hosts.managers import (
-    end_change,
     has_failed,
     managers_of,
     needs_repair,
@@ -10,7 +9,7 @@ from vastskyd.manager.rules.hosts.managers import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.former_managers import former_managers
-from vastskyd.manager.state.support import check_cluster, check_new_managers, hosts_without
+from vastskyd.manager.state.support import check_new_managers
 from vastskyd.model.api.requests import SetManagers
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.manager_records import KeptCa
@@ -18,7 +17,6 @@ from vastskyd.model.cluster.records import Cluster, Severity, with_manager_role
 from vastskyd.model.errors import TEXT_LENGTH_MAX, CancelledError, ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
-from vastskyd.model.state.capabilities import Capability
 
 _NUMBERS = (1, 3, 5)
 
@@ -85,8 +83,6 @@ def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId,
             " hosts that are offline now can find the cluster again",
             hint="change the managers in two steps, keeping one of them in the first",
         )
-    if len(wanted) > 1:
-        check_cluster(context, Capability.SEVERAL_MANAGERS)
     offline = [node for node in wanted if not context.node_status[node].online]
     if 2 * len(offline) > len(wanted):
         raise _offline(offline[0])
@@ -157,9 +153,6 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     if len(request.managers) < len(cluster.managers):
         message = f"the managers were reduced from {', '.join(cluster.managers)} to {names}"
         context.event(Severity.WARNING, "managers-reduced", cluster.id, message)
-    if hosts_without(context, Capability.AWAITING_HOSTS):  # they would never end the job
-        for job in context.running_jobs(JobKind.MANAGE, subject=cluster.id):
-            end_change(context, job)
     if not managers:
         for kept in list(context.records.authority.values()):
             context.records.delete(kept)

@@ -11,7 +11,7 @@ from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.former_managers import exposure_warnings, note_departure
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.support import all_managers, check_cluster
+from vastskyd.manager.state.support import check_reported
 from vastskyd.manager.state.waits import Waiting
 from vastskyd.model.api.requests import (
     RemoveNode,
@@ -26,7 +26,6 @@ from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 
 HEAD_ROLE_HINT = "`vastskyctl node list` shows the roles, and `node set` changes them"
 
@@ -48,7 +47,6 @@ def set_cluster_copies(context: PlanningContext, request: SetClusterCopies) -> N
     if not 1 <= request.copies <= COPIES_MAX:
         raise InvalidError(f"a volume has 1 to {COPIES_MAX} copies")
     if context.records.the_cluster().copies != request.copies:
-        check_cluster(context, Capability.NODE_SETTINGS, "a default number of copies")
         message = f"the default number of copies is {request.copies} from now on"
         set_cluster(context, "default-copies-set", message, copies=request.copies)
 
@@ -62,7 +60,7 @@ def set_node(context: PlanningContext, request: SetNode) -> Job:
     if Role.MANAGER in new - old:
         hint = "name all managers: `vastskyctl cluster set --manager NODE`"
         raise InvalidError(f"{node.id} is not a manager", hint=hint)
-    check_cluster(context, Capability.NODE_SETTINGS, "this", (node.id, *all_managers(context)))
+    check_reported(context, [node.id])
     for role in sorted(old - new):
         if hint := _role_obstacle(context, node.id, role):
             raise ConflictError(f"{node.id} cannot give up the {role} role now", hint=hint)
@@ -112,8 +110,6 @@ def follow_node(context: PlanningContext, job: Job) -> None:
 def set_storage_trust(context: PlanningContext, request: SetStorageTrust) -> None:
     if request.trusted == (not context.records.the_cluster().sealing_key):
         return
-    if not request.trusted:
-        check_cluster(context, Capability.SEALING, also=all_managers(context))
     key = "" if request.trusted else context.new_token(SECRET_DIGITS)
     message = f"storage hosts may {'now' if request.trusted else 'no longer'} change the cluster"
     set_cluster(context, "trust-set", message, sealing_key=key)

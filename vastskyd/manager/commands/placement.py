@@ -2,27 +2,23 @@
 
 import msgspec
 
-from vastskyd.manager.rules.legs.balance import MOVING_JOBS
 from vastskyd.manager.rules.legs.move_planner import ESTIMATE_STEPS, NO_SPACE, MovePlanner
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.space.disk_classes import check_class, is_outside_class
 from vastskyd.manager.state.space.leg_placement import host_shortage
 from vastskyd.manager.state.space.new_segments import suitable
-from vastskyd.manager.state.support import all_managers, check_cluster, check_reported
 from vastskyd.model.api.requests import Rebalance, SetDiskClass, SetVolumeClass
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Severity, Volume
-from vastskyd.model.errors import ConflictError, NoSpaceError, UnreachableError
+from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import class_name
-from vastskyd.model.state.capabilities import Capability
 
 
 def set_disk_class(context: PlanningContext, request: SetDiskClass) -> None:
     disk, name = find_disk(context, request.disk), class_name(request.disk_class)
     if disk.disk_class != name:
-        check_cluster(context, Capability.PLACEMENT, "a disk class")
         context.records.update(disk, disk_class=name)
         context.event(Severity.INFO, "class-set", disk.id, f"{disk_name(disk)} has class {name}")
 
@@ -31,7 +27,6 @@ def set_volume_class(context: PlanningContext, request: SetVolumeClass) -> Job:
     """Sets the class, and returns the job that ends when all legs are on its disks."""
     before = context.records.volume(request.volume)
     check_class(context, request.disk_class)
-    _check_job_managers(context, "a disk class")
     for job in context.running_jobs(JobKind.RELOCATE, subject=before.id):
         if before.disk_class == request.disk_class:
             _restart(context, request)
@@ -81,7 +76,6 @@ def _checked_move_bytes(context: PlanningContext, volume: Volume) -> int:
 def rebalance(context: PlanningContext, request: Rebalance) -> Job:
     """Starts rebalancing and returns its job, or the one that is running."""
     cluster = context.records.the_cluster()
-    _check_job_managers(context, "rebalancing")
     _restart(context, request)
     for job in context.running_jobs(JobKind.REBALANCE, subject=cluster.id):
         return job
@@ -97,20 +91,11 @@ def _restart(context: PlanningContext, request: Rebalance | SetVolumeClass) -> N
 
 def check_volume_class(context: PlanningContext, volume: Volume) -> None:
     check_class(context, volume.disk_class)
-    check_cluster(context, Capability.PLACEMENT, "a disk class")
 
 
-def check_local_copy(context: PlanningContext, volume: Volume) -> None:
+def check_local_copy(_context: PlanningContext, volume: Volume) -> None:
     if LAYOUTS[volume.layout].parity_legs:
         raise ConflictError(
             f"layout {volume.layout} has no complete copy to keep on the head",
             hint="a local copy needs layout raid1 or mirror",
         )
-    check_cluster(context, Capability.PLACEMENT, "a local copy")
-
-
-def _check_job_managers(context: PlanningContext, what: str) -> None:
-    """Checks that the managers can load these jobs. For the first one, all must have reported."""
-    check_cluster(context, Capability.PLACEMENT, what)
-    if not any(job.kind in MOVING_JOBS for job in context.records.jobs.values()):
-        check_reported(context, all_managers(context), UnreachableError)

@@ -6,26 +6,23 @@ from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.transports import check_initiators
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts
+from vastskyd.manager.state.support import check_reported
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 
 _Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 _NETWORKS_SHOWN = 8
 
 
 def check_service_heads(context: PlanningContext, volume: Volume) -> None:
-    """Raises ConflictError unless the volume's head and standby heads can run its services, and
-    every manager can store its settings. Offline hosts are checked when they get the volume."""
+    """Raises ConflictError unless the volume's head and standby heads can run its services.
+    Offline hosts are checked when they get the volume."""
     check_not_shared_and_served(volume)
     if volume.serving is None or volume.serving.mount is None:
         return
     for head in _online_heads(context, volume):
         check_service_head(context, head, volume)
-    online = (node for node in all_managers(context) if context.node_status[node].online)
-    check_cluster(context, Capability.MOUNTS, also=online)
 
 
 def _online_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:
@@ -39,7 +36,7 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
     """Raises ConflictError if the head cannot run the volume's services."""
     if volume.serving is None or volume.serving.mount is None:
         return
-    check_hosts(context, Capability.MOUNTS, [head])
+    check_reported(context, [head])
     check_key(context, volume, head)
     check_initiators(context, volume, head)
     status = context.node_status[head]

@@ -6,16 +6,13 @@ from typing import Any, Final
 import msgspec
 
 from vastskyd.manager.commands.caches import check_cache
-from vastskyd.manager.commands.copies import check_layout
-from vastskyd.manager.commands.growth import check_head_release
 from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.mounts import cancel_mkfs
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.placement import check_local_copy, check_volume_class
 from vastskyd.manager.commands.service_checks import check_service_head
 from vastskyd.manager.commands.transports import check_initiators, check_volume_transport
-from vastskyd.manager.commands.uses import check_shared
-from vastskyd.manager.state.caches import may_cache
+from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.support import all_managers, check_cluster, check_heads, check_support
@@ -72,7 +69,6 @@ def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> N
             f" {mount_point(volume.name)}",
             hint=f"remove its units: `vastskyctl volume serve {volume.name} --mount --no-units`",
         )
-    check_head_release(context, volume)
     _change(context, volume, name=name)
     message = f"volume {volume.name} is now named {name}"
     context.event(Severity.INFO, "volume-renamed", volume.id, message)
@@ -168,8 +164,7 @@ def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[
 
 def _check_standby(context: PlanningContext, volume: Volume) -> None:
     heads = standby_heads(context, volume.standby)
-    cached = volume.cached or may_cache(volume)  # a rule has yet to set this for a new volume
-    check_heads(context, msgspec.structs.replace(volume, cached=cached), heads)
+    check_heads(context, volume, heads)
     check_key(context, volume, *heads)
     check_initiators(context, volume, *heads)
     for head in heads:
@@ -194,11 +189,10 @@ def check_guest_sectors(context: PlanningContext, volume: Volume) -> None:
 
 _CHECKS: Final[Mapping[str, Callable[[PlanningContext, Volume], None]]] = {
     "transport": check_volume_transport,
-    "layout": lambda context, volume: check_layout(context, volume.layout),
     "standby": _check_standby,
     "disk_class": check_volume_class,
     "local_copy": check_local_copy,
-    "shared": check_shared,
+    "shared": lambda _, volume: check_not_shared_and_served(volume),
     "cache": check_cache,
     "for_guest": check_guest_sectors,
     "protected": lambda context, _: check_policies(context, "protecting a volume"),

@@ -19,7 +19,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.pools import find_snapshot, free_name, time_name
 from vastskyd.manager.state.space.pool_growth import snapshot_error
-from vastskyd.manager.state.support import check_cluster
+from vastskyd.manager.state.support import check_cluster, check_online_hosts
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached
 from vastskyd.model.api.requests import (
     AttachSnapshot,
@@ -154,7 +154,7 @@ def ensure_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]
     if volume.growing:
         raise ConflictError(f"volume {volume.name} is growing", hint=WAIT_HINT)
     check_created(volume)
-    check_cluster(context, Capability.POOLS, "a snapshot")
+    check_online_hosts(context)
     return with_pool(context, volume)
 
 

@@ -3,13 +3,11 @@
 from vastskyd.manager.commands.nodes import set_cluster
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import SetClusterTransport
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.records import Encryption, Transport, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import FOR_TRANSPORT
 
 # How to add each transport to a head that lacks it.
 _MISSING = {
@@ -40,8 +38,6 @@ def check_transport(context: PlanningContext, transport: Transport) -> None:
                 "encrypted, for example by WireGuard"
             ),
         )
-    if capability := FOR_TRANSPORT.get(transport):
-        check_cluster(context, capability)
 
 
 def check_volume_transport(context: PlanningContext, volume: Volume) -> None:

@@ -5,7 +5,6 @@ import msgspec
 from vastskyd.manager.rules.attachment.head_choice import can_take_over
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs, withdraw_use
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.manager.state.uses import live_uses, revoked_users, use_on, with_state, with_use
 from vastskyd.model.api.requests import AttachVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -13,14 +12,6 @@ from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity
 from vastskyd.model.cluster.uses import USERS_MAX, UseState
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
-
-
-def check_shared(context: PlanningContext, volume: Volume) -> None:
-    """Raises ConflictError if the volume cannot be shared. An older manager would revoke its uses,
-    and an older storage host would not record them for a rebuild of the database."""
-    check_not_shared_and_served(volume)
-    check_cluster(context, Capability.SHARED_VOLUMES)
 
 
 def check_not_shared_and_served(volume: Volume) -> None:

@@ -38,7 +38,7 @@ from vastskyd.manager.state.services import how_to_detach
 from vastskyd.manager.state.space.capacity import VOLUME_MIN_BYTES, check_guest_size, rounded_size
 from vastskyd.manager.state.space.geometry import wanted_geometry
 from vastskyd.manager.state.space.new_segments import place_new, place_widest
-from vastskyd.manager.state.support import check_cluster, check_heads, check_reported
+from vastskyd.manager.state.support import check_heads, check_online_hosts, check_reported
 from vastskyd.manager.state.uses import live_uses, with_first_use
 from vastskyd.manager.state.volumes import (
     add_volume,
@@ -71,7 +71,7 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
 from vastskyd.model.ids import NodeId, volume_name
-from vastskyd.model.state.capabilities import Capability
+from vastskyd.model.state.capabilities import needs_reported_hosts
 from vastskyd.model.units import SECTOR_BYTES
 
 
@@ -108,8 +108,6 @@ def _requested_volume(context: PlanningContext, request: CreateVolume) -> Volume
         request.legs,
         auto_legs=request.auto_legs,
     )
-    if request.thin:
-        check_cluster(context, Capability.POOLS, "a thin volume")
     key_id = key_for_new_volume(context) if request.encrypt else ""
     size_bytes = request.size_bytes + header_bytes(key_id)
     options = msgspec.structs.asdict(request)
@@ -121,11 +119,13 @@ def _requested_volume(context: PlanningContext, request: CreateVolume) -> Volume
         size_bytes=rounded_size(size_bytes, for_guest=request.for_guest),
         copies=copies,
         layout=layout,
-        pool=new_pool(context, request.size_bytes, request.standby) if request.thin else None,
+        pool=new_pool(request.size_bytes) if request.thin else None,
         labels=labels,
         key_id=key_id,
         unformatted=request.encrypt,
     )
+    if needs_reported_hosts(volume):
+        check_online_hosts(context)
     # The default transport must work, whereas the default cache mode falls back to write-through.
     check_volume(context, volume, {*settings, "transport"})
     return volume
@@ -150,7 +150,6 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
         )
     check_detached(volume)
     if is_deferred:
-        check_cluster(context, Capability.DEFERRED_DELETION)
         outcome = deletion.defer_deletion(context, volume)
     else:
         deletion.check_no_clones(context, volume)

@@ -40,12 +40,10 @@ from vastskyd.model.cluster.records import (
     Transport,
     Volume,
 )
-from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.volume_settings import settings_of
 from vastskyd.model.device_names import export_name
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import GUARD_BYTES
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.desired_state import (
     CandidateMessage,
     CloneExtentSpec,
@@ -321,7 +319,7 @@ def volume_spec(
         segments=specs[: len(volume.segments)],
         journals=specs[len(volume.segments) :],
         exposed=not attachment.mending,
-        serving=_serving(context, head, volume),
+        serving=volume.serving,
         pool=_pool_spec(context, volume),
         for_guest=volume.for_guest,
         crypt=crypt_spec(volume),
@@ -332,15 +330,6 @@ def volume_spec(
     for extension in context.extensions:
         spec = extension.volume_spec(context, volume, spec)
     return spec
-
-
-def _serving(context: PlanningContext, head: Node, volume: Volume) -> Serving | None:
-    """Omits a mount for a head of an older release, which would take it for an iSCSI export. A head
-    that has not reported yet gets it, so that a new manager stops no service."""
-    status = context.node_status[head.id]
-    is_mount = volume.serving is not None and volume.serving.mount is not None
-    is_older = status.fresh and not status.has(Capability.MOUNTS)
-    return None if is_mount and is_older else volume.serving
 
 
 def _snapshot_spec(snapshot: Snapshot) -> SnapshotSpec:

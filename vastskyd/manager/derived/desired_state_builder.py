@@ -29,7 +29,6 @@ from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Node
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState, PatchDesiredState
 from vastskyd.model.state.backup_state import BackupsDesiredState
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.desired_state import (
     HeadDesiredState,
     NodeDesiredState,
@@ -119,7 +118,7 @@ class DesiredStateBuilder:
         # A failed request is repeated in full. The node may then have either version.
         base, is_new = sent.revision, sent.revision != status.sent_revision
         is_large = len(status.extents) + len(status.volumes) >= _PATCHES_FROM
-        if is_new and is_large and sent.can_patch and status.has(Capability.PATCHES):
+        if is_new and is_large and sent.can_patch:
             # Volumes that are not at rest depend on much more than their records.
             busy = {each.id for each in context.volumes() if each.id in sent.volumes}
             volumes = tuple(sorted(sent.changed_volumes | busy))

@@ -4,14 +4,11 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.ids import NodeId
 
-# Release 0.2.0 does not report its version.
-_UNREPORTED = "0.2.0"
-
 
 def version_of(context: PlanningContext, node: NodeId) -> str:
     """Returns the version of the node's vastskyd; empty before its first report."""
     report = context.node_status[node].report
-    return "" if report is None else report.version or _UNREPORTED
+    return "" if report is None else report.version
 
 
 def version_notes(context: PlanningContext) -> tuple[str, ...]:

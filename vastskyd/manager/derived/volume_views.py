@@ -48,7 +48,6 @@ from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import leg_data_length
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, ServiceReport
 
 
@@ -396,9 +395,6 @@ def cache_note(
     on = volume.attachment
     if on is None or on.mending:
         return ""
-    head = context.node_status[on.head]
-    if volume.shared and head.report and not head.has(Capability.SHARED_WRITE_BACK):
-        return f"not used, because it is shared, and {on.head} runs an older vastskyd"
     kinds = (
         leg_obstacle(context, segment, leg)
         or _connection_obstacle(context.node_of(leg.extent), on.head)

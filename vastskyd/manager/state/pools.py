@@ -5,7 +5,6 @@ volume's segments, in order, is the pool's data space (model/cluster/pools.py).
 """
 
 import re
-from collections.abc import Iterable
 from datetime import UTC, datetime
 from itertools import dropwhile
 
@@ -28,8 +27,6 @@ from vastskyd.model.cluster.pools import (
 )
 from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
-from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.units import GIB, MIB, TIB, align_down, align_up, format_size
 
@@ -237,13 +234,11 @@ def check_pool_created(volume: Volume) -> None:
         )
 
 
-def empty_pool(context: PlanningContext, size_bytes: int, needed: Iterable[NodeId | None]) -> Pool:
-    """Returns the record of a new pool for a volume of this size, in the best format that the
-    hosts support. `needed` is as for `supports_unzeroed`."""
-    unzeroed = supports_unzeroed(context, needed)
-    is_small = unzeroed and size_bytes <= SMALL_BLOCKS_UP_TO_BYTES
+def empty_pool(size_bytes: int) -> Pool:
+    """Returns the record of a new pool for a volume of this size."""
+    is_small = size_bytes <= SMALL_BLOCKS_UP_TO_BYTES
     block_bytes = SMALL_BLOCK_BYTES if is_small else POOL_BLOCK_BYTES
-    return Pool(device=0, last=0, unzeroed=unzeroed, block_bytes=block_bytes)
+    return Pool(device=0, last=0, unzeroed=True, block_bytes=block_bytes)
 
 
 def check_pool_size(volume: Volume, size_bytes: int) -> None:
@@ -256,18 +251,6 @@ def check_pool_size(volume: Volume, size_bytes: int) -> None:
             f" because its thin pool has blocks of {format_size(volume.pool.block_bytes)}",
             hint="create a volume of the new size, and copy the data to it",
         )
-
-
-def supports_unzeroed(context: PlanningContext, needed: Iterable[NodeId | None]) -> bool:
-    """Returns whether a new pool may be unzeroed. An offline host whose release is unknown counts
-    only if it is a manager or `needed`."""
-    required = {*needed, *context.records.the_cluster().managers}
-    statuses = ((node, context.node_status[node]) for node in context.records.nodes)
-    return all(
-        status.has(Capability.UNZEROED_POOLS)
-        for node, status in statuses
-        if status.online or status.report is not None or node in required
-    )
 
 
 def pool_report(context: PlanningContext, volume: Volume) -> PoolReport | None:

@@ -5,7 +5,6 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import ServiceReport
 
 
@@ -23,7 +22,7 @@ def service_state(context: PlanningContext, volume: Volume) -> ServiceState:
     if volume.serving is None or attachment is None or _is_leaving(attachment) or is_held:
         return ServiceState.STOPPED
     head = context.node_status[attachment.head]
-    if not head.online or not head.has(Capability.MOUNTS):
+    if not head.online or head.report is None:
         return ServiceState.UNKNOWN
     report = service_report(context, volume) or ServiceReport()
     if report.withdrawn:
@@ -53,10 +52,6 @@ def mount_problem(context: PlanningContext, volume: Volume) -> str:
     """Returns why the head of a volume that is served as a mount does not run its services."""
     if volume.serving is None or volume.serving.mount is None or volume.attachment is None:
         return ""
-    head = context.node_status[volume.attachment.head]
-    is_older = head.online and head.fresh and not head.has(Capability.MOUNTS)
-    if is_older and not volume.attachment.mending:
-        return "an older vastskyd runs there"
     return (service_report(context, volume) or ServiceReport()).problem
 
 

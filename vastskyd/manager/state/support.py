@@ -13,8 +13,6 @@ from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability, Scope
 
-_ROLES = {Scope.HEADS: Role.HEAD, Scope.STORAGE: Role.STORAGE}
-
 
 def all_managers(context: PlanningContext) -> tuple[NodeId, ...]:
     """Returns the current and future managers; none if this one remains the only manager."""
@@ -33,10 +31,8 @@ def hosts_without(
     scope, nodes, statuses = capability.row.scope, context.records.nodes, context.node_status
     even_offline = nodes if scope is Scope.ALL else all_managers(context)
     needed = {*also, *reported_hosts(context, even_offline)}
-    for node in nodes.values():
-        is_included = scope is Scope.ONLINE or _ROLES.get(scope) in node.roles
-        if is_included and statuses[node.id].online:
-            needed.add(node.id)
+    if scope is Scope.ONLINE:
+        needed.update(node for node in nodes if statuses[node].online)
     return sorted(node for node in needed if not statuses[node].has(capability))
 
 
@@ -79,6 +75,12 @@ def check_reported(
             )
 
 
+def check_online_hosts(context: PlanningContext) -> None:
+    """Raises ConflictError if a connected host has not reported. New legs there would stall."""
+    statuses = context.node_status
+    check_reported(context, sorted(node for node in context.records.nodes if statuses[node].online))
+
+
 def check_support(context: PlanningContext, volume: Volume) -> None:
     """Raises ConflictError if a manager or one of the volume's heads is known to lack something
     that this record needs, and the stored one does not."""
@@ -113,7 +115,7 @@ def is_in_use(context: PlanningContext, capability: Capability) -> bool:
     return bool(
         row.cluster(records.the_cluster())
         or any(job.kind in row.jobs for job in records.jobs.values())
-        or any(row.volumes(each) or row.settings(each) for each in records.volumes.values())
+        or any(row.volumes(each) for each in records.volumes.values())
     )
 
 

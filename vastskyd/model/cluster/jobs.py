@@ -64,8 +64,6 @@ class KindRow(msgspec.Struct, frozen=True):
     """The facts about a kind of job. Its functions are in manager/job_table.py or in a feature."""
 
     traits: Trait = Trait.NONE
-    added: tuple[int, JobKind] | None = None
-    """The level that introduced the kind, and the kind that older releases receive instead."""
     refusal: str = ""
     """Why such a job can never be cancelled; empty if it can."""
 
@@ -90,41 +88,41 @@ KINDS: Final[Mapping[JobKind, KindRow]] = {
     ),
     JobKind.SCRUB: KindRow(_COPIES),
     JobKind.CHANGE: KindRow(
-        _COPIES | Trait.WAITS, (1, JobKind.REBUILD),
+        _COPIES | Trait.WAITS,
         "a change cannot be cancelled; to revert it, set the previous layout and number of copies"
         " or legs again",
     ),
-    JobKind.REBALANCE: KindRow(Trait.OF_CLUSTER, (2, JobKind.RETIRE)),
-    JobKind.RELOCATE: KindRow(Trait.WAITS, (2, JobKind.REBUILD)),
-    JobKind.GROW: KindRow(Trait.ENDS_WITH_VOLUME, (1, JobKind.CREATE)),
+    JobKind.REBALANCE: KindRow(Trait.OF_CLUSTER),
+    JobKind.RELOCATE: KindRow(Trait.WAITS),
+    JobKind.GROW: KindRow(Trait.ENDS_WITH_VOLUME),
     JobKind.SNAPSHOT: KindRow(
-        Trait.ENDS_WITH_VOLUME | Trait.WAITS, (1, JobKind.CREATE),
+        Trait.ENDS_WITH_VOLUME | Trait.WAITS,
         "a snapshot cannot be cancelled, but it can be deleted",
     ),
     JobKind.CLONE: KindRow(
-        _COPIES | Trait.CLONES, (1, JobKind.REBUILD),
+        _COPIES | Trait.CLONES,
         "copying a clone cannot be cancelled; delete the clone instead",
     ),
-    JobKind.COMPACT: KindRow(_COPIES | Trait.CLONES, (3, JobKind.REBUILD)),
-    JobKind.MAINTAIN: KindRow(Trait.OF_NODE, (1, JobKind.RETIRE)),
+    JobKind.COMPACT: KindRow(_COPIES | Trait.CLONES),
+    JobKind.MAINTAIN: KindRow(Trait.OF_NODE),
     JobKind.SHARE: KindRow(
-        Trait.WAITS, (2, JobKind.CREATE),
+        Trait.WAITS,
         "the share's settings are stored already; change or delete the share instead",
     ),
-    JobKind.STORE: KindRow(Trait.WAITS, (2, JobKind.CREATE), _STORED),
-    JobKind.REVOKE: KindRow(added=(2, JobKind.CREATE), refusal=_STORED),
-    JobKind.DRAIN: KindRow(added=(2, JobKind.RETIRE)),
-    JobKind.MANAGE: KindRow(Trait.OF_CLUSTER, (1, JobKind.RETIRE)),
+    JobKind.STORE: KindRow(Trait.WAITS, _STORED),
+    JobKind.REVOKE: KindRow(refusal=_STORED),
+    JobKind.DRAIN: KindRow(),
+    JobKind.MANAGE: KindRow(Trait.OF_CLUSTER),
     JobKind.NODE: KindRow(
-        Trait.OF_NODE | Trait.WAITS, (3, JobKind.RETIRE),
+        Trait.OF_NODE | Trait.WAITS,
         "a change of a node cannot be cancelled; set the previous rack and roles again",
     ),
-    JobKind.TARGET: KindRow(Trait.OF_CLUSTER, (2, JobKind.CREATE)),
-    JobKind.BACKUP: KindRow(Trait.UNMETERED, (2, JobKind.CREATE)),
-    JobKind.RESTORE: KindRow(Trait.UNMETERED, (2, JobKind.CREATE)),
-    JobKind.PROMOTE: KindRow(added=(3, JobKind.CREATE), refusal="a promotion cannot be undone"),
-    JobKind.VERIFY: KindRow(Trait.OF_CLUSTER | Trait.UNMETERED, (2, JobKind.SCRUB)),
-    JobKind.PRUNE: KindRow(Trait.OF_CLUSTER | Trait.UNMETERED, (2, JobKind.SCRUB)),
+    JobKind.TARGET: KindRow(Trait.OF_CLUSTER),
+    JobKind.BACKUP: KindRow(Trait.UNMETERED),
+    JobKind.RESTORE: KindRow(Trait.UNMETERED),
+    JobKind.PROMOTE: KindRow(refusal="a promotion cannot be undone"),
+    JobKind.VERIFY: KindRow(Trait.OF_CLUSTER | Trait.UNMETERED),
+    JobKind.PRUNE: KindRow(Trait.OF_CLUSTER | Trait.UNMETERED),
 }  # fmt: skip
 
 
@@ -133,7 +131,6 @@ def kinds_with(trait: Trait) -> tuple[JobKind, ...]:
 
 
 CLONE_JOBS: Final = kinds_with(Trait.CLONES)
-ADDED_JOB_KINDS: Final = {kind: row.added for kind, row in KINDS.items() if row.added}
 
 
 class JobState(StrEnum):
@@ -191,13 +188,12 @@ class Job(Record):
 
     def goes_on_as(self, seen: "Job | None") -> bool:
         """Returns whether the job still runs and has not changed since it was `seen`. Ignores its
-        rate, which changes all the time, its start, which D-Bus rounds, and its kind and `waiting`,
-        which older releases do not receive."""
+        rate, which changes all the time, its start, which D-Bus rounds, and `waiting`, which
+        release 0.5.0 does not receive."""
         if self.state is not JobState.RUNNING:
             return False
         return seen is None or seen == msgspec.structs.replace(
             self,
-            kind=seen.kind,
             waiting=seen.waiting,
             started_s=seen.started_s,
             rate_bytes=seen.rate_bytes,

@@ -68,7 +68,7 @@ LAYOUTS: Final = {
 }
 
 BASIC_LAYOUTS: Final = (Layout.RAID1, Layout.LINEAR)
-"""The layouts that every release supports."""
+"""The layouts that a host can get before it has reported."""
 
 SINGLE_COPY: Final = Layout.LINEAR
 """The layout of every volume with one copy."""

@@ -130,11 +130,6 @@ class ObjectService(SparseRecord):
         """Returns what a head of release 0.5.0 or 0.6.0 decodes."""
         return replace(self, config=replace(self.config, keeps_files=False))
 
-    def at_level_2(self) -> "ObjectService":
-        """Returns what a head of release 0.4.0 decodes."""
-        keys = tuple(replace(key, append_only=False) for key in self.config.keys)
-        return replace(self, config=replace(self.config, keys=keys, reclaimed_ms=0))
-
     def grants(self) -> tuple[str, ...]:
         """Returns a digest of each access key, and of the settings of the SpreadOSD API."""
         spread = () if self.spread is None else (self.spread.grant(),)

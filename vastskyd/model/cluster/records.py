@@ -22,7 +22,6 @@ from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.cluster.uses import Use
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
-from vastskyd.model.units import GRAIN_BYTES
 
 
 class Role(StrEnum):
@@ -604,10 +603,6 @@ class Volume(SparseRecord):
         if is_journal(index):
             return next(each for each in self.journals if each.index == index)
         return self.segments[index]
-
-    def needs_guest_support(self) -> bool:
-        """Returns whether a head of release 0.3.0 would mishandle the volume."""
-        return self.for_guest or self.size_bytes % GRAIN_BYTES != 0
 
     def copies_of(self, segment: Segment) -> int:
         return segment.parity.legs if segment.parity else segment.copies or self.copies

@@ -11,8 +11,8 @@ from typing import Final
 import msgspec
 
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.layouts import needs_alignment_check, uses_parity
-from vastskyd.model.cluster.records import CacheMode, Cluster, Layout, Role, Transport, Volume
+from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, needs_alignment_check, uses_parity
+from vastskyd.model.cluster.records import Cluster, Role, Volume
 from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, NodeReportedState
 
@@ -25,8 +25,6 @@ class Scope(Enum):
 
     NONE = "none"
     MANAGERS = "managers"
-    HEADS = "managers and online heads"
-    STORAGE = "managers and online storage hosts"
     ONLINE = "managers and online hosts"
     ALL = "all hosts"
 
@@ -35,8 +33,14 @@ def _never(_: object) -> bool:
     return False
 
 
-def _is_after_0_3(report: NodeReportedState) -> bool:
-    return report.version not in ("", "0.3.0")
+def needs_reported_hosts(volume: Volume) -> object:
+    """Returns whether the volume stays off hosts that have not reported. It may depend on their
+    kernel, keys or packages, and a pool's writes would wait for their extents."""
+    is_changing = any(each.layout or each.change for each in volume.segments)
+    if volume.layout not in BASIC_LAYOUTS or is_changing or uses_parity(volume):
+        return True
+    is_mount = volume.serving and volume.serving.mount
+    return volume.pool or volume.shared or volume.cached or volume.key_id or is_mount
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -51,33 +55,19 @@ class Row(msgspec.Struct, frozen=True):
     """Selects the volumes that use it."""
     for_repair: bool = True
     """Whether a head also needs it to repair or back up a detached volume."""
-    settings: Callable[[Volume], object] = _never
-    """Selects further volumes, for which only managers need it."""
     cluster: Callable[[Cluster], object] = _never
     """Whether the cluster's own settings use it."""
     jobs: tuple[JobKind, ...] = ()
     """The jobs that a manager cannot load without it."""
     shown_by: Callable[[NodeReportedState], bool] = _never
-    """Detects it in a report that does not name it: for kernels, and releases before 0.5.0."""
+    """Detects a capability of the kernel, which reports do not name."""
     values: tuple[str, ...] = ()
     """The settings that a head cannot use without it, for `NodeView.unsupported`."""
     cause: str = "an older vastskyd runs"
     hint: str = "upgrade vastskyd there first: `vastskyctl status` lists the releases"
 
 
-_ALL_ROLES: Final = (Role.MANAGER, Role.HEAD, Role.STORAGE)
 _MANAGER_AND_HEAD: Final = (Role.MANAGER, Role.HEAD)
-
-
-def _export_row(transport: Transport) -> Row:
-    return Row(
-        f"transport {transport}",
-        "0.3.0",
-        Scope.STORAGE,
-        roles=(Role.STORAGE,),
-        volumes=lambda volume: volume.transport is transport,
-        shown_by=lambda report: transport in report.targets,
-    )
 
 
 class Capability(Enum):
@@ -86,191 +76,7 @@ class Capability(Enum):
     def __init__(self, row: Row) -> None:
         self.row = row
 
-    MIRROR = Row(
-        "layout mirror",
-        "0.3.0",
-        Scope.ONLINE,
-        roles=_ALL_ROLES,
-        volumes=lambda volume: volume.layout is Layout.MIRROR,
-        shown_by=lambda report: Layout.MIRROR in report.layouts,
-    )
-    LAYOUT_CHANGES = Row(
-        "a change of layout",
-        "0.3.0",
-        Scope.ONLINE,
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: any(each.layout or each.change for each in volume.segments),
-        shown_by=lambda report: Layout.MIRROR in report.layouts,
-    )
-    POOLS = Row(
-        "a thin pool",
-        "0.3.0",
-        Scope.ONLINE,
-        roles=_ALL_ROLES,
-        volumes=lambda volume: volume.pool,
-        shown_by=lambda report: report.pools,
-    )
-    DEVICE_CHANGES = Row(
-        "growing or renaming an attached volume",
-        "0.3.0",
-        roles=(Role.HEAD,),
-        shown_by=lambda report: bool(report.version),
-        hint="upgrade vastskyd there first, or detach the volume",
-    )
-    ISCSI_EXPORTS = _export_row(Transport.ISCSI)
-    NVME_EXPORTS = _export_row(Transport.NVME)
-    SEVERAL_MANAGERS = Row(
-        "a cluster with several managers",
-        "0.3.0",
-        Scope.ALL,
-        shown_by=lambda report: report.can_manage is not None,
-    )
-    PARITY = Row(
-        "parity",
-        "0.4.0",
-        Scope.ONLINE,
-        roles=_ALL_ROLES,
-        volumes=uses_parity,
-        shown_by=lambda report: Layout.RAID5 in report.layouts,
-    )
-    UNZEROED_POOLS = Row(
-        "a thin pool without zeroing",
-        "0.4.0",
-        Scope.ALL,
-        roles=_ALL_ROLES,
-        volumes=lambda volume: volume.pool and volume.pool.unzeroed,
-        shown_by=lambda report: report.unzeroed_pools,
-    )
-    THIN_CLONES = Row(
-        "a thin clone",
-        "0.4.0",
-        Scope.ONLINE,
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.pool and volume.pool.thin_clones,
-        shown_by=lambda report: report.thin_clones,
-    )
-    GUEST_DISKS = Row(
-        "a guest disk",
-        "0.4.0",
-        Scope.MANAGERS,
-        roles=_MANAGER_AND_HEAD,
-        volumes=Volume.needs_guest_support,
-        shown_by=lambda report: report.guest_disks,
-    )
-    LABELS = Row(
-        "a label or queued growth",
-        "0.4.0",
-        Scope.MANAGERS,
-        roles=(Role.MANAGER,),
-        volumes=lambda volume: volume.labels or volume.queued_bytes,
-        shown_by=lambda report: report.guest_disks,
-    )
-    PLACEMENT = Row(
-        "a disk class, a local copy or rebalancing",
-        "0.4.0",
-        Scope.MANAGERS,
-        roles=(Role.MANAGER,),
-        volumes=lambda volume: volume.disk_class or volume.local_copy,
-        jobs=(JobKind.REBALANCE, JobKind.RELOCATE),
-        shown_by=lambda report: report.disk_classes,
-    )
-    SHARED_VOLUMES = Row(
-        "sharing a volume",
-        "0.4.0",
-        Scope.ONLINE,  # storage hosts record the uses for a rebuild of the database
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.shared,
-        shown_by=lambda report: report.shared_volumes,
-    )
-    ENCRYPTION = Row(
-        "encryption at rest",
-        "0.4.0",
-        Scope.ONLINE,
-        roles=_ALL_ROLES,
-        volumes=lambda volume: volume.key_id,
-        cluster=lambda cluster: cluster.key_id or cluster.key_choices,
-        shown_by=lambda report: report.key_ids is not None,
-    )
-    WRITE_BACK = Row(
-        "write-back",
-        "0.4.0",
-        Scope.HEADS,  # older storage hosts decline it
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.cached,
-        settings=lambda volume: volume.cache is CacheMode.WRITE_BACK,
-        shown_by=lambda report: report.write_back,
-    )
-    MOUNTS = Row(
-        "a served mount, a share or an object store",
-        "0.4.0",
-        Scope.MANAGERS,
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.serving and volume.serving.mount,
-        for_repair=False,
-        jobs=(JobKind.SHARE, JobKind.STORE, JobKind.REVOKE, JobKind.DRAIN),
-        shown_by=lambda report: report.mounts,
-    )
-    BACKUPS = Row(
-        "backing up volumes",
-        "0.4.0",
-        Scope.MANAGERS,
-        roles=_MANAGER_AND_HEAD,
-        jobs=(JobKind.TARGET, JobKind.BACKUP, JobKind.RESTORE, JobKind.VERIFY, JobKind.PRUNE),
-        shown_by=lambda report: report.knows_backups,
-    )
-    SECRET_NQN = Row("a secret NVMe host name", "0.4.0", roles=(Role.HEAD,), shown_by=_is_after_0_3)
-    AWAITING_HOSTS = Row(
-        "waiting for hosts after a change of managers",
-        "0.4.0",
-        Scope.MANAGERS,
-        shown_by=_is_after_0_3,
-    )
-    REPLACING_CHANGES = Row("replacing or cancelling a change of managers", "0.5.0", Scope.MANAGERS)
-    SEALING = Row(
-        "restricting storage hosts",
-        "0.5.0",
-        Scope.ALL,
-        roles=(Role.MANAGER,),
-        cluster=lambda cluster: cluster.sealing_key,
-    )
-    PATCHES = Row("sending only the changes of a desired state", "0.5.0")
-    SHARED_WRITE_BACK = Row("write-back for a shared volume", "0.5.0", roles=(Role.HEAD,))
-    BACKUP_COMPARISON = Row("comparing a backup", "0.5.0", roles=(Role.HEAD,))
-    STANDBY_VOLUMES = Row(
-        "a standby volume",
-        "0.5.0",
-        Scope.ALL,
-        roles=_ALL_ROLES,
-        volumes=lambda volume: volume.origin and (volume.origin.every_s or volume.origin.backup),
-        jobs=(JobKind.PROMOTE,),
-    )
-    SCRUB_CHOICE = Row("choosing the copy that a scrub keeps", "0.5.0", roles=(Role.HEAD,))
     SCRUB_WITHOUT_VOTE = Row("a scrub that ignores the majority", "0.6.0", roles=(Role.HEAD,))
-    STORE_OPTIONS = Row("an append-only key, or reclaiming a store's space", "0.5.0", Scope.ALL)
-    BUCKET_HOST_NAMES = Row("a certificate for virtual-hosted buckets", "0.5.0", Scope.ALL)
-    DEFERRED_DELETION = Row(
-        "deleting a volume when it is unused",
-        "0.5.0",
-        Scope.MANAGERS,
-        roles=(Role.MANAGER,),
-        volumes=lambda volume: volume.deleting,
-    )
-    NODE_SETTINGS = Row(
-        "changing a node, or the default number of copies",
-        "0.5.0",
-        Scope.MANAGERS,
-        roles=(Role.MANAGER,),
-        cluster=lambda cluster: cluster.copies != 2,
-        jobs=(JobKind.NODE,),
-    )
-    COMPACTION = Row(
-        "compacting a volume",
-        "0.5.0",
-        Scope.ALL,  # storage hosts record its steps for a rebuild of the database
-        roles=(Role.MANAGER,),
-        volumes=lambda volume: volume.replaces,
-        jobs=(JobKind.COMPACT,),
-    )
     IDENTITIES = Row(
         "a replaced volume, or one that has kept its backups in a compaction,",
         "0.6.0",
@@ -311,6 +117,12 @@ class Capability(Enum):
         for_repair=False,
     )
     SHARE_SESSIONS = Row("listing or ending SMB sessions", "0.7.0", roles=(Role.HEAD,))
+    REPORTED = Row(
+        "this kind of volume",
+        roles=(Role.HEAD, Role.STORAGE),
+        volumes=needs_reported_hosts,
+        shown_by=lambda _: True,
+    )
     RAID456 = Row(
         "parity",
         roles=(Role.HEAD,),
@@ -333,26 +145,19 @@ class Capability(Enum):
     )
 
 
-FOR_LAYOUT: Final = {
-    Layout.MIRROR: Capability.MIRROR,
-    Layout.RAID5: Capability.PARITY,
-    Layout.RAID6: Capability.PARITY,
-}
-FOR_TRANSPORT: Final = {
-    Transport.ISCSI: Capability.ISCSI_EXPORTS,
-    Transport.NVME: Capability.NVME_EXPORTS,
-}
 _BY_NAME: Final = {each.name.lower(): each for each in Capability}
 
-RELEASE_REPORT: Final = {
-    "capabilities": tuple(name for name, each in _BY_NAME.items() if each.row.release),
-    # Managers of 0.3.0 and 0.4.0 read these instead.
-    "layouts": tuple(Layout),
-    "targets": tuple(Transport),
-    **dict.fromkeys(("pools", "unzeroed_pools", "thin_clones", "guest_disks", "mounts"), True),
-    **dict.fromkeys(("disk_classes", "shared_volumes", "write_back", "knows_backups"), True),
-}
-"""The members of `NodeReportedState` that describe this release."""
+# Every peer has these, but managers of 0.5.0 and 0.6.0 still check for them.
+_BASELINE: Final = (
+    "mirror", "layout_changes", "pools", "device_changes", "iscsi_exports", "nvme_exports",
+    "several_managers", "parity", "unzeroed_pools", "thin_clones", "guest_disks", "labels",
+    "placement", "shared_volumes", "encryption", "write_back", "mounts", "backups", "secret_nqn",
+    "awaiting_hosts", "replacing_changes", "sealing", "patches", "shared_write_back",
+    "backup_comparison", "standby_volumes", "scrub_choice", "store_options", "bucket_host_names",
+    "deferred_deletion", "node_settings", "compaction",
+)  # fmt: skip
+
+REPORTED_NAMES: Final = (*_BASELINE, *(name for name, each in _BY_NAME.items() if each.row.release))
 
 
 def missing_from(report: NodeReportedState) -> tuple[Capability, ...]:
@@ -363,5 +168,5 @@ def missing_from(report: NodeReportedState) -> tuple[Capability, ...]:
     )
 
 
-UNREPORTED: Final = tuple(each for each in Capability if each.row.release)
+UNREPORTED: Final = (*(each for each in Capability if each.row.release), Capability.REPORTED)
 """What a host is assumed to lack until it has reported."""

@@ -8,7 +8,6 @@ from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.cluster.flushes import FlushProfile
-from vastskyd.model.cluster.layouts import BASIC_LAYOUTS
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.cluster.smart import SmartReading
@@ -391,21 +390,10 @@ class NodeReportedState(SparseRecord):
         "problems": 1,
         "version": 1,
         "transports": 1,
-        "targets": 1,
-        "layouts": 1,
-        "pools": 1,
         "can_manage": 1,
-        "thin_clones": 2,
-        "disk_classes": 2,
-        "unzeroed_pools": 2,
-        "guest_disks": 2,
-        "mounts": 2,
         "key_ids": 2,
         "backups": 2,
-        "knows_backups": 2,
-        "shared_volumes": 2,
         "capabilities": 3,
-        "write_back": 2,
         "first_generation": 3,
         "time_s": 4,
         "member": 5,
@@ -428,39 +416,16 @@ class NodeReportedState(SparseRecord):
     version: str = ""
     """The version of vastskyd."""
     capabilities: tuple[str, ...] = ()
-    """The names of what its release supports (capabilities.py). Add no more flags below."""
+    """The names of what its release supports (capabilities.py)."""
     first_generation: int | None = None
     """The manager generation of the first desired state that this daemon received."""
     transports: tuple[str, ...] = (Transport.NBD,)
     """The transports that the node supports as a head. Later releases may add others."""
-    targets: tuple[str, ...] = (Transport.NBD,)
-    """The transports that the node supports as a storage host."""
-    layouts: tuple[str, ...] = BASIC_LAYOUTS
-    """The layouts that the node supports. Later releases may add others."""
-    pools: bool = False
-    """Whether the node supports thin pools, which snapshots require."""
-    thin_clones: bool = False
-    """Whether the node supports thin clones of thin volumes."""
-    disk_classes: bool = False
-    """Whether the node's release supports disk classes, local copies and rebalancing."""
-    unzeroed_pools: bool = False
-    """Whether the node supports `Pool.unzeroed`, in all roles."""
-    guest_disks: bool = False
-    """Whether the node supports guest disks, and as a manager labels and queued growth."""
-    mounts: bool = False
-    """Whether the node's release supports volumes that are served as mounts."""
     key_ids: tuple[str, ...] | None = None
-    """The keys that the node has; None if its release does not support encrypted volumes."""
+    """The keys that the node has."""
     can_manage: bool | None = None
-    """Whether the node can become one of several managers; None if its release supports only one.
-    """
+    """Whether the node can become one of several managers."""
     backups: BackupsReportedState = BackupsReportedState()
-    knows_backups: bool = False
-    """Whether the node's release supports backups, as a head and as a manager."""
-    shared_volumes: bool = False
-    """Whether the node's release supports shared volumes, in all roles."""
-    write_back: bool = False
-    """Whether the node's release supports write-back caching."""
     time_s: PointInTime = 0.0
     """When the report was sent, by the node's clock."""
     member: MemberReport | None = None

@@ -50,7 +50,6 @@ from vastskyd.cli.output.volume import (
     state_cell,
 )
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
-from vastskyd.cli.volume_lists import ask_volumes
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import CacheMode, Transport
 from vastskyd.model.errors import ConflictError
@@ -133,7 +132,9 @@ def list_(load: bool, sort: requests.LoadOrder | None, watch: bool, **filters: A
     """
 
     def ask() -> views.VolumeList:
-        found = ask_volumes(client, requests.ListVolumes(brief=not wants_json(), **filters))
+        found = client.ask(
+            requests.ListVolumes(brief=not wants_json(), **filters), views.VolumeList
+        )
         if not (load or sort):
             return found
         measured = ask_load(client, sort or requests.LoadOrder.IOPS)

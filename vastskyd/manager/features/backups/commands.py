@@ -9,7 +9,7 @@ from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.snapshots import check_space
 from vastskyd.manager.features.backups.guards import interrupted
 from vastskyd.manager.features.backups.results import fail_task
-from vastskyd.manager.features.backups.snapshots import no_base, older_head, start_backup
+from vastskyd.manager.features.backups.snapshots import no_base, start_backup
 from vastskyd.manager.features.backups.standbys import (
     origins,
     start_update,
@@ -45,13 +45,6 @@ from vastskyd.manager.features.backups.times import (
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.support import (
-    all_managers,
-    check_cluster,
-    check_hosts,
-    check_reported,
-    reported_hosts,
-)
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.backup_access import check_access
@@ -79,7 +72,6 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.ids import NodeId, volume_name
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.times import format_duration
 
 TARGETS_MAX = 64
@@ -122,9 +114,6 @@ def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> J
     opening = [task.work.target for task in tasks if task.work.operation is Operation.OPEN]
     if name in opening or len(opening) >= _OPENING_MAX:
         raise BusyError(f"backup target {', '.join(opening)} is being added", hint=_WAIT)
-    if not targets:
-        check_cluster(context, Capability.BACKUPS)
-        check_reported(context, all_managers(context), UnreachableError)
     # A new catalog in a known folder would be on the disk of a head that has not mounted it.
     known = targets[name].access.url if name in targets else ""
     existing = known.startswith("/") and _normalized(known) == _normalized(access.url)
@@ -164,8 +153,6 @@ def _checked_head(context: PlanningContext, name: str) -> NodeId:
         raise ConflictError(f"node {name} does not have the head role", hint=HEAD_ROLE_HINT)
     if not context.node_status[node.id].online:
         raise UnreachableError(f"node {name} is unreachable", hint=unreachable_hint(node.id))
-    if error := older_head(context, node.id):
-        raise error
     return node.id
 
 
@@ -392,7 +379,6 @@ def restore_backup(context: PlanningContext, request: requests.RestoreBackup) ->
         _check_interval(request.every_s, "updates")
         if "@" in work.selector:
             raise InvalidError("a standby volume follows the latest backup", hint="omit @TIME")
-        check_cluster(context, Capability.STANDBY_VOLUMES, also=all_managers(context))
         origin = Origin(target=work.target, volume_id="", every_s=request.every_s)
     return start_task(context, work, name, new.id, head, copies=request.copies, origin=origin)
 
@@ -418,7 +404,6 @@ def promote_volume(context: PlanningContext, request: requests.PromoteVolume) ->
     """Starts or stops the last update. The job ends when the volume's head has released it, or is
     being fenced. A paused standby may have been promoted and written, so it is not updated."""
     origin = _origin_of(volume := context.records.volume(request.volume), force=request.force)
-    check_hosts(context, Capability.STANDBY_VOLUMES, reported_hosts(context, all_managers(context)))
     task, is_paused = update_of(context, volume.id), origin.error and not origin.every_s
     if origin.backup and not request.no_update:
         if task or not is_paused:

@@ -3,7 +3,6 @@
 from vastskyd.manager.features.backups import (
     bases,
     commands,
-    guards,
     jobs,
     metrics,
     replacement,
@@ -39,7 +38,6 @@ BACKUPS = Extension[PlanningContext](
         Phase.TASKS: (follow_backup_tasks, finish_restores, delete_backup_snapshots),
     },
     has_work=schedule.has_backup_work,
-    check_request=guards.check_managers,
     on_created=schedule.inherit_schedules,
     on_deleted=state.retain_plans,
     on_data_changed=bases.require_full_backups,

@@ -2,18 +2,10 @@
 
 from vastskyd.manager.features.backups.state import tasks_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import check_hosts, reported_hosts
 from vastskyd.manager.state.volumes import WAIT_HINT
-from vastskyd.model.api.requests import ChangeRequest, SetManagers
 from vastskyd.model.cluster.backups import Operation
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import BusyError, ConflictError
-from vastskyd.model.state.capabilities import Capability
-
-
-def check_managers(context: PlanningContext, request: ChangeRequest) -> None:
-    if isinstance(request, SetManagers) and context.records.backup_targets:
-        check_hosts(context, Capability.BACKUPS, reported_hosts(context, request.managers))
 
 
 def not_promoted(_context: PlanningContext, volume: Volume) -> ConflictError | None:

@@ -18,12 +18,7 @@ from vastskyd.manager.state.space.geometry import count_domains, substitutes
 from vastskyd.manager.state.space.new_segments import place_widest
 from vastskyd.manager.state.space.placement import PlacementPolicy
 from vastskyd.manager.state.space.sector_sizes import common_sector_bytes
-from vastskyd.manager.state.support import (
-    check_reported,
-    hosts_without,
-    reported_hosts,
-    unsupported,
-)
+from vastskyd.manager.state.support import check_online_hosts
 from vastskyd.manager.state.volumes import add_volume, check_name_free, new_volume
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTask, Operation, Origin
 from vastskyd.model.cluster.jobs import JobKind
@@ -40,7 +35,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError, FailedError, NoSpaceError
 from vastskyd.model.state.backup_state import FoundBackup
-from vastskyd.model.state.capabilities import FOR_LAYOUT, Capability
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import SECTOR_BYTES
 
 _DETACH_TIMEOUT_S = 60.0
@@ -54,13 +49,10 @@ def create_restored_volume(
         raise FailedError("the head has not reported the volume of the backup")
     name = task.work.volume.name
     check_name_free(context, name)
-    older = reported_hosts(context, hosts_without(context, Capability.ENCRYPTION))
-    if original.key_id and older:
-        raise unsupported(Capability.ENCRYPTION, older, "restoring an encrypted volume")
-    _check_reports(context, original)
+    if original.thin or original.layout not in ("", *BASIC_LAYOUTS):
+        check_online_hosts(context)
     copies, layout = _geometry(context, original, task)
-    thin = original.thin and not hosts_without(context, Capability.POOLS)
-    pool = new_pool(context, original.size_bytes, ()) if thin or task.origin else None
+    pool = new_pool(original.size_bytes) if original.thin or task.origin else None
     every_s = task.origin.every_s if task.origin else 0.0
     policy = placement_policy(context, copies, layout, key_id=original.key_id)
     if original.for_guest:
@@ -96,14 +88,6 @@ def create_restored_volume(
     context.records.update(task, work=work, head=None, run=None, runs=0)
 
 
-def _check_reports(context: PlanningContext, original: BackedUpVolume) -> None:
-    """Raises ConflictError if the volume would lose its thin pool or its layout only because a
-    connected host has not reported its features."""
-    needs_features = original.thin or original.layout not in ("", *BASIC_LAYOUTS)
-    statuses = sorted(context.node_status.items()) if needs_features else []
-    check_reported(context, (node for node, status in statuses if status.online))
-
-
 def _for_guest(
     context: PlanningContext, size_bytes: int, policy: PlacementPolicy, pool: Pool | None
 ) -> PlacementPolicy:
@@ -124,11 +108,11 @@ def _geometry(
     copies. Parity adapts to the number of hosts, so that a smaller cluster can restore it."""
     copies = task.copies
     layout = next((each for each in Layout if each == original.layout), DEFAULT_LAYOUT)
-    is_known = layout not in FOR_LAYOUT or not hosts_without(context, FOR_LAYOUT[layout])
     if (allowed := LAYOUTS[layout].legs) and not copies:
         heads = [task.wanted_head] if task.wanted_head else usable_heads(context, task.work.target)
-        if heads and not any(context.node_status[head].has(Capability.RAID456) for head in heads):
-            is_known = False
+        is_known = not heads or any(
+            context.node_status[head].has(Capability.RAID456) for head in heads
+        )
         domains = max(1, count_domains(context, allowed[0], now=True))
         copies, instead = next(
             (legs, each)
@@ -137,7 +121,7 @@ def _geometry(
         )
         if instead is layout:
             return copies, layout
-    wanted = layout if LAYOUTS[layout].mirrored and is_known else DEFAULT_LAYOUT
+    wanted = layout if LAYOUTS[layout].mirrored else DEFAULT_LAYOUT
     size_bytes = max(original.size_bytes, VOLUME_MIN_BYTES)
     return wanted_copies(size_bytes, copies or original.copies or 2, wanted)
 

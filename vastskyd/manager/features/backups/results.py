@@ -33,7 +33,6 @@ from vastskyd.manager.features.backups.state import (
 from vastskyd.manager.features.backups.times import DAY_S, next_time_s
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import owner_of
-from vastskyd.manager.state.support import unsupported
 from vastskyd.model.cluster.backups import (
     NAMES_MAX,
     BackupPlan,
@@ -54,7 +53,6 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.backup_state import FoundBackup, RunStatus
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import format_size
 
 MAINTAIN_EVERY_S = 7 * DAY_S
@@ -302,8 +300,6 @@ def _later_targets(context: PlanningContext, task: BackupTask) -> list[BackupTar
 def _verified(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
     note = task.note
     if task.work.compare:
-        if not status.compared:
-            raise unsupported(Capability.BACKUP_COMPARISON, filter(None, [task.head]))
         note += f"; {status.compared} on {task.work.target} matches its snapshot"
     note += _suspicion(context, task.work.target, status.backups)
     for target in _later_targets(context, task)[:1]:

@@ -20,7 +20,6 @@ from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.space.new_segments import extent_bytes
 from vastskyd.manager.state.space.pool_growth import snapshot_error
 from vastskyd.manager.state.space.sector_sizes import sector_bytes
-from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.volumes import check_created
 from vastskyd.model.cluster.backups import BackedUpVolume, BackupTarget, Keep, Operation, Work
 from vastskyd.model.cluster.jobs import Job
@@ -28,8 +27,6 @@ from vastskyd.model.cluster.pools import Pool, StepKind
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import format_size
 
 
@@ -42,8 +39,6 @@ def start_backup(
     full: bool = False,
 ) -> Job:
     """Records the backup's snapshot, and starts its job. Raises ConflictError or NoSpaceError."""
-    if (on := volume.user_attachment()) is not None and (error := older_head(context, on.head)):
-        raise error
     if refusal := waiting_error(context, volume):
         raise refusal
     had_pool, note = volume.pool is not None, ""
@@ -82,14 +77,6 @@ def no_base(volume: Volume, target: str) -> ConflictError:
         f"volume {volume.name} has no snapshot of its last backup to {target}",
         hint=f"create a backup first: `vastskyctl backup create {volume.name} --to {target}`",
     )
-
-
-def older_head(context: PlanningContext, head: NodeId) -> ConflictError | None:
-    """Returns an error if the head is known to run a release without backups."""
-    status = context.node_status[head]
-    if status.report is None or status.has(Capability.BACKUPS):
-        return None
-    return unsupported(Capability.BACKUPS, [head])
 
 
 def _with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:

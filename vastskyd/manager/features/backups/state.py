@@ -23,7 +23,6 @@ from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import InvalidError, NotFoundError
 from vastskyd.model.ids import NodeId, VolumeId, is_volume_id
 from vastskyd.model.state.backup_state import RunStatus
-from vastskyd.model.state.capabilities import Capability
 
 JOB_KINDS = {
     Operation.OPEN: JobKind.TARGET,
@@ -240,7 +239,7 @@ def run_status(context: PlanningContext, task: BackupTask) -> RunStatus | None:
 def usable_heads(context: PlanningContext, target: str) -> list[NodeId]:
     """Returns the heads that can work on the target now. If it is a folder, which other heads may
     lack, and the head that opened it is usable, that is the only one."""
-    heads = [h for h in ready_heads(context) if context.node_status[h].has(Capability.BACKUPS)]
+    heads = [h for h in ready_heads(context) if context.node_status[h].report]
     known = context.records.backup_targets.get(target)
     if known is not None and known.access.url.startswith("/") and known.head in heads:
         return [known.head]

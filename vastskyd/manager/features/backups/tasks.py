@@ -15,7 +15,7 @@ from vastskyd.manager.features.backups.results import (
     record_result,
     release_source,
 )
-from vastskyd.manager.features.backups.snapshots import no_base, older_head
+from vastskyd.manager.features.backups.snapshots import no_base
 from vastskyd.manager.features.backups.standbys import with_working_copy
 from vastskyd.manager.features.backups.state import (
     RESTORE_STEPS,
@@ -58,7 +58,6 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 
 RUNS_MAX = 5
 START_TIMEOUT_S = 600.0
@@ -133,7 +132,6 @@ def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
         for head in heads
         if statuses[head].online
         and statuses[head].fresh
-        and statuses[head].has(Capability.BACKUPS)
         and (volume is None or statuses[head].can_use(volume))
     ]
 
@@ -247,8 +245,6 @@ def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None
             f"the thin pool for the snapshot of volume {volume.name} could not be created",
             hint="`vastskyctl events` shows why",
         )
-    if on is not None and (older := older_head(context, on.head)):
-        return older
     return _lack_of_space(context, task, volume, volume.pool)
 
 

@@ -5,12 +5,10 @@ from typing import Final
 
 from vastskyd.manager.features.objects.state import Store, head_of, put_settings
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import hosts_without
 from vastskyd.model.cluster.object_services import OBJECTS_USER
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.stores import CertificateOrder, KeyPair
 from vastskyd.model.protocol.certificates import DAY_S
-from vastskyd.model.state.capabilities import Capability
 
 _YEAR_S: Final = 365 * DAY_S
 # Every client has a copy of the CA's certificate, so it is never replaced.
@@ -67,14 +65,12 @@ def tls_names(
     return tuple(dict.fromkeys(filter(None, names)))
 
 
-def bucket_names(context: PlanningContext, dns_names: tuple[str, ...]) -> tuple[str, ...]:
+def bucket_names(dns_names: tuple[str, ...]) -> tuple[str, ...]:
     """Returns the wildcards for virtual-hosted requests.
 
     A gateway of release 0.4.0 applies such a request to the wrong bucket, which only the lack of
     a certificate prevents. It can outlive its head's upgrade, so only commands add wildcards.
     """
-    if hosts_without(context, Capability.BUCKET_HOST_NAMES):
-        return ()
     return tuple(f"*.{name}" for name in dns_names)
 
 

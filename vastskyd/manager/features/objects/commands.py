@@ -32,7 +32,6 @@ from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import is_stopped
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api import requests
 from vastskyd.model.cluster import store_checks
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -48,7 +47,6 @@ from vastskyd.model.errors import (
     NotFoundError,
     UnreachableError,
 )
-from vastskyd.model.state.capabilities import Capability
 
 _VERSION_NAME_MAX_BYTES = 1024
 _TIME_MAX_S = 2.0**35
@@ -78,10 +76,9 @@ def set_store(context: PlanningContext, request: requests.SetStore) -> Job:
             )
         changes["index_url"] = checked_url(context, store.id, request.index_url)
     if request.reclaim:
-        check_cluster(context, Capability.STORE_OPTIONS, "reclaiming space")
         changes["reclaimed_ms"] = int(context.wall_s * 1000)
     changed = put_settings(context, store, **changes)
-    wildcards = bucket_names(context, changed.settings.dns_names) if request.dns_names else ()
+    wildcards = bucket_names(changed.settings.dns_names) if request.dns_names else ()
     if changed != store or wildcards:
         changed = renew_certificate(context, changed, exact=True, wildcards=wildcards)
     return _changed(context, store, changed, "has new settings")
@@ -139,10 +136,8 @@ def _check_reachable(context: PlanningContext, store: Store, volume: Volume) -> 
 
 def add_key(context: PlanningContext, request: requests.AddStoreKey) -> Job:
     store = changeable_store(context, request.store)
-    if request.append_only:
-        if request.read_only:
-            raise InvalidError("a key is either read-only or append-only")
-        check_cluster(context, Capability.STORE_OPTIONS, "an append-only key")
+    if request.append_only and request.read_only:
+        raise InvalidError("a key is either read-only or append-only")
     key = StoreKey(
         name=store_checks.key_name(request.name),
         id=store_checks.key_id(request.key_id),

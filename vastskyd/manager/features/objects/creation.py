@@ -266,9 +266,7 @@ def _record_store(
         name=request.name,
         ca=ca,
         internal=internal_pair(context, ca),
-        tls=tls_pair(
-            context, ca, tls_names(context, dns_names, [index]) + bucket_names(context, dns_names)
-        ),
+        tls=tls_pair(context, ca, tls_names(context, dns_names, [index]) + bucket_names(dns_names)),
         new=isinstance(request, requests.CreateStore),
         index_url=url,
         locations=request.locations,

@@ -26,8 +26,6 @@ def current_report(context: PlanningContext, volume: Volume) -> ServiceReport | 
     head = head_of(volume)
     if wanted and head and not context.node_status[head].has(Capability.SPLIT_BRAINS):
         wanted = wanted.at_level_4()
-    if wanted and head and not context.node_status[head].has(Capability.STORE_OPTIONS):
-        wanted = wanted.at_level_2()
     # Until its file system exists, a volume is only mounted.
     is_creating = volume.serving.mount is not None and volume.serving.mount.create
     digest = "" if wanted is None or is_creating else wanted.digest()

@@ -19,7 +19,7 @@ from vastskyd.manager.state.indexes import GROWN_POOL
 from vastskyd.manager.state.leg_status import may_be_outdated, recorded_legs
 from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_data_bytes
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.manager.state.support import all_managers, check_cluster, hosts_without
+from vastskyd.manager.state.support import all_managers, check_reported, hosts_without
 from vastskyd.manager.state.volumes import WAIT_HINT, check_detached
 from vastskyd.model.api.requests import CloneVolume, CompactVolume
 from vastskyd.model.api.views import VolumeView
@@ -45,7 +45,7 @@ def compact_volume(context: PlanningContext, request: CompactVolume) -> Job:
         outcome = f"volume {source.name} has no space to return"
         return context.instant_job(JobKind.CHANGE, source.id, source.name, outcome)
     _check_source(context, source)
-    check_cluster(context, Capability.COMPACTION, also=all_managers(context))
+    check_reported(context, all_managers(context))  # their releases decide about the identity
     clone_request = CloneVolume(volume=source.id, name=_PREFIX + source.id, near=source.home or "")
     values = values_of(source, KEPT_BY_COMPACTION) | {"name": clone_request.name, "backups": ()}
     if not hosts_without(context, Capability.IDENTITIES):

@@ -20,7 +20,6 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import VolumeCondition
 from vastskyd.model.times import format_duration
 
@@ -72,7 +71,7 @@ def begin_attachment(
         head=head,
         epoch=epoch,
         state=AttachmentState.FENCING,
-        export_key=context.new_token(_key_digits(context, volume, head)),
+        export_key=context.new_token(_key_digits(volume)),
         since_s=context.wall_s,
         forced=forced,
         mending=mending,
@@ -87,10 +86,9 @@ def begin_attachment(
     context.records.update(volume, epoch=epoch, attachment=attachment)
 
 
-def _key_digits(context: PlanningContext, volume: Volume, head: NodeId) -> int:
-    is_recent = context.node_status[head].has(Capability.SECRET_NQN)
+def _key_digits(volume: Volume) -> int:
     uses_nqn = volume.transport is Transport.NVME
-    return LONG_EXPORT_KEY_DIGITS if uses_nqn and is_recent else _EXPORT_KEY_DIGITS
+    return LONG_EXPORT_KEY_DIGITS if uses_nqn else _EXPORT_KEY_DIGITS
 
 
 def _lost_by(volume: Volume, head: NodeId) -> Volume:

@@ -246,8 +246,6 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
     head = context.node_status[attachment.head]
     # A head that rebooted into a kernel without the alignment check keeps its volumes.
     lacking = head.lacks_for(volume, Role.HEAD, repair=True)
-    if volume.serving and volume.serving.mount and not attachment.mending:
-        lacking = lacking if head.has(Capability.MOUNTS) else Capability.MOUNTS
     if lacking:
         why = f"{attachment.head} has not reported that it supports {lacking.row.label}"
         refusal = unsupported(lacking, [attachment.head])

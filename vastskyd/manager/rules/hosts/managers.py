@@ -4,14 +4,12 @@ from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.space.racks import count_racks, spread
-from vastskyd.manager.state.support import check_hosts, reported_hosts
 from vastskyd.manager.state.waits import Waiting
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY
 from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import CancelledError, FailedError, NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import MemberCondition
 
 AUTO_MANAGERS = 3
@@ -28,9 +26,6 @@ def managers_of(cluster: Cluster) -> tuple[NodeId, ...]:
 def start_change(context: PlanningContext, wanted: tuple[NodeId, ...], *leaving: NodeId) -> Job:
     """Starts the change, which manager/manager_changes.py performs."""
     cluster = context.records.the_cluster()
-    if cluster.new_managers and len(wanted) > 1:
-        # Older releases neither keep abandoned managers nor notice that etcd was founded again.
-        check_hosts(context, Capability.REPLACING_CHANGES, reported_hosts(context, wanted))
     abandoned = tuple(dict.fromkeys((*leaving, *cluster.abandoned_managers, *cluster.new_managers)))
     context.records.update(cluster, new_managers=wanted, abandoned_managers=abandoned)
     return context.start_job(JobKind.MANAGE, cluster.id, ", ".join(wanted))

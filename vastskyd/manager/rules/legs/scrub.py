@@ -85,8 +85,8 @@ def _kept_legs(
             f"volume {volume.name} has several copies on {name}",
             hint=f"name a disk with --keep {name}:PATH; {show}",
         )
-    needed = _WITHOUT_VOTE if volume.copies > 2 else Capability.SCRUB_CHOICE
-    check_hosts(context, needed, [attachment.head])
+    if volume.copies > 2:
+        check_hosts(context, _WITHOUT_VOTE, [attachment.head])
     return tuple(extent for legs in found for extent in legs)
 
 

@@ -8,12 +8,11 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.lost_legs import waiting_error
 from vastskyd.manager.state.pools import time_name
 from vastskyd.manager.state.space.pool_growth import snapshot_error
-from vastskyd.manager.state.support import check_cluster
+from vastskyd.manager.state.support import check_online_hosts
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, SnapshotSchedule
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
-from vastskyd.model.state.capabilities import Capability
 
 
 def make_due_snapshots(context: PlanningContext) -> None:
@@ -54,7 +53,7 @@ def _with_due_snapshot(
         raise ConflictError(f"it is still being copied from volume {source.name}")
     pool = volume.pool
     if pool is None:
-        check_cluster(context, Capability.POOLS, "a snapshot")
+        check_online_hosts(context)
         if volume.growing:
             raise ConflictError("its first snapshot has to wait until it has grown")
         volume, pool = with_pool(context, volume)

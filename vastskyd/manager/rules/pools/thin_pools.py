@@ -49,9 +49,9 @@ from vastskyd.model.units import format_size
 _GROUP_WAIT_S = 600.0
 
 
-def new_pool(context: PlanningContext, size_bytes: int, standby: tuple[NodeId, ...]) -> Pool:
+def new_pool(size_bytes: int) -> Pool:
     """Returns the pool of a new thin volume, which starts as an empty thin device."""
-    pool = msgspec.structs.replace(empty_pool(context, size_bytes, standby), device=1, mapped=True)
+    pool = msgspec.structs.replace(empty_pool(size_bytes), device=1, mapped=True)
     return with_step(pool, StepKind.CREATE, -1)
 
 
@@ -124,10 +124,7 @@ def with_changed_snapshot(volume: Volume, pool: Pool, changed: Snapshot) -> Volu
 def with_pool(context: PlanningContext, volume: Volume) -> tuple[Volume, Pool]:
     """Returns the volume with a new pool, whose segments are being prepared. Raises NoSpaceError if
     they do not fit."""
-    legs = (leg for segment in volume.stored_segments() for leg in segment.all_legs())
-    hosts = {context.node_of(leg.extent) for leg in legs} | set(volume.standby)
-    hosts.add(volume.attachment.head if volume.attachment else None)
-    pool = empty_pool(context, volume.usable_bytes, hosts)
+    pool = empty_pool(volume.usable_bytes)
     volume = msgspec.structs.replace(volume, pool=pool)
     return with_extension(context, volume, first_extension(context, volume)), pool
 

@@ -181,7 +181,7 @@ class ClusterStatus(Record):
     free_unschedulable_bytes: int = 0
     """The free space on online nodes in maintenance, and on failing or draining disks."""
     node_states: NodeStates | None = None
-    """The nodes by state; none if the manager runs release 0.3.0 or has lost its database."""
+    """The nodes by state; none if the manager has lost its database."""
     disk_states: DiskStates | None = None
     """The enrolled disks by state; none in the same cases."""
     volume_healths: VolumeHealths | None = None
