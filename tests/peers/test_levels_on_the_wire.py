@@ -4,7 +4,9 @@ import asyncio
 
 import pytest
 
-from tests.peers.lab import BOUND_S, HOST, M1, S1, S2, Lab, until
+from tests.peers.lab import BOUND_S, CLUSTER, HOST, M1, S1, S2, Lab, until
+from tests.samples import require_history, since
+from tools.releases.history import RELEASES, run_python
 from vastskyd.model.api.requests import Done
 from vastskyd.model.errors import (
     BusyError,
@@ -17,6 +19,7 @@ from vastskyd.model.protocol.levels import OLDEST
 from vastskyd.model.protocol.peer_requests import EndPaths, Ping
 from vastskyd.model.record import Record
 from vastskyd.peers import hello
+from vastskyd.peers.limits import WireLimits
 
 ASKED = EndPaths(extent=ExtentId("1" * 16), epoch=3)
 
@@ -118,3 +121,26 @@ async def test_the_oldest_level_gets_sessions_and_marked_refusals(
     with pytest.raises(RefusedError, match="node s2") as caught:
         await storage.hub.call(M1, Ping(), BOUND_S)
     assert caught.value.code == "Unreachable"
+
+
+@pytest.mark.long
+@since(1)
+async def test_the_code_of_a_release_is_served_or_told_to_upgrade(lab: Lab, version: str) -> None:
+    require_history(version)
+    manager = await lab.node(M1, limits=WireLimits())
+    program = f"""if True:
+        import asyncio, pathlib
+        from vastskyd.peers.hub import DeniedError, HubOptions, Identity, PeerHub
+        from vastskyd.peers.messages import BY_METHOD
+        async def main():
+            me, directory = Identity("{CLUSTER}", "s1", "b"), pathlib.Path("{lab.enrol(S1)}")
+            hub = PeerHub(HubOptions(identity=me, tls_directory=directory, port=0))
+            address = "m1", ("{HOST}",), {manager.hub.port}
+            assert await hub.probe(*address)
+            try:
+                print(await hub.reach(*address, BY_METHOD["ping"](), {BOUND_S}))
+            except DeniedError as error:
+                print(error.hint)
+        asyncio.run(main())"""
+    printed = await asyncio.to_thread(run_python, version, "-c", program)
+    assert (b"Done" if RELEASES[version].level >= OLDEST else b"upgrade s1 to 0.6.0") in printed
