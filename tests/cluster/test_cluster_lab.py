@@ -155,6 +155,7 @@ def test_a_disk_is_pulled_and_plugged_in_again_while_its_volume_is_detached(
         compare_copies(cluster.hosts, "head2", cluster.hosts.stores, 2)
 
 
+@pytest.mark.qemu  # it traces requests to NVMe disks
 def test_a_write_is_durable_on_its_storage_hosts_when_it_is_answered(cluster: Cluster) -> None:
     """Nobody asks for a flush, and the disks that the guests have do have a write cache: each
     write is to pass it by (FUA)."""
