@@ -78,7 +78,7 @@ class Controller:
             layout = creation.layout
             if creation.encrypt and not status.key_id:
                 message = "parameter encrypt: the cluster has no key for new volumes"
-                raise InvalidError(message, hint="see `vastskyctl cluster key --help`")
+                raise InvalidError(message, hint="run `vastskyctl cluster key create`")
         why = write_back_obstacle(layout, copies, transport)
         if why and creation.cache is CacheMode.WRITE_BACK:
             message = f"parameter cache: the volume cannot use write-back, because {why}"

@@ -76,7 +76,7 @@ def _users(context: PlanningContext, volume: Volume) -> Iterator[str]:
 def _undo(context: PlanningContext, job: Job, stopped: list[Node], used: list[str]) -> None:
     message = f"the cluster keeps running, because volumes are in use: {list_names(used)}"
     error = BusyError(message, hint="close them, and repeat `vastskyctl cluster stop`")
-    context.event(Severity.WARNING, "maintenance-ended", job.subject, error.message)
+    context.event(Severity.INFO, "maintenance-ended", job.subject, error.message)
     for node in stopped:
         context.fail_jobs(node.id, error, JobKind.MAINTAIN)
         plan = node.before_stop
