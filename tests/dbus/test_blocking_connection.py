@@ -45,7 +45,8 @@ def test_answers_errors_and_signals(address: str) -> None:
         assert refused.error_name == f"{BUS}.Error.NameHasNoOwner"
 
 
-def test_long_messages_arrive_whole(address: str) -> None:
+def test_long_messages_arrive_whole(address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("vastskyd.dbus.blocking_connection.LENGTH_MAX_BYTES", 4_000_000)
     with closing(BlockingConnection(address, within())) as bus:
         text = "x" * 3_000_000
         refused = bus.call(to_bus("GetNameOwner", "s", text), within())
