@@ -19,6 +19,7 @@ from tests.dbus.fake_cluster import SNAPSHOTS, VOLUMES, FakeCluster
 from tests.requirements import require_program
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.units import KIB, MIB, TIB
 from vastskyd.stream import images
 
@@ -213,12 +214,11 @@ CONTAINERS = {
 
 @pytest.mark.default_cases("qcow2", "gzip")
 @pytest.mark.parametrize("case", CONTAINERS)
-def test_container_is_not_imported_as_raw_unasked(
-    run: Run, cluster: FakeCluster, case: str
-) -> None:
+def test_container_is_not_imported_as_raw(run: Run, cluster: FakeCluster, case: str) -> None:
     subprocess.run(["sh", "-c", CONTAINERS[case]], check=True)
-    done = run("volume", "import", "new", "image", "--format", "raw")
+    done = run("volume", "import", "data", "image", "--format", "raw", "--yes")
     assert (done.exit_code, "image looks like" in said(done.stderr)) == (2, True), done.output
+    assert "--force" in done.stderr
     assert not changes(cluster)
 
 
@@ -232,7 +232,7 @@ HEADERS = {
 
 @pytest.mark.default_cases("ext4")
 @pytest.mark.parametrize("kind", ["ext4", *HEADERS])
-def test_disk_that_is_shorter_than_its_contents_gets_a_warning(run: Run, kind: str) -> None:
+def test_disk_that_is_shorter_than_its_contents_needs_force(run: Run, kind: str) -> None:
     if kind in HEADERS:
         Path("disk").write_bytes(HEADERS[kind].ljust(SIZE, b"\0"))
     else:
@@ -242,20 +242,34 @@ def test_disk_that_is_shorter_than_its_contents_gets_a_warning(run: Run, kind: s
     qemu_img("convert -f raw -O qcow2 disk image")
     for source in (["disk", "--format", "raw"], ["image"]):
         done = run("volume", "import", "data", *source, "--yes")
-        assert (done.exit_code, "shorter than its" in said(done.stderr)) == (0, True), done.output
+        assert (done.exit_code, "shorter than its" in said(done.stderr)) == (2, True), done.output
+    forced = run("volume", "import", "data", "image", "--yes", "--force", "--json")
+    assert "shorter than its" in json.loads(forced.stdout)["warnings"][0]
+    assert "--yes" in run("volume", "import", "data", "image", "--force").stderr
+
+
+def test_new_volume_that_cannot_be_attached_is_named(run: Run, cluster: FakeCluster) -> None:
+    def refuse(request: object) -> None:
+        if isinstance(request, requests.AttachVolume):
+            raise ConflictError("no quorum")
+
+    cluster.refuse = refuse
+    done = run("volume", "import", "new", "disk", "--format", "raw")
+    assert (done.exit_code, "new was created, and remains" in said(done.stderr)) == (4, True)
 
 
 def test_partition_table_for_other_sectors_gets_a_warning(run: Run) -> None:
     Path("disk").write_bytes(bytes(4096) + b"EFI PART")
-    done = run("volume", "import", "data", "disk", "--format", "raw", "--yes")
-    assert "had 4096-byte sectors" in said(done.stderr)
+    done = run("volume", "import", "data", "disk", "--format", "raw", "--yes", "--json")
+    assert "had 4096-byte sectors" in json.loads(done.stdout)["warnings"][0]
 
 
 def test_format_is_not_guessed(run: Run, devices: Path) -> None:
     assert "add --format raw" in said(run("volume", "import", "data", "disk").stderr)
     qemu_img("create -f qcow2 -b disk -F raw guest.raw")
     assert "specify --format" in run("volume", "import", "data", "guest.raw").stderr
-    assert run("volume", "import", "data", "guest.raw", "--format", "raw", "-y").exit_code == 0
+    forced = run("volume", "import", "data", "guest.raw", "--format", "raw", "-y", "--force")
+    assert forced.exit_code == 0
     assert (devices / "data").read_bytes().rstrip(b"\0") == Path("guest.raw").read_bytes().rstrip(
         b"\0"
     )

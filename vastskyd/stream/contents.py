@@ -1,6 +1,6 @@
 """Recognizes data that is evidently not a whole disk.
 
-A guest can write any header to its disk, so the result is only advice, and never selects a format.
+A guest can write any header to its disk, so the result never selects a format.
 """
 
 import re

@@ -96,10 +96,18 @@ def export(name: str, file: str, format_: str | None, since: str, decrypt: bool,
 @option("--for-guest", is_flag=True, help="If it is created: make it a virtual machine's disk.")
 @option("--no-snapshot", is_flag=True,
         help="Do not snapshot a stream's result. No incremental import can follow.")  # fmt: skip
+@option("--force", is_flag=True,
+        help="Import data that looks like an archive, an image or a truncated disk.")  # fmt: skip
 @yes_option
 @json_option
 def import_(
-    name: str, file: str, format_: str | None, no_snapshot: bool, yes: bool, **settings: Any
+    name: str,
+    file: str,
+    format_: str | None,
+    no_snapshot: bool,
+    force: bool,
+    yes: bool,
+    **settings: Any,
 ) -> None:
     """Import an image, a block device or a stream into a volume, overwriting its contents.
 
@@ -133,7 +141,7 @@ def import_(
         else:
             settings["for_guest"] |= format_ != "raw"
             new = requests.CreateVolume(name=name, size_bytes=0, copies=0, **settings)
-            importer.import_image(client, file, format_, new, confirmed=yes)
+            importer.import_image(client, file, format_, new, confirmed=yes, force=force)
         view = ask_volume(client, name)
     result = copy if format_ == "stream" else view
     print_result(result, f"imported {file} into volume {view.name}", changed=True)

@@ -12,16 +12,23 @@ from typing import IO
 import click
 from msgspec.structs import replace
 
-from vastskyd.cli.commands.volume.arguments import this_head
+from vastskyd.cli.commands.volume.arguments import attach_advice, this_head
 from vastskyd.cli.commands.volume.changes import ask_changes, volume_here
-from vastskyd.cli.connect import Client
+from vastskyd.cli.connect import Client, partly_done, warn
 from vastskyd.cli.job_wait import check_request, run_quietly, show_progress
 from vastskyd.cli.output.text import confirm, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.device_names import volume_device
-from vastskyd.model.errors import BusyError, ConflictError, ExistsError, NotFoundError, VastskyError
+from vastskyd.model.errors import (
+    BusyError,
+    ConflictError,
+    ExistsError,
+    InvalidError,
+    NotFoundError,
+    VastskyError,
+)
 from vastskyd.model.units import MIB, SECTOR_BYTES
 from vastskyd.stream import contents, images
 from vastskyd.stream.device_writer import VolumeWriter, open_device, open_exclusive
@@ -53,7 +60,13 @@ def format_of(file: str, given: str | None) -> str:
 
 
 def import_image(
-    client: Client, file: str, format_: str, new: requests.CreateVolume, *, confirmed: bool
+    client: Client,
+    file: str,
+    format_: str,
+    new: requests.CreateVolume,
+    *,
+    confirmed: bool,
+    force: bool,
 ) -> None:
     """Writes an image to the volume `new`, which is created with the image's size if necessary."""
     with open_device(file, file, os.O_RDONLY | os.O_EXCL) as fd:
@@ -64,8 +77,9 @@ def import_image(
         header = images.read_start(image, min(size_bytes, contents.HEADER_BYTES))
         if doubt := contents.doubt(header.ljust(contents.HEADER_BYTES, b"\0"), size_bytes):
             what = file if format_ == "raw" else f"the data in {file}"
-            say(f"warning: {what} {doubt}", err=True)
-            confirm("Import it as it is?", yes=confirmed)
+            if not force:
+                raise InvalidError(f"{what} {doubt}", hint="to import it as it is, add --force")
+            warn(f"{what} {doubt}")
         sector_bytes = contents.gpt_sector_bytes(header) or SECTOR_BYTES
         if format_ == "raw" and stat.S_ISBLK(before.st_mode):
             sector_bytes = int.from_bytes(fcntl.ioctl(fd, _BLKSSZGET, bytes(4)), sys.byteorder)
@@ -90,7 +104,8 @@ def _target(
     attach = requests.AttachVolume(volume=new.name, head=this_head(client))
     size_bytes = size_bytes if new.for_guest else max(size_bytes, 8 * MIB)
     run_quietly(client, replace(new, size_bytes=size_bytes, labels=(INCOMPLETE_IMPORT,)))
-    run_quietly(client, attach)
+    with partly_done(f"{attach_advice(attach)}; then repeat the import"):
+        run_quietly(client, attach)
     return volume_here(client, new.name), True
 
 
@@ -106,7 +121,7 @@ def import_stream(
     if create_snapshot:
         _check_snapshot(client, view, snapshot)
     if copy.decrypted and not view.key_id:
-        say(f"warning: {copy.volume} is encrypted, and {view.name} is not", err=True)
+        warn(f"{copy.volume} is encrypted, and {view.name} is not")
     with open_exclusive(volume_device(view.name), f"volume {view.name}") as fd:
         if copy.since:
             _check_base(client, view, copy)
@@ -148,12 +163,11 @@ def _check_target(view: views.VolumeView, origin: str, size_bytes: int, sector_b
             hint=f"grow it first: `vastskyctl volume grow {view.name} {size}`",
         )
     if sector_bytes and view.sector_bytes not in (0, sector_bytes):
-        say(
-            f"warning: {origin} had {sector_bytes}-byte sectors, and {view.name} has"
+        warn(
+            f"{origin} had {sector_bytes}-byte sectors, and {view.name} has"
             f" {view.sector_bytes}-byte sectors. Its partitions will not be found, and some file"
             " systems will not mount. To read them: `losetup --find --show --partscan"
-            f" --sector-size {sector_bytes} {volume_device(view.name)}`",
-            err=True,
+            f" --sector-size {sector_bytes} {volume_device(view.name)}`"
         )
 
 
