@@ -28,6 +28,10 @@ volume set a --copies 2 --label x=2
 volume set a --label x=2
 snapshot create a@first
     volume a: provisioning: thick -> thick with a thin pool
+volume create w 8M --cache write-back
+volume set w --copies 1
+    volume w: copies: 2 -> 1
+    volume w: cache: write-back -> write-back, but not in effect: it has only one copy
 policy create p --protect --snapshot-every 90m
 policy create p --no-protect --replace
     policy p: snapshot every: 90m -> unset
@@ -61,6 +65,11 @@ node set host1 --rack r
 share create docs 64M --address 192.0.2.10/24 --nfs 192.0.2.0/24
 share set docs --nfs 192.0.2.0/25,insecure
     volume docs: NFS clients: 192.0.2.0/24 -> 192.0.2.0/25 insecure
+share create win 64M --address 192.0.2.11/24 --smb
+share delete win --keep-volume --yes
+    volume win: service: share -> none
+    volume win: address: 192.0.2.11/24 -> none
+    volume win: SMB: yes -> no
 objects create s 1G --address 192.0.2.20/24 --dns-name a.lan
 objects change s --dns-name b.lan
     volume s-index: DNS names: a.lan -> b.lan
@@ -115,6 +124,20 @@ def test_replacement_names_what_it_gives_up(session: Session) -> None:
         ctl(session, advice)
     view = result(session, "volume show db")
     assert (view["copies"], view["size_bytes"], view["protected"]) == (3, 16 << 20, True)
+
+
+def test_protected_volume_stops_the_deletion_of_the_others(session: Session) -> None:
+    ctl(session, "volume create log 8M")
+    ctl(session, "volume create db 8M --protect")
+    assert "nothing was changed" in ctl(session, "volume delete log db --yes", 4).stderr
+    ctl(session, "volume show log")
+
+
+@pytest.mark.long
+def test_replaced_backup_target_names_its_former_url(session: Session) -> None:
+    ctl(session, "backup target add nas /mnt/a --generate-password")
+    done = ctl(session, "backup target add nas /mnt/b --generate-password --replace")
+    assert "/mnt/a" in done.stderr
 
 
 def test_failure_after_the_first_request(session: Session, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,6 +5,7 @@ from typing import TypeVar
 
 from vastskyd.cli.exit_codes import print_error
 from vastskyd.cli.outcome import outcome
+from vastskyd.model.cluster.volume_settings import is_protection_error
 from vastskyd.model.errors import (
     DeniedError,
     ExistsError,
@@ -32,8 +33,9 @@ class Batch:
         return len(self._names) == 1
 
     def validate(self, check: Callable[[str], None]) -> list[VastskyError]:
-        """Raises a summary error if `check` finds a mistaken name. Returns the other refusals,
-        which stop only their own name: one volume's outage must not prevent all backups."""
+        """Raises a summary error if `check` finds a mistaken name or a protected volume. Returns
+        the other refusals, which stop only their own name: one volume's outage must not prevent
+        all backups."""
         refused: dict[str, VastskyError] = {}
         for name in self._names:
             try:
@@ -45,7 +47,7 @@ class Batch:
                 if isinstance(error, DeniedError):
                     break
         errors = list(refused.values())
-        if not any(isinstance(each, _MISTAKES) for each in errors):
+        if not any(isinstance(each, _MISTAKES) or is_protection_error(each) for each in errors):
             return errors
         for name, each in refused.items():
             self._report(name, each)

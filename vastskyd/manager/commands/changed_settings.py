@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from msgspec.structs import asdict
 
+from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.context import disk_name
 from vastskyd.manager.state.pools import is_thin
@@ -17,7 +18,7 @@ from vastskyd.model.cluster.disks import Disk
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.policies import VolumePolicy
-from vastskyd.model.cluster.records import Cluster, Node, Volume
+from vastskyd.model.cluster.records import CacheMode, Cluster, Node, Volume
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.record import Record
@@ -38,6 +39,8 @@ def changed_settings(records: Transaction) -> tuple[str, ...]:
         before, after = settings_of(old), settings_of(new)
         for setting in before | after:
             was, now = before.get(setting), after.get(setting)
+            if was is True or now is True:
+                was, now = bool(was), bool(now)
             if was != now and (was or now):
                 change = f"{setting}: {_text(was)} -> {_text(now)}"
                 names.setdefault((kind, change), []).append(name_of(old))
@@ -81,7 +84,7 @@ def _of_volume(volume: Volume) -> Settings:
         "class": volume.disk_class,
         "local copy": volume.local_copy,
         "transport": volume.transport,
-        "cache": volume.cache,
+        "cache": _cache(volume),
         "shared": volume.shared,
         "guest disk": volume.for_guest,
         "protected": volume.protected,
@@ -93,6 +96,11 @@ def _of_volume(volume: Volume) -> Settings:
         **(_of_serving(volume.serving) if volume.serving else {}),
         **(_of_store(volume.store) if volume.store else {}),
     }
+
+
+def _cache(volume: Volume) -> str:
+    why = volume.cache is CacheMode.WRITE_BACK and volume_obstacle(volume)
+    return f"{volume.cache}, but not in effect: {why}" if why else volume.cache
 
 
 def _every(interval_s: float) -> str:

@@ -61,9 +61,17 @@ def values_of(record: Record, names: Iterable[str]) -> dict[str, Any]:
     return {name: getattr(record, name) for name in names}
 
 
+_IS_PROTECTED = "is protected against deletion and overwriting"
+
+
+def is_protection_error(error: VastskyError) -> bool:
+    """Other conflicts have the same code, so only the message identifies it."""
+    return error.message.endswith(_IS_PROTECTED)
+
+
 def protection_error(name: str, kind: type[VastskyError] = ConflictError) -> VastskyError:
     hint = f"clear the flag first: `vastskyctl volume set {name} --no-protect`"
-    return kind(f"volume {name} is protected against deletion and overwriting", hint=hint)
+    return kind(f"volume {name} {_IS_PROTECTED}", hint=hint)
 
 
 def settings_of(volume: Volume) -> VolumeSettings:

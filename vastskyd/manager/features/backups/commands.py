@@ -117,6 +117,8 @@ def add_target(context: PlanningContext, request: requests.AddBackupTarget) -> J
     # A new catalog in a known folder would be on the disk of a head that has not mounted it.
     known = targets[name].access.url if name in targets else ""
     existing = known.startswith("/") and _normalized(known) == _normalized(access.url)
+    if known and _normalized(known) != _normalized(access.url):
+        context.warnings.append(f"the former URL of {name} is {known}; no backups are moved")
     work = Work(operation=Operation.OPEN, target=name, access=access, existing=existing)
     return start_task(context, work, name, wanted_head=_opening_head(context, request))
 
