@@ -27,7 +27,7 @@ from tests.sim.backups import (
     write,
 )
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.hosts import reboot_head
+from tests.sim.fixtures.hosts import declare_lost, reboot_head
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
@@ -253,3 +253,14 @@ async def test_rebuild_of_the_records_keeps_schedules_and_bases_and_ends_a_backu
     await cluster.do(BACK_UP)
     assert target.backups[-1].grains == contents(cluster)
     assert target.backups[-1].read_grains == GRAINS  # the old records may have missed a repair
+
+
+@pytest.mark.long
+@simulated(lambda: shapes.converged(1, 3))
+async def test_restore_does_not_wait_for_a_head_that_is_declared_lost(cluster: SimCluster) -> None:
+    await prepare(cluster, "n1")
+    await cluster.do(BACK_UP)
+    job = await start_copying(cluster, RESTORE)
+    await declare_lost(cluster, "n2")
+    await cluster.until("it is deleted", 10, lambda: len(cluster.state().volumes) == 1)
+    await fails(cluster, job, "Unreachable")

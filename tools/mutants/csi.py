@@ -74,7 +74,7 @@ MUTANTS = (
         "lost-head-fences-other-users",
         "a host that is briefly unreachable loses a shared volume whose head was declared lost",
         _HEADS,
-        ("not all(_is_gone(", "not any(_is_gone("),
+        ("not all(context.is_gone(", "not any(context.is_gone("),
         "tests/sim/test_proxmox.py::test_lost_head_does_not_shorten_the_wait_for_another_user",
     ),
 )

@@ -201,6 +201,12 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         """Returns whether no host has reached the node for DEAD_S."""
         return self.node_status[node].unreachable_s(self.monotonic_s) >= DEAD_S
 
+    def is_gone(self, node: NodeId, patience_s: float = DEAD_S) -> bool:
+        """Returns whether the node has been unreachable for that long, or was declared lost."""
+        away_s = self.node_status[node].unreachable_s(self.monotonic_s)
+        known = self.records.nodes.get(node)
+        return away_s >= patience_s or (away_s > 0 and known is not None and known.lost)
+
     def event(self, severity: Severity, kind: str, subject: str, message: str) -> None:
         number = max(self.records.events, default=0) + 1
         self.records.put(

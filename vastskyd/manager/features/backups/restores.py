@@ -170,7 +170,7 @@ def _detach(context: PlanningContext, volume: Volume, *, complete: bool) -> None
         and on.state is AttachmentState.DETACHING
         and abs(context.wall_s - on.since_s) >= _DETACH_TIMEOUT_S
     )
-    if is_stuck or (on.state in HEAD_HAS_VOLUME and context.is_dead(on.head)):
+    if is_stuck or (on.state in HEAD_HAS_VOLUME and context.is_gone(on.head)):
         fence_dead_head(context, volume)
     elif on.state is not AttachmentState.DETACHING:
         begin_detach(context, volume, on)

@@ -236,7 +236,7 @@ def _obstacle(context: PlanningContext, task: BackupTask) -> VastskyError | None
         return ConflictError(f"volume {name} was deleted")
     on = None if volume is None else volume.user_attachment()
     needed = on.head if on is not None and operation is Operation.RESTORE else task.wanted_head
-    if needed is not None and (needed not in context.records.nodes or context.is_dead(needed)):
+    if needed is not None and (needed not in context.records.nodes or context.is_gone(needed)):
         return UnreachableError(f"{needed} is unreachable", hint="try again on another head")
     if volume is None or not task.work.device:
         return None
@@ -279,7 +279,7 @@ def _is_interrupted(context: PlanningContext, task: BackupTask, head: NodeId) ->
     if on is None:
         is_leaving = context.records.nodes[head].maintenance is not None and not task.wanted_head
         has_lost_volume = volume is not None and (task.run is not None or is_leaving)
-        return context.is_dead(head) or has_lost_volume
+        return context.is_gone(head) or has_lost_volume
     has_moved = task.run is not None and task.run.epoch != on.epoch
     return has_moved or on.head != head or on.state in _LEAVING
 

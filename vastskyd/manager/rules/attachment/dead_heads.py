@@ -18,7 +18,6 @@ from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.labels import selectors
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
 
 # Longer than for blocked I/O, because only the head's vastskyd may be stopped.
 REQUEST_WAIT_S = 2 * DEAD_S
@@ -28,11 +27,11 @@ _DRIVER_LABELS = frozenset({"csi", "proxmox"})
 def fence_blocking_heads(context: PlanningContext) -> None:
     for volume in context.volumes():
         on = volume.user_attachment()
-        if on is None or on.state is AttachmentState.UNFENCED or not _is_gone(context, on.head):
+        if on is None or on.state is AttachmentState.UNFENCED or not context.is_gone(on.head):
             continue
         hosts = (on.head, *(use.node for use in live_uses(volume)))
         patience_s = _patience_s(context, volume)
-        if patience_s == math.inf or not all(_is_gone(context, each, patience_s) for each in hosts):
+        if patience_s == math.inf or not all(context.is_gone(each, patience_s) for each in hosts):
             continue
         if volume.serving or has_standby(context, volume):
             continue
@@ -44,13 +43,6 @@ def fence_blocking_heads(context: PlanningContext) -> None:
             last = volume.attachment and msgspec.structs.replace(volume.attachment, then=None)
             context.records.put(unused := msgspec.structs.replace(volume, uses=(), attachment=last))
             fence_dead_head(context, unused)
-
-
-def _is_gone(context: PlanningContext, node: NodeId, patience_s: float = DEAD_S) -> bool:
-    """Returns whether the node has been unreachable for that long, or was declared lost."""
-    away_s = context.node_status[node].unreachable_s(context.monotonic_s)
-    known = context.records.nodes.get(node)
-    return away_s >= patience_s or (away_s > 0 and known is not None and known.lost)
 
 
 def _patience_s(context: PlanningContext, volume: Volume) -> float:

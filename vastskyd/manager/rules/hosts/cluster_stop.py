@@ -19,7 +19,7 @@ _ANSWERS_S = 3.0
 
 def follow_stop(context: PlanningContext, stopped: list[Node]) -> None:
     """Advances the stop. Its job does not depend on the host that is its subject."""
-    live = [node for node in stopped if not context.is_dead(node.id)]
+    live = [node for node in stopped if not context.is_gone(node.id)]
     running = [v for node in live for v in attached_to(context, node) if is_running(v)]
     used = {volume.id: users for volume in running if (users := [*_users(context, volume)])}
     jobs = [j for node in stopped for j in context.running_jobs(JobKind.MAINTAIN, subject=node.id)]
@@ -58,7 +58,7 @@ def _remaining_uses(context: PlanningContext, volume: Volume) -> dict[NodeId, st
     found = {}
     for use in volume.uses:
         node = context.records.nodes.get(use.node)
-        if not (use.has_access and node and node.is_stopped) or context.is_dead(use.node):
+        if not (use.has_access and node and node.is_stopped) or context.is_gone(use.node):
             continue
         status = use_status(context, volume, use) if context.node_status[use.node].current else None
         if status is None or status.condition is not UseCondition.GONE:
