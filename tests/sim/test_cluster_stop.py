@@ -7,7 +7,7 @@ import pytest
 
 from tests.sim import backups, served, sharing, stores
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
-from tests.sim.fixtures.hosts import maintain, shut_down, skip, still_running
+from tests.sim.fixtures.hosts import declare_lost, maintain, shut_down, skip, still_running
 from tests.sim.fixtures.releases import run_older
 from tests.sim.health import faults
 from tests.sim.parity import create_parity
@@ -299,3 +299,12 @@ def test_older_manager_prevents_stop_and_replacement(monkeypatch: pytest.MonkeyP
 
     run_older(monkeypatch, {"n2"}, "0.5.0")
     simulate(body, partial(three, 3))
+
+
+@simulated(three)
+async def test_neither_stop_nor_start_waits_for_a_lost_host(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.attach(head="n3")
+    await declare_lost(cluster, "n3")
+    await cluster.do(STOP, 10)
+    assert {each.id for each in cluster.state().nodes.values() if each.is_stopped} == {"n1", "n2"}

@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim.backups import add_target
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.hosts import skip
 from tests.sim.fixtures.managers import default_cluster
 from tests.sim.shapes import all_roles, simulated
 from tests.sim.shares import new_share
@@ -96,6 +97,27 @@ async def test_volume_follows_one_that_moved_under_another_manager(cluster: SimC
     cluster.world.kill_daemon("n1", down_s=1.0)
     await cluster.ask(r.SetStandby(volume="log", heads=("any",)))
     assert await new_heads(cluster) == {"n2"}
+
+
+LATER: dict[str, Move] = {
+    "shutdown": lambda cluster: cluster.ask(r.MaintainNode(node=OLD, shutting_down=True)),
+    "repetition": MOVES["maintenance"],
+    "failure": power_cut,
+}
+
+
+@pytest.mark.parametrize("move", long_except(LATER, "shutdown"))
+@simulated(servers)
+async def test_open_volume_follows_later_in_the_maintenance(cluster: SimCluster, move: str) -> None:
+    await attach(cluster, *VOLUMES)
+    cluster.world.hosts[OLD].mount("db")
+    job = await cluster.do(r.MaintainNode(node=OLD))
+    (first,) = await new_heads(cluster, ["log"])
+    await skip(cluster, 5400)
+    cluster.world.hosts[OLD].unmount("db")
+    await LATER[move](cluster)
+    assert await new_heads(cluster) == {first}
+    assert f"Moved to {first}: log. To move db, close it and repeat" in job.message
 
 
 @pytest.mark.long

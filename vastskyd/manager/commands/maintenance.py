@@ -39,7 +39,7 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
         _begin(context, node, request)
     if request.shutting_down and (plan := context.records.nodes[node.id].maintenance):
         plan = msgspec.structs.replace(plan, departs_until_s=context.wall_s + DEPARTURE_S)
-        context.records.update(node, maintenance=plan)
+        context.records.update(node, maintenance=_with_volumes_closed(context, plan))
     for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
         return job
     total_bytes = bytes_on(context, node) if request.empty else 0
@@ -47,6 +47,14 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     if request.shutting_down:
         context.end_job(job, f"{node.id} is shutting down")
     return context.records.jobs[job.id]
+
+
+def _with_volumes_closed(context: PlanningContext, plan: Maintenance) -> Maintenance:
+    """A shutdown has stopped the programs, so their volumes can follow the others. A shared volume
+    stays, because its hand-over would not complete."""
+    volumes = filter(None, map(context.records.volumes.get, plan.stays))
+    stays = {each.id: plan.stays[each.id] for each in volumes if each.shared}
+    return msgspec.structs.replace(plan, stays=stays)
 
 
 def _gives_up_manager_role(context: PlanningContext, node: Node, *, force: bool) -> bool:
@@ -100,7 +108,7 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
 
 def stop_cluster(context: PlanningContext, _request: StopCluster) -> Job:
     """Stops all hosts that are not dead. The job belongs to the maintenance of the leader."""
-    for node in [each for each in context.records.nodes.values() if not context.is_dead(each.id)]:
+    for node in [each for each in context.records.nodes.values() if not context.is_gone(each.id)]:
         boot_id = report.boot_id if (report := context.node_status[node.id].report) else ""
         plan = Maintenance(until_s=NEVER_S, forced=True, stopped=True, boot_id=boot_id)
         hold_node(context, _with_earlier_plan(context, node), plan)

@@ -12,7 +12,8 @@ from vastskyd.manager.state.uses import staying_users
 from vastskyd.model.cluster.records import Attachment, Role, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
 
-# How long a volume that has moved attracts those that it left behind.
+# How long a volume that has moved attracts those that it left behind, unless their head is still
+# in maintenance.
 FOLLOW_S = 3600.0
 
 
@@ -115,11 +116,27 @@ def _successor_ranks(context: PlanningContext, old: NodeId) -> dict[NodeId, int]
     return {head: rank for rank, head in enumerate(ranked)}
 
 
+def moved_away(context: PlanningContext, head: NodeId) -> dict[NodeId, list[str]]:
+    """Returns the names of the volumes that the head's remaining ones would follow, by new head."""
+    found: dict[NodeId, list[str]] = {}
+    for volume, on in _companions(context, head):
+        if on.head != head and on.origin == head:
+            found.setdefault(on.head, []).append(volume.name)
+    return found
+
+
+def _attracts(context: PlanningContext, on: Attachment) -> bool:
+    if on.origin is None:
+        return False
+    origin = context.records.nodes.get(on.origin)
+    return context.wall_s - on.since_s < FOLLOW_S or bool(origin and origin.maintenance)
+
+
 def _companions(context: PlanningContext, head: NodeId) -> list[tuple[Volume, Attachment]]:
     """Returns the head's volumes, and those that recently shared a head with them."""
     volumes = context.records.volumes.values()
     attached = [(each, on) for each in volumes if (on := _application_attachment(each))]
-    moved = [(v, on) for v, on in attached if on.origin and context.wall_s - on.since_s < FOLLOW_S]
+    moved = [(each, on) for each, on in attached if _attracts(context, on)]
     origins = {head, *(on.origin for _, on in moved if on.head == head)}
     away = [(each, on) for each, on in moved if on.head != head and on.origin in origins]
     return [(each, on) for each, on in attached if on.head == head] + away

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
+from vastskyd.manager.rules.attachment.head_choice import moved_away
 from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.legs.migration import (
@@ -363,6 +364,11 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     ]
     if attached:
         yield f"Still attached there: {', '.join(attached)}"
+    if kept := [each.name for each in attached_to(context, node) if each.id in plan.stays]:
+        for head, names in sorted(moved_away(context, node.id).items()):
+            yield f"Moved to {head}: {list_names(names)}"
+        them = "it" if len(kept) == 1 else "them"
+        yield f"To move {list_names(kept)}, close {them} and repeat this command"
     if lost := unavailable_without(context, node):
         yield f"While it is off, {list_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
     yield from _rebuild_cost(context, node)
