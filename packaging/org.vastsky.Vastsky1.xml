@@ -63,7 +63,7 @@
         <annotation name="org.gtk.GDBus.DocString" value="prefix (s): List only volumes whose name begins with this text.&#10;labels (as): List only volumes with this label: KEY=VALUE, or KEY for any value. All must match.&#10;with_snapshots (b): Include the names of their snapshots.&#10;after (s): The page token from the previous answer.&#10;limit (x): The maximum number of records to return, 1 to 500.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
       <arg name="volumes" type="aa{sv}" direction="out">
-        <annotation name="org.gtk.GDBus.DocString" value="VolumeName: A volume's name and size.&#10;name (s): The volume's name.&#10;size_bytes (t): The volume's usable size.&#10;snapshots (as): The names of its snapshots if they were requested, the oldest first.&#10;last_backups (as): The name of its latest backup on each target." />
+        <annotation name="org.gtk.GDBus.DocString" value="VolumeName: A volume's name and size.&#10;id (s): The volume's id.&#10;name (s): The volume's name.&#10;size_bytes (t): The volume's usable size.&#10;snapshots (as): The names of its snapshots if they were requested, the oldest first.&#10;last_backups (as): The name of its latest backup on each target." />
       </arg>
       <arg name="next" type="s" direction="out">
         <annotation name="org.gtk.GDBus.DocString" value="The token of the next page; empty after the last one." />

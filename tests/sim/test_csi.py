@@ -19,7 +19,7 @@ from tests.sim.sharing import TWO_HOSTS
 from vastskyd.drivers.csi.catalog import CLUSTER_KEY, NODE_KEY, UNFORMATTED_LABEL
 from vastskyd.drivers.csi.service import status_of
 from vastskyd.model import errors
-from vastskyd.model.api import requests
+from vastskyd.model.api import requests, views
 from vastskyd.model.units import MIB
 
 Run = Callable[..., None]
@@ -185,6 +185,34 @@ def test_copy_may_be_formatted_only_if_its_source_was_blank(run: Run) -> None:
         page = await driver("ListSnapshots", max_entries=1)
         rest = await driver("ListSnapshots", starting_token=page["next_token"])
         assert page["entries"] + rest["entries"] in ([early, late], [late, early])
+
+    run(body, TWO_HOSTS)
+
+
+@pytest.mark.parametrize("is_older", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_page_of_snapshots_fetches_only_its_volumes(run: Run, is_older: bool) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        for name in "abcde":
+            await driver.create(name, parameters={"thin": "true"})
+        for number, name in enumerate("aaabde"):
+            await cluster.do(requests.CreateSnapshot(volume=name, name=f"s{number}"))
+        whole, ask, fetched = await driver("ListSnapshots"), driver.ask, []
+
+        async def counted(request: object, answer: type) -> object:
+            if is_older and answer is views.VolumeNames:
+                raise errors.InvalidError("unknown request")
+            found = await ask(request, answer)
+            fetched.extend(found.volumes if answer is views.VolumeList else ())
+            return found
+
+        driver.ask, token = counted, ""
+        for first in (0, 2, 4):
+            fetched.clear()
+            page = await driver("ListSnapshots", max_entries=2, starting_token=token)
+            assert page["entries"] == whole["entries"][first : first + 2]
+            assert is_older or len(fetched) <= 3
+            token = page["next_token"]
+        assert not token
 
     run(body, TWO_HOSTS)
 

@@ -18,6 +18,7 @@ def names_in(
 ) -> views.VolumeNames:
     names = (
         views.VolumeName(
+            id=each.id,
             name=each.name,
             size_bytes=each.size_bytes,
             snapshots=tuple(one.name for one in each.snapshots if request.with_snapshots),

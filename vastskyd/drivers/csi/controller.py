@@ -272,7 +272,10 @@ class Controller:
         if request.starting_token and "@" not in request.starting_token:
             raise ConflictError("starting_token is not from an earlier answer")
         source = request.source_volume_id
-        volumes = await self._catalog.select(volume=source or request.snapshot_id.partition("@")[0])
+        if (owner := source or request.snapshot_id.partition("@")[0]) or not request.max_entries:
+            volumes = await self._catalog.select(volume=owner)
+        else:
+            volumes = await self._catalog.owners(request.starting_token, request.max_entries + 1)
         if source:
             label = f"{catalog.HANDLE_LABEL}={catalog.name_for(source)}"
             volumes += await self._catalog.select(labels=(label,))

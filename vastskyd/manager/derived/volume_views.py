@@ -77,6 +77,7 @@ def list_volume_names(context: PlanningContext, request: ListVolumeNames) -> Vol
     def view(volume: Volume) -> VolumeName:
         names = tuple(each.name for each in _snapshots(volume)) if request.with_snapshots else ()
         return VolumeName(
+            id=volume.id,
             name=volume.name,
             size_bytes=volume.usable_bytes,
             snapshots=names,

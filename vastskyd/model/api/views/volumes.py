@@ -377,6 +377,8 @@ class VolumeList(Record):
 class VolumeName(Record):
     """A volume's name and size."""
 
+    id: VolumeId
+    """The volume's id."""
     name: str
     """The volume's name."""
     size_bytes: int
