@@ -3,11 +3,13 @@
 from itertools import cycle, product
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
 
 from tools.bench import scale
+from vastskyd.manager.rules.hosts import switch_off
 from vastskyd.manager.rules.hosts.switch_off import legs_of
 from vastskyd.manager.rules.legs.migration import host_shortages, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext
@@ -46,6 +48,13 @@ async def test_searches_do_not_grow_with_the_volumes(
         lookups.append(0)
         await bench.ask(requests.MaintainNode(node=NODE, empty=True, dry_run=True))
     assert 0 < lookups[1] < 2 * lookups[0]
+
+
+async def test_dry_run_examines_the_legs_once(tmp_path: Path) -> None:
+    bench = await cluster(tmp_path / "db", 20, 5)
+    with patch.object(switch_off, "volumes_without_space", wraps=volumes_without_space) as check:
+        await bench.ask(requests.MaintainNode(node=NODE, empty=True, dry_run=True))
+    assert check.call_count == 1
 
 
 async def test_legs_that_differ_are_checked_separately(tmp_path: Path) -> None:

@@ -23,6 +23,7 @@ from vastskyd.dbus.server import serve
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.pools import Pool, Snapshot
 from vastskyd.model.errors import VastskyError
+from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.record import Record
 from vastskyd.simulator.live.bus import private_bus
 from vastskyd.store.sqlite import SqliteStore
@@ -45,6 +46,7 @@ COMMANDS = {
     "volume list --json": "vastskyctl volume list --json",
     "snapshot list": "vastskyctl snapshot list",
     "ListVolumes, limit 500": f"{_MANAGER} ListVolumes 'a{{sv}}' 1 limit x 500",
+    "GetLoad": f"{_MANAGER} GetLoad 'a{{sv}}' 0",
     "Local": f"{_MANAGER} Local 'a{{sv}}' 0",
     "GetManagedObjects": f"{_CALL} org.freedesktop.DBus.ObjectManager GetManagedObjects",
 }
@@ -101,8 +103,9 @@ async def cluster(store: SqliteStore, volumes: int, snapshots: int, nodes: int) 
     fields = {"size_bytes": scale.LENGTH_BYTES, "made_s": scale.NOW_S, "automatic": True}
     taken = tuple(Snapshot(device=n + 1, name=f"daily-{n:09}", **fields) for n in range(snapshots))
     pool = Pool(device=0, last=snapshots, mapped=True, snapshots=taken)
-    for volume in list(made.volumes.values()):
-        made.put(replace(volume, pool=pool, labels=("proxmox=s",)))
+    for number, volume in enumerate(list(made.volumes.values())):
+        standby = (_NODE, scale.node_id(1)) if number % 4 < 2 else (ANY_HEAD,)
+        made.put(replace(volume, pool=pool, labels=("proxmox=s",), standby=standby))
     store.commit(made.puts(), made.deletes())
     bench = scale.Bench(nodes, store)
     await bench.connect()

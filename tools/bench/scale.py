@@ -17,7 +17,7 @@ from vastskyd.kernel.clock import SystemClock
 from vastskyd.manager.service import Manager
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import Policy
-from vastskyd.model.api import requests
+from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -191,6 +191,9 @@ class Hosts:
         self.own_s += time.process_time() - began
 
     async def call(self, node: NodeId, request: Record, _: float) -> Record:
+        if isinstance(request, peer_requests.MeasureLoad):
+            with self.apart():
+                return load_of(node, self.states[node])
         if isinstance(request, peer_requests.ApplyDesiredState):
             frame = encode_request(0, request, WireLimits().frame_bytes)
             with self.apart():
@@ -250,6 +253,17 @@ def report_of(desired: NodeDesiredState, known: ClusterState, sequence: int) -> 
         storage=StorageReportedState(disks=disks, extents=extents),
         head=HeadReportedState(volumes=volumes), version="0.7.0", capabilities=REPORTED_NAMES,
     )  # fmt: skip
+
+
+def load_of(node: NodeId, desired: NodeDesiredState) -> views.ClusterLoad:
+    volumes = tuple(
+        views.Load(
+            id=spec.id, name=spec.name, node=node, iops=number, rate_bytes=MIB,
+            write_rate_bytes=MIB, latency_s=0.001,
+        )
+        for number, spec in enumerate(desired.head.volumes)
+    )  # fmt: skip
+    return views.ClusterLoad(volumes=volumes)
 
 
 def with_news(report: NodeReportedState) -> NodeReportedState:

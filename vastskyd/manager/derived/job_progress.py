@@ -11,6 +11,7 @@ import msgspec
 from vastskyd.manager.derived.uses import shared_job_progress
 from vastskyd.manager.rules.attachment.attach import is_interrupted
 from vastskyd.manager.rules.attachment.states import awaited_source, fenced_legs
+from vastskyd.manager.rules.hosts.maintenance import awaited_return
 from vastskyd.manager.rules.hosts.switch_off import legs_of, obstacles
 from vastskyd.manager.rules.legs.balance import moves_of
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_space
@@ -67,8 +68,10 @@ def with_obstacle(context: PlanningContext, answer: Record) -> Record:
     if not isinstance(answer, JobStarted) or (job := answer.job).state is not JobState.RUNNING:
         return answer
     kind = context.job_types[job.kind]
-    message, own = kind.progress(context, job)[1], kind.obstacle
-    why = (own and own(context, job)) or (message if isinstance(message, Lack) else "")
+    why = kind.obstacle(context, job) if kind.obstacle else ""
+    if not why and job.kind is not JobKind.MAINTAIN:  # which would examine all its legs again
+        message = kind.progress(context, job)[1]
+        why = message if isinstance(message, Lack) else ""
     more = [f"the job may have to wait: {why}"] if why else []
     return msgspec.structs.replace(answer, warnings=(*answer.warnings, *more))
 
@@ -367,8 +370,9 @@ def maintenance_obstacle(context: PlanningContext, job: Job) -> str:
     reasons = obstacles(context, node, node.maintenance) if node.maintenance else ()
     # Moves are the job's own work, even while they wait for a head.
     lasting = "; ".join(each for each in reasons if type(each) in (Waiting, Lack))
-    leaving = legs_of(context, node) if job.total_bytes else ()
-    return lasting or evacuation_shortage(context, leaving)
+    is_checked = node.maintenance and node.maintenance.replacing  # a shortage refuses the request
+    leaving = legs_of(context, node) if job.total_bytes and not is_checked else ()
+    return lasting or evacuation_shortage(context, leaving) or awaited_return(context, node)
 
 
 _Describe = Callable[[PlanningContext, Job], Progress]

@@ -239,12 +239,17 @@ class Indexes:
 
 
 def _with(members: frozenset[T], member: T, is_wanted: object) -> frozenset[T]:
-    return members if bool(is_wanted) == (member in members) else members ^ {member}
+    return members if bool(is_wanted) == (member in members) else _toggled(members, member)
+
+
+def _toggled(members: frozenset[T], member: T) -> frozenset[T]:
+    """Faster than `^`, which may insert the members one by one."""
+    return members - {member} if member in members else members | {member}
 
 
 def _toggle(index: dict[K, frozenset[T]], keys: Iterable[K], member: T) -> None:
     """Adds the member to the groups that lack it, and removes it from the others."""
     for key in keys:
-        index[key] = index.get(key, frozenset()) ^ {member}
+        index[key] = _toggled(index.get(key, frozenset()), member)
         if not index[key]:
             del index[key]

@@ -180,10 +180,16 @@ def maintenance_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
     if node is None or (plan := node.maintenance) is None:
         return job.total_bytes, ""
     left_bytes = bytes_on(context, node) if job.total_bytes else 0
-    absent = "" if node.lost and plan.replacing else waiting_for_nodes(context, [node.id])
+    absent = awaited_return(context, node)
     last = "wiping its disks" if plan.replacing else ""
     waits_for = absent or joined(*obstacles(context, node, plan), by="; ") or last
     return max(0, job.total_bytes - left_bytes), waits_for
+
+
+def awaited_return(context: PlanningContext, node: Node) -> str:
+    """Returns a message if the node is offline, and its maintenance needs it."""
+    is_given_up = node.lost and node.maintenance and node.maintenance.replacing
+    return "" if is_given_up else waiting_for_nodes(context, [node.id])
 
 
 def bytes_on(context: PlanningContext, node: Node) -> int:

@@ -204,9 +204,9 @@ def move_obstacles(
     needed = (
         leg.extent
         for volume, segment, _ in legs
+        for has_source in [is_attached(volume) and is_readable(context, segment)]
         for leg in segment.all_legs()
-        if leg.state is not LegState.IN_SYNC
-        or not (is_attached(volume) and is_readable(context, segment))
+        if leg.state is not LegState.IN_SYNC or not has_source
     )
     if obstacle := waiting_for_nodes(context, heads) or waiting_for_disks(context, needed):
         yield obstacle
