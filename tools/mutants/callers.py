@@ -93,7 +93,7 @@ MUTANTS = (
         "command-acts-before-validation",
         "a command acts on its valid names although another is mistaken",
         "vastskyd/cli/batch.py",
-        ("if not any(isinstance(each, _MISTAKES) for each in errors):", "if True:"),
+        ("isinstance(each, _MISTAKES) or is_protection_error(each)", "False"),
         "tests/live/test_mistaken_arguments.py::test_nothing_changes",
     ),
 )

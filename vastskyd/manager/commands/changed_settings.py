@@ -84,7 +84,7 @@ def _of_volume(volume: Volume) -> Settings:
         "class": volume.disk_class,
         "local copy": volume.local_copy,
         "transport": volume.transport,
-        "cache": _cache(volume),
+        "cache": volume.cache + _cache_note(volume),
         "shared": volume.shared,
         "guest disk": volume.for_guest,
         "protected": volume.protected,
@@ -98,9 +98,9 @@ def _of_volume(volume: Volume) -> Settings:
     }
 
 
-def _cache(volume: Volume) -> str:
+def _cache_note(volume: Volume) -> str:
     why = volume.cache is CacheMode.WRITE_BACK and volume_obstacle(volume)
-    return f"{volume.cache}, but not in effect: {why}" if why else volume.cache
+    return f", but not in effect: {why}" if why else ""
 
 
 def _every(interval_s: float) -> str:
