@@ -31,6 +31,11 @@ def test_nothing_delays_the_stop_of_a_floating_address() -> None:
     assert not [path for path in UNITS.iterdir() if address in listed(path.name, "After")]
 
 
+def test_the_address_waits_for_no_other_unit_during_the_grace_period() -> None:
+    awaited = {each for each in listed("vastsky-address@.service", "After") if "@" in each}
+    assert awaited - listed("vastsky-nfs@.service", "After") == {"vastsky-nfs@%i.service"}
+
+
 @pytest.mark.parametrize("step", ["nfs", "smb", "tickle"])
 def test_a_server_waits_for_its_mount_and_namespace(step: str) -> None:
     """vastskyd starts them all in one transaction."""
