@@ -31,7 +31,7 @@ REAP_TIMEOUT_S = 1.0
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """The result of a command, with at most OUTPUT_MAX_BYTES of each output."""
+    """The result of a command, by default with at most OUTPUT_MAX_BYTES of each output."""
 
     argv: tuple[str, ...]
     status: int
@@ -60,6 +60,7 @@ async def run(
     ok: Sequence[int] = (0,),
     text: str | None = None,
     keep: Sequence[int] = (),
+    output_max_bytes: int | None = None,
 ) -> Outcome:
     """Runs a command and returns its result. Raises DeviceError if the command cannot be started,
     ends with a status not in `ok`, or runs longer than `timeout_s` and is therefore killed.
@@ -85,7 +86,9 @@ async def run(
         process.stdin.close()
     try:
         async with process_timeout(timeout_s, lambda: process.pid):
-            output, errors = await asyncio.gather(_read(process.stdout), _read(process.stderr))
+            output, errors = await asyncio.gather(
+                _read(process.stdout, output_max_bytes), _read(process.stderr)
+            )
             status = await process.wait()
     except TimeoutError as error:
         await _kill(process)
@@ -99,11 +102,11 @@ async def run(
     return outcome
 
 
-async def _read(stream: asyncio.StreamReader | None) -> str:
+async def _read(stream: asyncio.StreamReader | None, max_bytes: int | None = None) -> str:
     assert stream is not None  # noqa: S101  # both are pipes
     kept = bytearray()
     while chunk := await stream.read(65536):  # to the end, so that the command never blocks
-        kept += chunk[: OUTPUT_MAX_BYTES - len(kept)]
+        kept += chunk[: (max_bytes or OUTPUT_MAX_BYTES) - len(kept)]
     return kept.decode(errors="replace")
 
 

@@ -1,9 +1,12 @@
 """What Windows, Macs and rival users get from the real smbd."""
 
 import asyncio
+import json
 import re
 import sys
 from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -19,9 +22,11 @@ from tests.transports.served.server_fixtures import (
 )
 from tests.transports.served.smb_fixtures import ADDRESS, ID, shared
 from tests.waiting import block_until
+from vastskyd.kernel import subprocesses
 from vastskyd.model.api.views import ShareOpenFile, ShareSession
 from vastskyd.model.cluster.serving import NfsNetwork
-from vastskyd.transports.served import smb_sessions
+from vastskyd.model.errors import DeviceError
+from vastskyd.transports.served import smb_sessions, systemd
 
 pytestmark = pytest.mark.long
 
@@ -116,3 +121,20 @@ def test_the_session_that_blocks_a_file_is_listed_probed_and_ended(server: Serve
     assert set(found) == {blocking, ShareSession("bob", ADDRESS, 0, ())}
     asyncio.run(smb_sessions.end(server, ID, {found[blocking]}))
     assert bob.do("open('d/Büro 1.xlsx')") == "OK"
+
+
+def test_thousands_of_open_files_are_listed(
+    server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert Client(server.host, AS_ALICE).do("open('a')") == "OK"
+    status = json.loads(asyncio.run(server.run_in("", ("smbstatus", "-s/etc/smb.conf", "--json"))))
+    status["open_files"] = dict.fromkeys(range(20_000), *status["open_files"].values())
+    (tmp_path / "status").write_text(json.dumps(status))
+    monkeypatch.setattr(subprocesses, "BY_SYSTEMD", ("sh", "-c", f"cat {tmp_path}/status"))
+    running = {f"vastsky-smb@{ID}.service": systemd.UnitState(running=True, pid=4321)}
+    monkeypatch.setattr(systemd.Systemd, "states", AsyncMock(return_value=running))
+    ((_, session),) = asyncio.run(smb_sessions.sessions(systemd.Systemd(), ID))
+    assert session.open_files == 20_000
+    monkeypatch.setattr(systemd, "_INSIDE_MAX_BYTES", 1000)
+    with pytest.raises(DeviceError, match="too many open files"):
+        asyncio.run(smb_sessions.sessions(systemd.Systemd(), ID))

@@ -1,11 +1,12 @@
 """Lists and ends the sessions of a share's Samba server, with smbstatus(1) and smbcontrol(1)."""
 
 import asyncio
-import json
 import time
 from collections import defaultdict
 from contextlib import suppress
-from typing import Any
+from typing import Any, TypedDict
+
+import msgspec
 
 from vastskyd.model.api.views.shares import ShareOpenFile, ShareSession
 from vastskyd.model.errors import DeviceError
@@ -18,17 +19,45 @@ _END_S = 10.0
 _POLL_S = 0.2
 
 
+class _Access(TypedDict, total=False):
+    WRITE: bool
+    WRITE_DATA: bool
+    APPEND_DATA: bool
+
+
+class _Open(TypedDict):
+    server_id: dict[str, Any]
+    uid: int
+    access_mask: _Access
+    sharemode: _Access
+
+
+class _File(TypedDict):
+    filename: str
+    opens: dict[str, _Open]
+
+
+class _Status(TypedDict, total=False):
+    """Decoding all members of thousands of files would stall vastskyd."""
+
+    open_files: dict[str, _File]
+    sessions: dict[str, Any]
+
+
 async def sessions(systemd: Systemd, volume: VolumeId) -> list[tuple[int, ShareSession]]:
     printed = await systemd.run_in(
         plan.unit("smb", volume), ("smbstatus", _CONFIGURATION, "--json")
     )
     try:
-        return _parse(json.loads(printed))
-    except (ValueError, LookupError, TypeError) as error:
-        raise DeviceError(f"cannot read the output of smbstatus: {error!r}") from error
+        return _parse(msgspec.json.decode(printed, type=_Status))
+    except (msgspec.DecodeError, ValueError, LookupError, TypeError) as error:
+        raise DeviceError(
+            f"cannot read the output of smbstatus ({error}); there may be too many open files",
+            hint="to end all sessions, detach and attach the share's volume",
+        ) from error
 
 
-def _parse(status: dict[str, Any]) -> list[tuple[int, ShareSession]]:
+def _parse(status: _Status) -> list[tuple[int, ShareSession]]:
     files = defaultdict(list)
     for file in sorted(status.get("open_files", {}).values(), key=lambda each: each["filename"]):
         for each in file["opens"].values():

@@ -12,6 +12,7 @@ from vastskyd.model.errors import DeviceError
 _JOB_TIMEOUT_S = 900.0
 _QUERY_TIMEOUT_S = 60.0
 _INSIDE_S = 15
+_INSIDE_MAX_BYTES = 32 << 20  # smbstatus prints more than 1 kB for each open file
 _PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID"
 
 
@@ -55,7 +56,8 @@ class Systemd:
             raise DeviceError(f"{unit} does not run", hint=f"`journalctl -u {unit}` has its log")
         launcher = (*subprocesses.BY_SYSTEMD, f"--property=RuntimeMaxSec={_INSIDE_S}", "--pipe")
         words = (*launcher, "--", *inside(pid), *command)
-        return (await subprocesses.run(words, _QUERY_TIMEOUT_S)).output
+        done = await subprocesses.run(words, _QUERY_TIMEOUT_S, output_max_bytes=_INSIDE_MAX_BYTES)
+        return done.output
 
     async def states(self, units: Sequence[str]) -> dict[str, UnitState]:
         if not units:
