@@ -453,6 +453,8 @@ def test_a_users_unit_follows_its_volume(cluster: Cluster) -> None:
         cluster.ctl(serve, 180)
         eventually("the first head serves it", lambda: is_served_after(HEAD), 120)
         assert ":8080" not in output(cluster[HEAD], "ss -Hltn")
+        recorded = "until grep -s ' 8080 ' /srv/vastsky/site/.vastsky/connections; do sleep 1; done"
+        cluster[HEAD].run(f"exec 3<>/dev/tcp/{ADDRESS}/8080 && {recorded}", 60)
         cluster.ctl(f"volume failover site {STANDBY} --yes", 180)
         eventually("the standby serves it", lambda: is_served_after(HEAD, STANDBY), 120)
         assert output(cluster[STANDBY], "stat -c %U /srv/vastsky/site/heads") == "web"

@@ -21,13 +21,13 @@ CHANGES = {
 CONTENTS = "find . -printf '%p %m ' -type f -exec cksum {} +"
 
 
-def is_durable(server: Server, options: str) -> bool:
+def is_durable(server: Server, options: str, listing: str = CONTENTS) -> bool:
     found = server.host.sh(f"""
         cp $(losetup -nO BACK-FILE {server.device}) /run/cut
         mount -o loop,X-mount.mkdir{options} /run/cut /run/after
-        (cd /run/after/files; {CONTENTS}); umount /run/after; rm /run/cut
+        (cd /run/after/files; {listing}); umount /run/after; rm /run/cut
     """)
-    return found == server.host.sh(f"cd {FILES}; {CONTENTS}")
+    return found == server.host.sh(f"cd {FILES}; {listing}")
 
 
 @pytest.mark.parametrize("mkfs", ["", "mkfs.xfs -q", "mkfs.btrfs -q"], ids=["ext4", "xfs", "btrfs"])
@@ -42,3 +42,11 @@ def test_each_acknowledged_change_survives(mkfs: str) -> None:
             if not is_durable(server, ",nouuid" if "xfs" in mkfs else ""):
                 lost.append(name)
         assert set(lost) <= ({"create", "shrink"} if "btrfs" in mkfs else set())  # still open
+
+
+def test_a_closed_file_keeps_its_modification_time() -> None:
+    with serving(shared(ALICE, streams=True)) as server:
+        server.host.sh(f"mount -o remount,sync,commit=600 {server.device} {FILES}/..")
+        client = Client(server.host, "alice%first")
+        assert client.do("f = open('a'); smb.write(f, b'x', 0); smb.close(f)") == "OK"
+        assert is_durable(server, "", "stat -c %y a")

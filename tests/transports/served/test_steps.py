@@ -99,6 +99,26 @@ def test_a_failed_probe_does_not_lead_to_mkfs(head, device, tmp_path):
     assert head.sh(f"cat {MOUNT}/file") == "kept\n"
 
 
+@pytest.mark.long
+def test_a_service_with_an_address_gets_a_directory_for_its_connections(head, device):
+    def record():
+        return Path(tickle.record_directory(str(head.path(f"{MOUNT}/state")))).name
+
+    head.configure(replace(NEW, serving=replace(NEW.serving, address="")), device)
+    assert head.step("mount_start") == ""
+    assert head.sh(f"ls -A {MOUNT}") == "lost+found\n"
+    head.configure(NEW, device)
+    for step in ("mount_reload", "mount_start"):
+        head.sh(f"rm -rf {MOUNT}/.vastsky")
+        assert (head.step(step), record()) == ("", ".vastsky")
+    head.sh(f"install -d -o 4001 {MOUNT}/state")
+    assert record() == ".vastsky"
+    head.sh(f"chown 0 {MOUNT}/state")
+    assert record() == "state"
+    head.sh(f"cd {MOUNT}; rmdir state .vastsky lost+found")
+    assert head.step("mount_start") == head.sh(f"ls -A {MOUNT}") == ""
+
+
 def test_an_unreadable_volume_is_not_called_blank(head):
     head.configure(NEW, "/dev/missing")
     assert "cannot read the volume" in head.step("mount_start")
@@ -243,7 +263,7 @@ def test_an_interrupted_change_of_owners_is_completed_on_any_head(head, device, 
     assert head.step("mount_stop") == head.step("mount_start", f"id() {{ echo {last}; }}") == ""
     owners = head.sh(f"cd {MOUNT}; stat -c %u:%g . a b other").split()
     assert owners == [f"{last}:{last}"] * 3 + ["7:7"]
-    assert "vastsky" not in head.sh(f"ls -A {MOUNT}")
+    assert ".vastsky-owner" not in head.sh(f"ls -A {MOUNT}")
 
 
 @pytest.mark.long

@@ -57,7 +57,14 @@ mount_start() {
     [[ -z $ADOPTED_PART ]] || check_part
     [[ -z $OWNER ]] || set_owner
     [[ -z $SMB_GROUP ]] || prepare_share
+    prepare_record
     bind_units
+}
+
+# For tickle.py. Without lost+found, the service may not tolerate a directory that it cannot read.
+prepare_record() {
+    [[ -n $IN_NAMESPACE && -z $SMB_GROUP && -d $MOUNT/lost+found ]] || return 0
+    [[ -e $MOUNT/.vastsky ]] || mkdir -m 700 "$MOUNT/.vastsky" || true # the volume may be full
 }
 
 # An object store must not take over a volume that was named by mistake. Part 0 is the index.
@@ -221,6 +228,7 @@ volume_smb_options() {
 
 mount_reload() {
     [[ -z $SMB_GROUP ]] || set_synchronous
+    prepare_record
     bind_units
     # Neither the duration of the rest nor its failure may keep clients from the services.
     [[ -e $SETTINGS/started ]] || return 0

@@ -79,6 +79,15 @@ def _read(directory: str, name: str) -> bytes:
         return b""
 
 
+def record_directory(state: str) -> str:
+    """Returns `state` if it is root's directory, as on a share, or else `.vastsky` beside it."""
+    for path in (state, f"{state.rpartition('/')[0]}/.vastsky"):
+        with suppress(OSError), _opened(path, os.O_DIRECTORY) as directory:
+            if os.fstat(directory).st_uid == os.geteuid():
+                return path
+    return state
+
+
 def load(directory: str) -> set[Connection]:
     """Returns the recorded connections. Damaged lines are skipped."""
     return _connections(_read(directory, FILE_NAME))
@@ -271,12 +280,12 @@ def _link_went_down(events: socket.socket) -> bool:
 
 
 def run(directory: str) -> NoReturn:
-    """Runs until the process is killed. The record is in `directory`."""
+    """Runs until the process is killed."""
     with suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as name:
         name.write("vastsky-tickle")
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as events:
         events.bind((0, _RTMGRP_LINK_AND_ADDRESSES))
-        tickler = Tickler(directory)
+        tickler = Tickler(record_directory(directory))
         while True:
             was_down = _link_went_down(events)
             select.select([events], [], [], tickler.step(time.monotonic(), was_down=was_down))
