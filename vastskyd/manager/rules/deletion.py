@@ -96,7 +96,7 @@ def check_no_clones(context: PlanningContext, volume: Volume) -> None:
         raise BusyError(
             f"volume {volume.name} is still needed by its clones: {', '.join(names)}",
             hint="wait until they are copied, which `vastskyctl job list --running` shows, or"
-            " delete them",
+            f" delete them: `vastskyctl volume delete {names[0]}`",
         )
 
 

@@ -85,6 +85,7 @@ def source_error(context: PlanningContext, clone: Volume) -> VastskyError | None
     prefix = f"its source {source.name} is unavailable"
     hint = f"`vastskyctl volume show {source.name}` shows the state of the source"
     if fault := _unreachable_part(context, source):
+        hint += f"; if that is permanently lost: `vastskyctl volume delete {clone.name}`"
         return UnreachableError(f"{prefix}: {fault}", hint=hint)
     if is_pending(context, clone) and (error := snapshot_error(context, source)):
         message = f"its source {source.name} cannot get a snapshot: {error.message}"
