@@ -93,6 +93,13 @@ class Administrator:
                 lines = (await self._site.run(self.seat, "status")).output.splitlines()
             await self._follow_one(self.seat, lines.pop(0))
 
+    async def force_attach(self, volume: str) -> None:
+        """Tries `--force` without being advised to."""
+        began_s, command = self._world.now_s(), f"volume attach {volume} {self.seat} --force"
+        if not self._ledger.heads_of(volume):
+            await self._site.run(self.seat, command)
+            self._ledger.accept(f"writes to {volume} may be lost", began_s)
+
     def _is_healthy(self) -> bool:
         return bool(
             re.search(r"^Health +ok$", self.status, re.M)

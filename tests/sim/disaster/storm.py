@@ -10,6 +10,7 @@ from tests.sim.disaster.ledger import GRAINS, READ_WITHIN_S, Ledger
 from tests.sim.disaster.site import Site
 from tests.sim.fixtures.managers import settle_on
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.units import MIB
 from vastskyd.simulator import loop
@@ -21,6 +22,19 @@ VOLUMES = {
     "striped": "--layout raid5 --legs 3",
 }
 HEALTHY_WITHIN_S = 1500.0
+
+
+def _changes(volume: str, rng: random.Random) -> list[list[requests.ChangeRequest]]:
+    layout = rng.choice((Layout.RAID1, Layout.MIRROR))
+    return [
+        [requests.GrowVolume(volume=volume, size_bytes=16 * MIB)],
+        [requests.CreateSnapshot(volume=volume)],
+        [requests.SetLabels(volume=volume, add=(f"n={n}",), remove=()) for n in range(12)],
+        [requests.SetLayout(volume=volume, layout=layout, copies=2)],
+        [requests.CloneVolume(volume=volume, name=f"{volume}_clone")],
+        [requests.DetachVolume(volume=volume), requests.CompactVolume(volume=volume)],
+        [requests.AttachVolume(volume=volume, head="", force=True)],
+    ]
 
 
 class DisasterStorm:
@@ -110,16 +124,23 @@ class DisasterStorm:
         await asyncio.gather(*self._repairs)
 
     async def _change(self, volume: str) -> None:
-        """Asks any host for a second segment or a snapshot, as an unsuspecting user would."""
+        """Asks any host for changes, as an unsuspecting user would."""
         rng = self.world.rng(f"changes of {volume}")
-        growth = requests.GrowVolume(volume=volume, size_bytes=16 * MIB)
-        for request in rng.sample(
-            [growth, requests.CreateSnapshot(volume=volume)], rng.randrange(3)
-        ):
-            await asyncio.sleep(rng.uniform(0, 200))
+        for change in rng.sample(_changes(volume, rng), rng.randrange(5)):
+            if await self.site.recovering.wait_for(rng.uniform(0, 200)):
+                await asyncio.sleep(rng.uniform(0, 20))
+            host = rng.choice((self.administrator.seat, *self.world.hosts))
             with contextlib.suppress(VastskyError):
-                await self.site.answer(host := rng.choice(list(self.world.hosts)), request)
-                self.world.log(f"{host} has accepted {type(request).__name__} for {volume}")
+                for request in change:
+                    await self._request(host, request)
+
+    async def _request(self, host: str, request: requests.ChangeRequest) -> None:
+        if isinstance(request, requests.AttachVolume):
+            await self.administrator.force_attach(request.volume)
+            return
+        await self.site.answer(host, request)
+        self.world.log(f"{host} has accepted {request}")
+        await asyncio.sleep(1)
 
     async def _await_moment(self) -> None:
         """Half of the time, aims at a recovery, a readmission or a change of managers."""
