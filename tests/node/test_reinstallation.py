@@ -80,6 +80,11 @@ class Site:
             self.world.reinstall(name)
             await self.boot(name)
 
+    def move_disk(self, source: str, target: str) -> None:
+        (media,) = self.world.hosts[source].media
+        self.world.hosts[source].pull(media.serial)
+        self.world.move_disk(media, target)
+
     async def run(self, host: str, command: str, *, fails: bool = False) -> str:
         self.typing_on = host
         env = {"DBUS_SYSTEM_BUS_ADDRESS": self._running[host][1]}
@@ -155,6 +160,7 @@ async def site(
     monkeypatch.setattr(daemon, "LinuxSmart", lambda: _KERNEL.get().smart)
     monkeypatch.setattr("vastskyd.peers.old_managers._LISTEN_S", 0.0)
     monkeypatch.setattr("vastskyd.manager.recovery_mode._CONNECT_TIME_S", 0.0)
+    monkeypatch.setattr("vastskyd.manager.returning_hosts._SETTLE_S", 0.5)
     yield site
     await site.stop(*site.hosts)
     for name in world.hosts:
@@ -207,10 +213,12 @@ async def test_a_survivor_succeeds_its_manager_only_once_that_is_lost(site: Site
     await site.reinstall("host1")
     assert "stays node host2" in await site.found("host2", "--node other2", fails=True)
     await site.run("host2", "cluster init --from-disks")
-    site.world.add_host("new1")  # the simulated etcd finds its members by node name
-    assert "were in node host1" in await site.join("host1", "host2", "--node new1")
+    await site.boot("host3")  # a simulated kernel cannot change its name
+    site.move_disk("host1", "host3")
+    assert "were in node host1" in await site.join("host3", "host2")
     assert "2 of 2" in await site.run("host2", "cluster recover --yes")
-    await site.run("host1", "volume attach data new1")
+    await site.run("host3", "volume attach data host3")
+    await site.until("host3", lambda now: now.volumes_redundant)
 
 
 async def test_an_old_manager_is_found_by_name_or_address(site: Site) -> None:
@@ -225,18 +233,16 @@ async def test_an_old_manager_is_found_by_name_or_address(site: Site) -> None:
     assert "also founded again" in await site.join("host2", "host1", fails=True)
 
 
-async def test_an_old_manager_is_found_when_it_dials(
+async def test_a_surviving_manager_keeps_the_last_records(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """An old manager is found when it dials. One that is missed refuses to join."""
     await site.create("host1", "host2", "host3", options="")
-    await site.reinstall("host3")
-    monkeypatch.setattr("vastskyd.peers.old_managers._LISTEN_S", WireLimits().reconnect_max_s + 1)
-    assert "answers at 127.0.0.1" in await site.found("host3", fails=True)
-
-
-async def test_a_surviving_manager_keeps_the_last_records(site: Site) -> None:
-    await site.create("host1", "host2", "host3", options="")
-    await site.reinstall("host1", "host2")
+    await site.reinstall("host2")
+    with monkeypatch.context() as patch:
+        patch.setattr("vastskyd.peers.old_managers._LISTEN_S", WireLimits().reconnect_max_s + 1)
+        assert "answers at 127.0.0.1" in await site.found("host2", fails=True)
+    await site.reinstall("host1")
     await site.found("host1")
     refusal = await site.join("host3", "host1", fails=True)
     assert "`vastskyctl cluster recover --again --dry-run` on host3" in refusal
@@ -276,9 +282,7 @@ async def test_disks_of_two_clusters_need_a_choice(site: Site) -> None:
     await site.create("host2")
     second = (await site.status("host2")).cluster
     await site.reinstall("host1", "host2")
-    (media,) = site.world.hosts["host2"].media
-    site.world.hosts["host2"].pull(media.serial)
-    site.world.move_disk(media, "host1")
+    site.move_disk("host2", "host1")
     assert "no readable disk of a cluster" in await site.found("host2", fails=True)
     await site.run("host2", "cluster init --address 127.0.0.2")
     for options in ("", "--cluster demo"):
