@@ -12,7 +12,8 @@ from tests.sim.fixtures.majorities import (
     write,
     written,
 )
-from tests.sim.shapes import simulated
+from tests.sim.fixtures.managers import new_cluster
+from tests.sim.shapes import all_roles, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError
@@ -92,3 +93,29 @@ async def test_it_gets_no_segments_or_snapshots(cluster, kind):
     await cluster.attach(head="n2")
     assert await read(cluster, "n2") == {3}
     assert [each.name for each in cluster.state_of("v").pool.snapshots] == ["s"]
+
+
+@simulated(lambda: new_cluster(all_roles(4, disks=1), 1))
+async def test_blocked_head_does_not_outrank_a_rebuilt_parity_leg(cluster):
+    await written(cluster, "n2", without="n4", standby=("n3",), layout=Layout.RAID5, legs=3)
+    cluster.world.partition("n2")
+    await cluster.until("v fails over", 120, lambda: cluster.attached_on("v") == "n3")
+    await write(cluster, "n3", 2)
+    await cluster.until("its legs are rebuilt on n4", 300, cluster.redundant)
+    power_cut(cluster, "n1", "n3", "n4")
+    await recover_on(cluster, "n2")
+
+    def has_own_journal():
+        return len(cluster.state_of("v").journals[0].in_sync()) == 1
+
+    await cluster.until("n2 drops the other leg of the journal", 120, has_own_journal)
+    power_cut(cluster, "n2")
+    cluster.power_on("n2")
+    await cluster.until("the manager answers", 60, lambda: cluster.find("v"))
+    with pytest.raises(AssertionError, match="1 of 3 in-sync legs"):
+        await cluster.attach(head="n2", force=True)
+    cluster.world.heal()
+    cluster.power_on("n3", "n4")
+    await rejoined(cluster, "n4")
+    await cluster.attach(head="n2", force=True)
+    assert await read(cluster, "n2") == {2}

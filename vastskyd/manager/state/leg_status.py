@@ -115,6 +115,11 @@ def recorded_legs(context: PlanningContext, segment: Segment) -> set[ExtentId]:
 def may_be_outdated(records: ClusterState, volume: Volume) -> bool:
     """Returns whether a disk that the database rebuild has not seen may have a newer record of the
     volume. No rule deletes any of its data then."""
+    # A head whose writes are blocked still reports complete arrays, which ends the doubt.
+    for segment in volume.active_segments() if volume.forked else ():
+        found = filter(None, map(records.disk_of, recovery_set(segment)))
+        if any(disk.state is DiskState.UNSEEN for disk in found):
+            return True
     doubtful = [segment for segment in volume.active_segments() if segment.in_doubt]
     disks = (records.disk_of(extent) for each in doubtful for extent in recovery_set(each))
     is_unseen = any(disk is None or disk.state is DiskState.UNSEEN for disk in disks)
