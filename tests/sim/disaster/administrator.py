@@ -4,6 +4,7 @@ Suggestions are the commands between backticks in the real output. The administr
 person at the site knows: which hosts are running, and which ones are beyond repair.
 """
 
+import asyncio
 import contextlib
 import re
 from collections.abc import Iterator
@@ -217,6 +218,9 @@ class Administrator:
                 return Result(token.code, "", "")
             command = command.replace("TOKEN", token.output.split()[-1])
         result = await self._site.run(host, command)
+        if "wait for it to finish" in result.output:
+            await asyncio.sleep(5)
+            result = await self._site.run(host, command)
         self._ledger.accept(suggested.line if "--force" in command else result.confirmed, began_s)
         if (split := _SPLIT.search(command)) and not result.code:
             is_unread = split[0] not in self._inspected and "delete" in command
