@@ -325,7 +325,8 @@ class ClusterNode:
         except UnreachableError as error:
             if self._peers.connected().isdisjoint(self.managers.hosts):
                 error.hint = (
-                    f"check vastskyd on {', '.join(self.managers.hosts)}; if all managers of"
+                    f"check vastskyd on {', '.join(self.managers.hosts)}, and join this host again"
+                    " if it was removed; if all managers of"
                     f" cluster {self.identity.cluster} are lost and it has no backup, run"
                     f" {FROM_DISKS} on one host, then `vastskyctl join TOKEN` on the others"
                 )
