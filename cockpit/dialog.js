@@ -220,7 +220,7 @@ export function errorText(error) {
     return [h("p", null, message(error.message)), hint && h("p", null, hint)];
 }
 
-/** `kind` is "text", "multiline", "secret", "checkbox", "select" or "checkboxes". The last two take
+/** `kind` is "text", "multiline", "secret", "file", "checkbox", "select" or "checkboxes". The last two take
  * `options`, pairs of value and text; "checkboxes" keeps the order of selection. `error` replaces
  * `help`. An entry with `fields` is a row of short fields, and one with `content` only shows that.
  * `normalize` converts the input to the value; by default, a text is trimmed. */
@@ -237,6 +237,9 @@ function field({ name, label, kind = "text", options, fields, content, help, err
     if (fields)
         return h("fieldset", { class: "field", key: id, "aria-describedby": helpId }, h("legend", null, label),
             h("div", { class: "field-row" }, fields.map(each => field(each, values, changeValues))), below);
+    if (kind === "file")
+        return h("div", { class: "field", key: id }, h("label", { for: id }, label),
+            h("input", { ...common, type: "file", onchange: async event => change(await fileText(event.target.files[0])) }), below);
     if (kind === "checkbox")
         return h("div", { class: "field checkbox", key: id },
             h("input", { ...common, type: "checkbox", checked: value, onchange: event => change(event.target.checked) }),
@@ -262,6 +265,13 @@ function field({ name, label, kind = "text", options, fields, content, help, err
         });
     return h("div", { class: "field", key: id }, h("label", { for: id }, label), input, below);
 }
+
+/** Reads the start of a UTF-8 or UTF-16 file, without NULs. The result is empty only if no file is chosen. */
+const fileText = file => !file ? "" : new Promise(resolve => {
+    const reader = new FileReader();
+    reader.onloadend = () => resolve(reader.result?.replaceAll("\0", "") || "?");
+    reader.readAsText(file.slice(0, 128 * 1024));
+});
 
 function newIdempotencyKey() {
     const bytes = crypto.getRandomValues(new Uint8Array(16));

@@ -16,7 +16,7 @@ const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
 
 const NFS_OPTIONS = ["ro", "no_root_squash", "all_squash", "insecure"];
-const NO_ACCESS = { address: "", nfs: "", smb: false, time_machine: false, head: "" };
+const NO_ACCESS = { address: "", nfs: "", smb: false, time_machine: false, domain_join: "", dns: "", head: "" };
 const UID = /^\d{1,10}$/;
 
 // NFS networks are typed as for vastskyctl: NETWORK[,OPTION]...
@@ -48,12 +48,26 @@ const accessFields = ({ nfs }) => [
     { name: "time_machine", label: _("Time Machine (preview)"), kind: "checkbox", help: _("Needs SMB, and excludes NFS.") },
 ];
 
+const dnsServers = text => text.split(/[\s,]+/).filter(Boolean);
+const DNS_FIELD = { name: "dns", label: _("DNS servers"), help: _("The addresses of up to three domain controllers.") };
+
+const joinFields = ({ smb, domain_join }) => [
+    (smb || domain_join) && {
+        name: "domain_join", label: _("Active Directory join file (optional, preview)"), kind: "file",
+        help: _("From djoin /provision. Clients then log in with domain accounts. This excludes NFS."),
+    },
+    domain_join && DNS_FIELD,
+];
+
+const joinOptions = ({ domain_join, dns }) => domain_join ? { domain_join, dns: dnsServers(dns) } : {};
+
 const isAccessValid = ({ address, nfs, smb }) =>
     address.trim() && (smb || nfsEntries(nfs).length > 0) && unknownOption(nfs) === undefined;
 
-const accessArguments = ({ address, nfs, smb, time_machine, head }) => [
+const accessArguments = ({ address, nfs, smb, time_machine, domain_join, dns, head }) => [
     "--address", address.trim() || "ADDRESS", ...repeatOption("--nfs", nfsEntries(nfs)), ...(smb ? ["--smb"] : []),
     ...(time_machine ? ["--time-machine"] : []), ...(head ? ["--head", head] : []),
+    ...(domain_join ? setArguments({ domain_join, dns }) : []),
 ];
 
 export const automaticHeadField = heads => ({
@@ -72,15 +86,18 @@ export async function create() {
             { name: "name", label: _("Name"), error: nameError(values.name) },
             sizeField(values.size),
             ...accessFields(values),
+            ...joinFields(values),
             automaticHeadField(heads),
             ...layoutFields(values, { isNew: true }),
             thinField(),
             encryptField(),
         ],
         valid: values => NAME.test(values.name) && parseSize(values.size) > 0 && isAccessValid(values),
-        request: ({ name, size, address, nfs, smb, time_machine, head, thin, encrypt, ...layout }) => ({
+        request: ({ name, size, address, nfs, smb, time_machine, head, thin, encrypt, ...others }) => ({
             object: ROOT, member: "CreateShare", signature: "sts", values: [name, parseSize(size), address.trim()],
-            options: api.compact({ nfs: parseNfs(nfs), smb, time_machine, head, ...layoutOptions(layout), thin, encrypt }),
+            options: api.compact({
+                nfs: parseNfs(nfs), smb, time_machine, head, ...joinOptions(others), ...layoutOptions(others), thin, encrypt,
+            }),
         }),
         command: ({ name, size, thin, encrypt, ...others }) => [
             "share", "create", name || "NAME", sizeArgument(size), ...accessArguments(others),
@@ -101,10 +118,10 @@ export async function adopt(volume) {
             h("p", null, _("The volume needs a file system, and must not be mounted. Clients see only its directory “files”.")),
             h("p", null, _("The root directory of the file system permanently gets the owner root and the mode 0710.")),
         ],
-        fields: values => [...accessFields(values), !volume.head && automaticHeadField(heads)],
+        fields: values => [...accessFields(values), ...joinFields(values), !volume.head && automaticHeadField(heads)],
         valid: isAccessValid,
-        request: ({ address, nfs, smb, time_machine, head }) =>
-            volumeRequest(volume, "Share", "s", [address.trim()], { nfs: parseNfs(nfs), smb, time_machine, head }),
+        request: ({ address, nfs, smb, time_machine, head, ...others }) =>
+            volumeRequest(volume, "Share", "s", [address.trim()], { nfs: parseNfs(nfs), smb, time_machine, head, ...joinOptions(others) }),
         command: values => ["share", "adopt", volume.name, ...accessArguments(values)],
         success: () => format(_("Created share $0"), volume.name),
         goTo: () => ["shares", volume.name],
@@ -116,7 +133,7 @@ export async function configure(share) {
     const heads = (await listHeads()).filter(each => each.id !== share.head);
     const before = {
         address: share.address, nfs: share.nfs.map(nfsText).join(" "), smb: share.smb, gateway: share.gateway,
-        standby: share.standby, time_machine: Boolean(share.time_machine),
+        standby: share.standby, time_machine: Boolean(share.time_machine), domain_join: "", dns: share.domain?.dns.join(" ") ?? "",
     };
     const changes = values => Object.fromEntries(Object.entries(values)
         .map(([name, value]) => [name, typeof value === "string" ? value.trim() : value])
@@ -128,13 +145,16 @@ export async function configure(share) {
         intro: values => changes(values).address && h("p", null, _("Clients must mount the share again at its new address.")),
         fields: values => [
             ...accessFields(values),
+            share.domain && { name: "domain_join", label: _("New join file (optional)"), kind: "file" },
+            share.domain && DNS_FIELD,
             { name: "gateway", label: _("Gateway (optional)"), help: _("Defaults to the host's gateway in that network.") },
             heads.length > 0 && { name: "standby", label: _("Standby hosts"), kind: "checkboxes", options: standbyOptions(heads) },
         ],
-        valid: values => isAccessValid(values) && Object.keys(changes(values)).length > 0,
+        valid: values => isAccessValid(values) && Object.keys(changes(values)).length > 0 && changes(values).dns !== "",
         request: values => {
-            const { nfs, ...others } = changes(values);
-            return { ...volumeRequest(share, "SetShare"), options: { ...others, nfs: nfs === undefined ? null : parseNfs(nfs) } };
+            const { nfs, dns, ...others } = changes(values);
+            const lists = { nfs: nfs === undefined ? null : parseNfs(nfs), dns: dns ? dnsServers(dns) : null };
+            return { ...volumeRequest(share, "SetShare"), options: { ...others, ...lists } };
         },
         command: values => ["share", "set", share.name, ...setArguments(changes(values))],
         success: () => format(_("Saved the settings of share $0"), share.name),
@@ -143,11 +163,13 @@ export async function configure(share) {
 
 const listArguments = (name, values) => values.length ? repeatOption(`--${name}`, values) : [`--no-${name}`];
 
-const setArguments = ({ address, nfs, smb, time_machine, gateway, standby }) => [
+const setArguments = ({ address, nfs, smb, time_machine, domain_join, dns, gateway, standby }) => [
     address !== undefined && ["--address", address || "ADDRESS"],
     nfs !== undefined && listArguments("nfs", nfsEntries(nfs)),
     smb !== undefined && [smb ? "--smb" : "--no-smb"],
     time_machine !== undefined && [time_machine ? "--time-machine" : "--no-time-machine"],
+    domain_join && ["--domain-join", "FILE"],
+    dns && repeatOption("--dns", dnsServers(dns)),
     gateway !== undefined && ["--gateway", gateway],
     standby !== undefined && listArguments("standby", standby),
 ].filter(Boolean).flat();

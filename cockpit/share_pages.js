@@ -64,7 +64,7 @@ export const viewOne = ({ share, jobs, events }) => [
     mountCard(share),
     share.nfs.length > 0 && card(_("NFS client networks"), { key: "nfs" },
         sortedTable({ label: _("NFS client networks"), columns: NFS_COLUMNS, rows: share.nfs, key: each => each.network })),
-    (share.smb || share.users.length > 0) && usersCard(share),
+    (share.smb || share.users.length > 0) && !share.domain && usersCard(share),
     eventsCard(events),
 ];
 
@@ -82,6 +82,8 @@ function summaryCard(share) {
             [_("Floating IP address"), share.address],
             [_("Gateway"), share.gateway],
             [_("Protocols"), protocols(share)],
+            [_("Active Directory domain"), share.domain && `${share.domain.name} (${share.domain.workgroup})`],
+            [_("DNS servers"), share.domain?.dns.join(", ")],
             [_("Clients"), number(share.clients)],
             [_("Host"), share.head && hostLink(share.head)],
             [_("Standby hosts"), share.standby.length ? commaList(share.standby.map(standbyLink)) : _("None (no automatic failover)")],
@@ -95,10 +97,16 @@ function summaryCard(share) {
 /** UNC paths cannot contain colons, so Windows has a special name for each IPv6 address. */
 const uncHost = address => address.includes(":") ? `${address.replaceAll(":", "-")}.ipv6-literal.net` : address;
 
+const smbLogin = ({ domain }) => domain ? `username=USER,domain=${domain.workgroup}` : "username=USER";
+const windowsTarget = share =>
+    share.domain ? share.smb_source.replaceAll("/", "\\") : `\\\\${uncHost(ip(share))}\\${share.name} /user:USER`;
+
 const mountCard = share => card(_("Mount commands"), { key: "mount" }, h("div", { class: "credentials" }, properties(
     [_("Linux, NFS"), share.nfs_source && copyable(`mount -t nfs -o hard ${shellQuote(share.nfs_source)} /mnt`, "NFS")],
-    [_("Linux, SMB"), share.smb_source && copyable(`mount -t cifs -o hard,nostrictsync,username=USER ${share.smb_source} /mnt`, "SMB")],
-    ["Windows", share.smb && copyable(`net use Z: \\\\${uncHost(ip(share))}\\${share.name} /user:USER`, "Windows")])));
+    [_("Linux, SMB"), share.smb_source && copyable(`mount -t cifs -o hard,nostrictsync,${smbLogin(share)} ${share.smb_source} /mnt`, "SMB")],
+    ["Windows", share.smb && copyable(`net use Z: ${windowsTarget(share)}`, "Windows")]),
+    share.domain && h("p", { class: "note" }, format(
+        _("The domain needs a DNS record for $0. Domain Admins grant access in the permissions of the top folder."), share.domain.host))));
 
 const ACCESS_COLUMN = { title: _("Access"), cell: each => each.read_only ? _("Read only") : _("Read and write") };
 

@@ -38,6 +38,7 @@ Suggests:       iscsi-initiator-utils
 Suggests:       nfs-utils
 Suggests:       openssh-clients
 Suggests:       samba
+Suggests:       samba-winbind-clients
 Suggests:       vastsky-objects
 Suggests:       vastskyd-doc
 %{?systemd_requires}

@@ -9,6 +9,7 @@ import pytest
 from tests.cli.conftest import Run
 from tests.cli.serving_fixtures import changes
 from tests.dbus.fake_cluster import SHARE, FakeCluster, job
+from tests.model.join_fixtures import FILE, TEXT
 from vastskyd.cli.completion import share_names, share_user_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import JobKind, JobState
@@ -155,3 +156,18 @@ def test_sessions_are_listed_and_ended(run: Run, cluster: FakeCluster) -> None:
     ended = run("share", "disconnect", "data", "--path", "a", "--yes").output
     assert ended == "ended 1 session with 1 open file\n"
     assert cluster.wanted[-1] == requests.EndShareSessions(volume="data", path="a")
+
+
+def test_a_join_file_is_sent_as_text(run: Run, cluster: FakeCluster, tmp_path: Path) -> None:
+    domain = views.ShareDomain("ad.test", "AD", "docs.ad.test", ("192.0.2.2",))
+    source = "//docs.ad.test/data"
+    cluster.share = msgspec.structs.replace(SHARE, users=(), domain=domain, smb_source=source)
+    printed = run("share", *CREATE.split(), "--domain-join", str(FILE)).stdout
+    assert "net use Z: \\\\docs.ad.test\\data\n" in printed
+    assert "share user add" not in printed
+    for text, is_valid in ((f"{TEXT}\r\n", True), ("", False), (TEXT[:-4], False)):
+        (tmp_path / "join").write_text(text)
+        done = run("share", "set", "data", "--domain-join", f"{tmp_path}/join", "--dns=192.0.2.3")
+        assert (done.exit_code == 0) == is_valid
+    created, changed = changes(cluster)
+    assert (created.domain_join, changed.domain_join, changed.dns) == (TEXT, TEXT, ("192.0.2.3",))

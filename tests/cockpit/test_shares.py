@@ -1,10 +1,13 @@
 """The pages of shares and mounted services, against a simulated cluster."""
 
+from pathlib import Path
+
 import pytest
 
 from tests.cockpit.commands import assert_command
 from tests.cockpit.conftest import Show
 from tests.cockpit.flow_fixtures import ACCESS, create
+from tests.model.join_fixtures import FILE, PASSWORD, edited
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.nt_hash import nt_hash
@@ -123,3 +126,29 @@ def test_mounted_services_on_the_volume_page(host: SimulatedHost, show: Show) ->
     page.click(*ACCESS)
     page.shows("Set up", "iSCSI export")
     assert serving(host, "db") is None
+
+
+def test_a_share_in_a_domain(host: SimulatedHost, show: Show, tmp_path: Path) -> None:
+    page = show(host).go("shares")
+    page.click("Create share")
+    page.fill("Name", "docs")
+    page.fill("Size", "40M")
+    page.fill("Floating IP address", "10.0.0.50/24")
+    page.field("Serve over SMB").click()
+    file = tmp_path / "empty"
+    file.touch()
+    page.field("Active Directory join file").type(str(file))
+    page.find("[role=alert]", "not a join file")
+    page.field("Active Directory join file").type(str(FILE))
+    page.fill("DNS servers", "10.0.0.2, 10.0.0.3")
+    page.shows("--domain-join FILE --dns 10.0.0.2 --dns 10.0.0.3")
+    page.click("Create")
+    page.shows("ad.test (AD)", r"\\docs.ad.test\docs", "10.0.0.2, 10.0.0.3")
+    page.hides("Add user")
+
+    page.click("Settings")
+    file.write_text(edited(PASSWORD, "next"))
+    page.field("New join file").type(str(file))
+    page.shows("share set docs --domain-join FILE")
+    page.click("Save")
+    page.until("the password is changed", lambda: serving(host, "docs").domain.previous)

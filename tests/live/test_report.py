@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from tests.cli.conftest import runner
+from tests.model.join_fixtures import TEXT
 from tests.requirements import require_program
 from vastskyd.cli import report
 from vastskyd.cli.main import main
@@ -64,6 +65,7 @@ def test_no_secret_of_the_cluster_is_in_the_archive(tmp_path: Path) -> None:
         ctl("volume create data 16M --encrypt --attach")
         ctl("volume serve data --initiator iqn.1991-05.com.microsoft:win1")
         ctl("share create docs 64M --address 192.0.2.10/24 --smb")
+        ctl("share create hr 64M --address 192.0.2.11/24 --domain-join -", TEXT)
         ctl("objects create media 1G --address 192.0.2.20/24")
         (tmp_path / "line").write_text("planted in a file")
         password = f"--password-file {tmp_path}/line"

@@ -1,5 +1,6 @@
 """The order in which a served volume's units start and stop, with a recording systemd."""
 
+import json
 import os
 import subprocess
 from pathlib import Path
@@ -9,11 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from tests.model.join_fixtures import TEXT
 from tests.transports.serving_fixtures import BOTH, ID, ISCSI, SERVICE, SHARE, Host, short
-from vastskyd.model.cluster.serving import Mount, NfsNetwork
+from vastskyd.model.cluster.serving import Domain, Mount, NfsNetwork, Share
 from vastskyd.model.errors import BusyError, DeviceError, InvalidError
+from vastskyd.model.join_file import secret_of
 from vastskyd.ports.volume_target import PreviousVersion
-from vastskyd.transports.served import clients, plan
+from vastskyd.transports.served import clients, plan, smb_domain
 from vastskyd.transports.served.systemd import UnitState, unit_state
 
 
@@ -61,6 +64,33 @@ def test_a_changed_network_is_reloaded_through_the_same_file(host):
         host.do("serve", replace(SHARE, serving=replace(SHARE.serving, share=share)))
         assert "192.0.2.128/25" in mounted.read()
     assert "reload nfs smb" in host.log
+
+
+def test_a_domain_members_result_is_reported_without_a_restart(host, monkeypatch):
+    def publish(result):
+        version = json.loads((host.directory / "domain.json").read_text())["version"]
+        link.unlink(missing_ok=True)
+        link.symlink_to(f"{version} {result}")
+
+    monkeypatch.setattr(smb_domain, "_FIRST_CHECK_S", 0)
+    link = host.directory / "samba/trust"
+    link.parent.mkdir(parents=True)
+    for dns in ("192.0.2.2", "192.0.2.3"):
+        share = Share(smb=True, domain=Domain(secret_of(TEXT), (dns,), 0.0))
+        volume = replace(SHARE, serving=replace(SHARE.serving, share=share))
+        with pytest.raises(DeviceError, match="Samba has not started"):
+            host.do("serve", volume)
+        assert not [line for line in host.log if line.startswith("stop ")]
+        assert not host.do("status", ID).ready
+        publish("unreachable")
+        host.do("serve", volume)
+        assert "no controller of domain ad.test" in host.do("status", ID).problem
+        publish("ok")
+        status = host.do("status", ID)
+        assert (status.ready, status.problem) == (True, "")
+    assert (host.directory / "domain.json").stat().st_mode & 0o077 == 0
+    host.do("serve", SHARE)
+    assert not (host.directory / "member").exists()
 
 
 def test_one_failed_server_does_not_keep_the_other_from_its_clients(host):

@@ -34,8 +34,9 @@ async def find_sessions(
 
 
 def _matches(session: ShareSession, request: FindSessions) -> bool:
+    user = session.user.lower()
     return (
-        request.user.lower() in ("", session.user.lower())
+        request.user.lower() in ("", user, user.rpartition("\\")[2])
         and request.client in ("", session.client)
         and bool(not request.path or _below(session, request.path))
     )

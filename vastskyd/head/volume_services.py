@@ -252,7 +252,10 @@ class VolumeServices:
         self._present = self._applied = wanted
         self._versions, self.claims = _version_devices(wanted), claims(wanted)
         self._is_known = True
-        self._status = ServiceStatus(mounted=wanted.serving.mount is not None, ready=True)
+        if wanted.serving.domain:  # its units also start without a domain controller
+            await self._poll()
+        else:
+            self._status = ServiceStatus(mounted=wanted.serving.mount is not None, ready=True)
         if is_restart:  # a service that keeps failing after its start
             self._back_off()
 

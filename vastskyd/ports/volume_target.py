@@ -79,8 +79,8 @@ class VolumeTarget(Protocol):
         that takes too long, as while the volume's I/O is held."""
 
     async def missing_packages(self) -> dict[str, str]:
-        """Maps each of "nfs", "smb", "objects" and "index" whose server is not installed to the
-        package's name. Heads call this every few seconds, so it must not start a process."""
+        """Maps each name of `Serving.servers` that is not installed to the package's name.
+        Heads call this every few seconds, so it must not start a process."""
 
     async def networks(self) -> tuple[str, ...]:
         """Returns the networks in which this host can add a floating address; none if they are not

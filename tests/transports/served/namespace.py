@@ -18,17 +18,24 @@ class Namespace:
     def path(self, inside: str) -> Path:
         return Path(f"/proc/{self.pid}/root{inside}")
 
-    def run(self, *words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+    def run(
+        self, *words: str, check: bool = True, limit_s: float = HANG_LIMIT_S
+    ) -> subprocess.CompletedProcess[str]:
         """Standard error is part of the result's `stdout`."""
         done = subprocess.run(
             [*self._enter, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT, text=True, timeout=HANG_LIMIT_S, check=False,
+            stderr=subprocess.STDOUT, text=True, timeout=limit_s, check=False,
         )  # fmt: skip
         assert not check or done.returncode == 0, done
         return done
 
     def sh(self, script: str) -> str:
         return self.run("sh", "-ec", script).stdout
+
+    def give_link(self, name: str, other: int | str) -> None:
+        """Moves a link to the network namespace with this process or name."""
+        move = ["ip", "link", "set", name, "netns", str(other)]
+        subprocess.run(["nsenter", f"--target={self.pid}", "--net", *move], check=True)
 
     def start(self, *words: str) -> subprocess.Popen[str]:
         """Starts a program that ends with the namespace. It gets its own process group, because

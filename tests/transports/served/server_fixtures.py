@@ -116,7 +116,7 @@ class Server:
                 lines.append(f"mount --rbind -o {access} {source} /mnt{target or source}")
         return "\n".join([*lines, 'exec chroot /mnt "$@"'])
 
-    def start(self, volume: ServedVolume, notifications: Path) -> None:
+    def mount(self, volume: ServedVolume) -> subprocess.CompletedProcess[str]:
         runtime = " ".join(f"/run/{each}" for each in self._values("RuntimeDirectory")[0].split())
         self.host.sh(f"""
             for each in /run /srv /var; do mount -t tmpfs -o mode=755 none $each; done
@@ -126,7 +126,9 @@ class Server:
             ip address add {ADDRESS}/24 dev service
         """)
         self._write(volume)
-        self.host.sh(f"bash {DIRECTORY}/steps mount_start")
+        return self.host.run("bash", f"{DIRECTORY}/steps", "mount_start", check=False)
+
+    def start_unit(self, notifications: Path) -> None:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
             systemd.bind(str(notifications))
             systemd.settimeout(HANG_LIMIT_S)
@@ -134,6 +136,11 @@ class Server:
             self.host.start("env", f"NOTIFY_SOCKET={notifications}", *words)
             while b"READY=1" not in systemd.recv(4096):
                 pass
+
+    def start(self, volume: ServedVolume, notifications: Path) -> None:
+        mounted = self.mount(volume)
+        assert mounted.returncode == 0, mounted.stdout
+        self.start_unit(notifications)
         # smbd reports that it is ready a few system calls before it listens.
         block_until(lambda: self.host.sh("ss -Hltn sport 445"))
         self.host.sh("ip link set other up; ip link set service up")

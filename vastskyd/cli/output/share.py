@@ -58,6 +58,8 @@ def show_share(share: views.ShareView) -> None:
         ("NFS", " ".join(networks) or "off"),
         ("SMB", "on" if share.smb else "off"),
         ("Time Machine", "on" if share.time_machine else ""),
+        ("Domain", f"{share.domain.name} ({share.domain.workgroup})" if share.domain else ""),
+        ("DNS", ", ".join(share.domain.dns) if share.domain else ""),
         ("Users", ", ".join(user.name for user in share.users)),
     )
     if not share.head and share.state == "stopped":
@@ -98,6 +100,10 @@ def show_started(share: views.ShareView, *, adopted: bool) -> None:
         say(f"clients see only the directory {mount_point(share.name)}/files on {share.head}")
         say("the file system's root now belongs to root, and has mode 0710")
     _show_mounting(share)
+    if share.domain:
+        say(f"\nAdd {share.domain.host} with the address {_ip(share)} to the domain's DNS.")
+        if not adopted:
+            say("Only Domain Admins have access, until they change the top folder's permissions.")
 
 
 def _show_mounting(share: views.ShareView) -> None:
@@ -108,9 +114,12 @@ def _show_mounting(share: views.ShareView) -> None:
     if share.smb:
         # cifs_fsync() would flush a handle from before a failover, and fail with EBADF.
         options = "hard,nostrictsync,username=USER"
+        target = rf"\\{_unc_host(_ip(share))}\{share.name} /user:USER"
+        if share.domain:
+            options += f",domain={share.domain.workgroup}"
+            target = share.smb_source.replace("/", "\\")
         commands.append(("SMB", f"mount -t cifs -o {options} {share.smb_source} /mnt"))
-        path = rf"\\{_unc_host(_ip(share))}\{share.name}"
-        commands.append(("Windows", f"net use Z: {path} /user:USER"))
+        commands.append(("Windows", f"net use Z: {target}"))
     say("\nTo mount it:")
     for system, command in commands:
         click.echo(cell(f"  {system:<7}  {command}"))
@@ -119,7 +128,7 @@ def _show_mounting(share: views.ShareView) -> None:
         url = shlex.quote(f"smb://USER@{host}/{share.name}")
         say("\nTo back up a Mac to it:")
         click.echo(cell(f"  sudo tmutil setdestination -ap {url}"))
-    if share.smb and not share.users:
+    if share.smb and not (share.users or share.domain):
         say(f"\nSMB needs a user: `vastskyctl share user add {share.name} USER`")
 
 

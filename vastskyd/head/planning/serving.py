@@ -58,7 +58,7 @@ def service_goal(
     objects = None if serving.mount.create else spec.objects
     if unlisted or serving.mount.create:
         # It determines the options of mkfs and of the mount.
-        share = None if serving.share is None else Share(streams=serving.share.streams)
+        share = serving.share and Share(streams=serving.share.streams, domain=serving.domain)
         serving = Serving(initiators=(), user="", secret="", mount=serving.mount, share=share)
     served = ServedVolume(
         spec.id,

@@ -3,6 +3,7 @@
 Secrets are never described. The settings of a new object are not changes.
 """
 
+import hashlib
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
@@ -19,8 +20,9 @@ from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import CacheMode, Cluster, Node, Volume
-from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.cluster.serving import Domain, Serving
 from vastskyd.model.cluster.stores import StoreSettings
+from vastskyd.model.join_file import account_of
 from vastskyd.model.record import Record
 from vastskyd.model.times import format_interval
 from vastskyd.model.units import format_unrounded
@@ -134,6 +136,15 @@ def _of_serving(serving: Serving) -> Settings:
         "SMB": share and share.smb,
         "SMB users": share and tuple(u.name + " read-only" * u.read_only for u in share.users),
         "Time Machine": share and share.time_machine,
+        **(_of_domain(serving.domain) if serving.domain else {}),
+    }
+
+
+def _of_domain(domain: Domain) -> Settings:
+    return {
+        "domain member": account_of(domain.secret).host,
+        "fingerprint of the account": hashlib.sha256(domain.secret.encode()).hexdigest()[:8],
+        "DNS servers": domain.dns,
     }
 
 

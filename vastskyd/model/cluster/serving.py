@@ -10,7 +10,7 @@ from typing import ClassVar, Final
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.stores import StorePart
 from vastskyd.model.errors import InvalidError
-from vastskyd.model.record import SparseRecord
+from vastskyd.model.record import Record, SparseRecord
 
 MOUNT_ROOT: Final = "/srv/vastsky"
 """A served volume is mounted below this directory, under its name."""
@@ -74,13 +74,28 @@ class ShareUser(SparseRecord):
     read_only: bool = False
 
     def __repr__(self) -> str:
-        return _repr_without(self, "nt_hash")
+        return repr_without(self, "nt_hash")
+
+
+class Domain(SparseRecord):
+    """A share's computer account in an Active Directory domain."""
+
+    secret: str
+    """The account with its password, as model/join_file.py extracts it."""
+    dns: tuple[str, ...]
+    joined_s: float
+    """When `secret` was set."""
+    previous: str = ""
+    """The secret before that, for which clients may still have tickets."""
+
+    def __repr__(self) -> str:
+        return repr_without(self, "secret", "previous")
 
 
 class Share(SparseRecord):
     """The file servers of a mounted volume."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"streams": 5, "time_machine": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"streams": 5, "time_machine": 5, "domain": 5}
 
     nfs: tuple[NfsNetwork, ...] = ()
     smb: bool = False
@@ -89,12 +104,14 @@ class Share(SparseRecord):
     """Whether its file system may have named streams and Apple's encoding of names. A new one gets
     them, and records that itself, so that its clones and backups are served alike."""
     time_machine: bool = False
+    domain: Domain | None = None
 
     @property
     def needs_level_5(self) -> bool:
         return (
             self.streams
             or self.time_machine
+            or self.domain is not None
             or any(each.all_squash or each.insecure for each in self.nfs)
             or any(user.read_only for user in self.users)
         )
@@ -134,7 +151,7 @@ class Serving(SparseRecord):
     store: StorePart | None = None
 
     def __repr__(self) -> str:
-        return _repr_without(self, "secret")
+        return repr_without(self, "secret")
 
     @property
     def kind(self) -> ServiceKind:
@@ -149,7 +166,12 @@ class Serving(SparseRecord):
         """The servers that its heads need, as `VolumeTarget.missing_packages` names them."""
         if self.store is not None:
             return ("objects", "index") if self.store.database else ("objects",)
-        return () if self.share is None else self.share.protocols
+        members = ("winbind", "nss") if self.domain else ()
+        return () if self.share is None else (*self.share.protocols, *members)
+
+    @property
+    def domain(self) -> Domain | None:
+        return None if self.share is None else self.share.domain
 
     @property
     def ip(self) -> str:
@@ -165,8 +187,8 @@ class Serving(SparseRecord):
         return digest_of(self)
 
 
-def _repr_without(record: SparseRecord, secret: str) -> str:
-    shown = (name for name in record.__struct_fields__ if name != secret)
+def repr_without(record: Record, *secrets: str) -> str:
+    shown = (name for name in record.__struct_fields__ if name not in secrets)
     members = ", ".join(f"{name}={getattr(record, name)!r}" for name in shown)
     return f"{type(record).__name__}({members})"
 

@@ -17,6 +17,7 @@ from vastskyd.model.ids import volume_name
 
 USERS_MAX: Final = 100
 NETWORKS_MAX: Final = 32
+DNS_SERVERS_MAX: Final = 3  # resolv.conf(5)
 UID_MAX: Final = 2_000_000_000
 """Samba derives a 32-bit RID from a uid: 2 * uid + 1000."""
 AUTOMATIC_UIDS: Final = range(200_000, 500_000)
@@ -121,6 +122,26 @@ def nfs_options(access: NfsNetwork) -> list[str]:
     return [words[getattr(access, member)] for member, words in NFS_OPTIONS.items()]
 
 
+def dns_servers(texts: Collection[str]) -> tuple[str, ...]:
+    """Returns the addresses in canonical form."""
+    if len(texts) > DNS_SERVERS_MAX:
+        raise InvalidError(f"a share can have at most {DNS_SERVERS_MAX} DNS servers")
+    return tuple(dict.fromkeys(map(_dns_server, texts)))
+
+
+def _dns_server(text: str) -> str:
+    try:
+        ip = ipaddress.ip_address(text) if _NETWORK.fullmatch(text) else None
+    except ValueError:
+        ip = None
+    if ip is None or ip.is_loopback or ip.is_unspecified or ip.is_multicast or ip.is_link_local:
+        raise InvalidError(
+            f"a share cannot use {text[:64]!r} as its DNS server",
+            hint="give the IP address of a domain controller with --dns; repeat it for others",
+        )
+    return str(ip)
+
+
 def check_network_count(count: int) -> None:
     if count > NETWORKS_MAX:
         raise InvalidError(
@@ -136,6 +157,7 @@ def check_share(name: str, share: Share) -> None:
         raise InvalidError(
             f"a share can have at most {USERS_MAX} users", hint="remove users that are not needed"
         )
+    _check_domain(share)
     if share.time_machine and share.nfs:
         raise InvalidError(
             "a share for Time Machine cannot serve NFS, whose clients would not see its locks",
@@ -158,6 +180,22 @@ def check_share(name: str, share: Share) -> None:
     _check_unique("network", [each.network for each in share.nfs])
     _check_unique("user", [user.name for user in share.users])
     _check_unique("uid", [str(user.uid) for user in share.users])
+
+
+def _check_domain(share: Share) -> None:
+    if share.domain is None:
+        return
+    dns_servers(share.domain.dns)
+    if share.nfs:
+        raise InvalidError(
+            "a share in a domain cannot serve NFS, which would ignore its ACLs",
+            hint="use a separate share for NFS",
+        )
+    if share.users:
+        raise InvalidError(
+            "a share in a domain has no users of its own",
+            hint="add the user to the domain, and grant access in the folder's permissions",
+        )
 
 
 def _check_unique(what: str, values: list[str]) -> None:

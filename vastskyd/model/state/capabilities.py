@@ -107,7 +107,8 @@ class Capability(Enum):
         volumes=lambda volume: volume.split_from,
     )
     SHARE_OPTIONS = Row(
-        "a share with named streams, Time Machine, read-only users, `insecure` or `all_squash`",
+        "a share with named streams, Time Machine, a domain, read-only users, `insecure` or"
+        " `all_squash`",
         "0.7.0",
         Scope.ALL,  # storage hosts record them for a rebuild of the database
         roles=_MANAGER_AND_HEAD,

@@ -59,6 +59,7 @@ class SettingsDirectory:
         (self.path / "etc").mkdir(exist_ok=True)
         (self.path / "etc").chmod(0o755)
         self._link("etc/mtab", "/proc/mounts")
+        self._link("etc/resolv.conf", "/run/samba/resolv.conf")  # written by smb_member.py
         self._replace(name, content, 0o644)
 
     def _link(self, name: str, target: str) -> None:

@@ -7,8 +7,9 @@ from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import MOUNT_ROOT, Mount, Share, mount_point
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.join_file import account_of
 from vastskyd.ports.volume_target import ServedVolume
-from vastskyd.transports.served import nfs, objects, smb
+from vastskyd.transports.served import nfs, objects, smb, smb_domain
 
 # Bash and systemd read these characters literally between single quotes, and unit files and
 # unquoted shell words give them no meaning.
@@ -68,7 +69,13 @@ def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
         owner = (volume.serving.mount or Mount()).owner
         return volume.device, volume.name, volume.history, owner, volume.serving.share is None
 
-    return identity(old) != identity(new)
+    return identity(old) != identity(new) or _member(old) != _member(new)
+
+
+def _member(volume: ServedVolume) -> tuple[str, str]:
+    """Returns the domain's SID and the computer's name."""
+    domain = volume.serving.domain
+    return ("", "") if domain is None else account_of(domain.secret).identity
 
 
 def outdated_units(old: ServedVolume, new: ServedVolume) -> tuple[str, ...]:
@@ -114,6 +121,7 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
     is_zeroed = is_share and not volume.encrypted
     create = "nodiscard,assume_storage_prezeroed=1" if is_zeroed else "nodiscard"
     adopted = None if mount.create or mount.created else serving.store
+    group = smb_domain.DOMAIN_USERS_ID if serving.domain else smb.GROUP_ID
     return {
         "NAME": volume.name,
         "DEVICE": volume.device,
@@ -123,7 +131,8 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "CREATE_STREAMS": "yes" if mount.create and serving.share and serving.share.streams else "",
         "ADOPTED_PART": "" if adopted is None else str(adopted.number),
         "OWNER": mount.owner,
-        "SMB_GROUP": str(smb.GROUP_ID) if is_share else "",
+        "SMB_GROUP": str(group) if is_share else "",
+        "DOMAIN_SID": _member(volume)[0],
         "HISTORY": volume.history,
         "VERSIONS": f"{MOUNT_ROOT}/.versions/{volume.volume}",
         "SNAPSHOTS": " ".join(f"{each.name}={each.device}" for each in volume.versions),

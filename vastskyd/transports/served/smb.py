@@ -11,7 +11,9 @@ from vastskyd.model.cluster.serving import MOUNT_ROOT, Share, ShareUser
 from vastskyd.model.cluster.shares import check_share
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VOLUME_ID_DIGITS, VolumeId
+from vastskyd.model.join_file import account_of
 from vastskyd.ports.volume_target import ServedVolume
+from vastskyd.transports.served import smb_domain
 
 GROUP_ID: Final = 60999
 """The group of all SMB users. Neither distributions nor systemd allocate this number."""
@@ -19,7 +21,6 @@ MOUNT: Final = "/srv/share"
 """Stands for the mount point in the unit's sandbox, where it contains only `files`."""
 
 _MODULES: Final = "shadow_copy2 syncops"
-_APPLE_MODULES: Final = "fruit streams_xattr"
 _VOLUME_ID: Final = re.compile(rf"[0-9a-f]{{{VOLUME_ID_DIGITS}}}")
 _PLAIN_PATH: Final = re.compile(r"(/[\w.+-]+)+", re.ASCII)
 
@@ -34,11 +35,17 @@ def settings(volume: ServedVolume, directory: str) -> dict[str, str]:
         raise InvalidError(f"{volume.volume!r} is not a volume id")
     if not _PLAIN_PATH.fullmatch(directory):
         raise InvalidError(f"the path {directory!r} has special characters")
+    server = _server_options(volume.volume, f"{directory}/samba")
+    options = _share_options(volume, share)
+    if share.domain:
+        account = account_of(share.domain.secret)
+        server |= smb_domain.server_options(account)
+        options |= smb_domain.share_options(account)
     return {
-        "etc/smb.conf": _section("global", _server_options(volume.volume, f"{directory}/samba"))
-        + _section(volume.name, _share_options(volume, share))
+        "etc/smb.conf": _section("global", server)
+        + _section(volume.name, options)
         + "include = /etc/volume.conf\n",  # written by steps.bash
-        "etc/streams.conf": _lines(_stream_options()),
+        "etc/streams.conf": _lines(_stream_options(share)),
         "smbpasswd": "".join(map(_password_entry, share.users)),
         "etc/passwd": _account("root", 0, 0)
         + _account("nobody", 65534, 65534)
@@ -47,7 +54,7 @@ def settings(volume: ServedVolume, directory: str) -> dict[str, str]:
         "etc/nsswitch.conf": "passwd: files\ngroup: files\nhosts: files\n",
         # Samba imports this file into an empty secrets.tdb, which saves running `net setlocalsid`.
         "MACHINE.SID": f"{machine_sid(volume.volume)}\n",
-    }
+    } | (smb_domain.files(share.domain, volume.serving) if share.domain else {})
 
 
 def machine_sid(volume: VolumeId) -> str:
@@ -121,7 +128,7 @@ def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
         "inherit permissions": "yes",
         "map archive": "no",
         "acl allow execute always": "yes",
-        "vfs objects": f"{_APPLE_MODULES} {_MODULES}" if share.time_machine else _MODULES,
+        "vfs objects": _modules(share, apple=share.time_machine),
         "fruit:time machine": "yes" if share.time_machine else "no",
         "fruit:metadata": "stream",
         # To other clients, names that begin with "._" are ordinary files.
@@ -139,14 +146,18 @@ def _share_options(volume: ServedVolume, share: Share) -> dict[str, str]:
     }
 
 
-def _stream_options() -> dict[str, str]:
+def _modules(share: Share, *, apple: bool) -> str:
+    return "fruit streams_xattr " * apple + "acl_xattr " * bool(share.domain) + _MODULES
+
+
+def _stream_options(share: Share) -> dict[str, str]:
     """Returns the overrides for a file system that was created with `Share.streams`. On another,
     they would hide the names that Macs and Linux have stored with an encoded colon."""
     return {
-        "vfs objects": f"catia {_APPLE_MODULES} {_MODULES}",
+        "vfs objects": f"catia {_modules(share, apple=True)}",
         "fruit:encoding": "native",
         # This sets the owner's x bit, without which Samba refuses to open a file with full access.
-        "map archive": "yes",
+        "map archive": "no" if share.domain else "yes",
     }
 
 

@@ -69,7 +69,8 @@ def _parse(status: _Status) -> list[tuple[int, ShareSession]]:
     found = []
     for each in status.get("sessions", {}).values():
         process = each["server_id"]["pid"]
-        own = tuple(files.pop((process, each["uid"]), ()))
+        # Domain Admins open files as root.
+        own = tuple(files.pop((process, each["uid"]), ()) or files.pop((process, 0), ()))
         client = each["hostname"].partition(":")[2].rpartition(":")[0]  # ipv4:ADDRESS:PORT
         session = ShareSession(user=each["username"], client=client, open_files=len(own), files=own)
         found.append((int(process), session))

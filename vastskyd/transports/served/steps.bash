@@ -193,13 +193,29 @@ check_share_names() {
     [[ -d $MOUNT/state && $history != "$HISTORY" && ! $history =~ ^[0-9a-f]{24}\.[0-9]+$ ]] || return 0
     # The exceptions are what an interrupted prepare_share leaves.
     own=$(find "$MOUNT/state" -mindepth 1 -maxdepth 1 ! -empty ! -name 'connections*' \
-        ! \( -name 'spare-[1-4]' -size 262144c \) -print -quit)
+        ! \( -name 'spare-[1-4]' -size 262144c \) ! \( -name domain -lname 'S-1-5-21-*' \) -print -quit)
     [[ -z $own ]] || fail "the volume has its own directory \`state\`, which a share would overwrite;" \
         "$advice"
 }
 
+# The files of a share in a domain are protected only by ACLs, which name that domain's accounts.
+# Those of other shares have none. The link `state/domain` records the domain's SID.
+check_domain() {
+    local sid again="run \`vastskyctl share delete $NAME --keep-volume\`, and adopt the volume"
+    if [[ -L $MOUNT/state/domain ]]; then
+        sid=$(readlink "$MOUNT/state/domain")
+        [[ $sid == "$DOMAIN_SID" ]] || fail "the volume's files belong to an Active Directory domain" \
+            "(${sid::48}); $again with --domain-join and a file of that domain"
+    elif [[ -n $DOMAIN_SID && -d $MOUNT/files ]]; then
+        [[ -z $(find "$MOUNT/files" -mindepth 1 -print -quit) ]] ||
+            fail "the volume's files were not created in a domain; $again without --domain-join"
+        must "prepare $MOUNT/files" install -d -o 0 -g 0 -m 777 "$MOUNT/files"
+    fi
+}
+
 prepare_share() {
     check_share_names
+    check_domain
     # SMB users must pass through the top directory; the head's own users must not.
     if [[ $(stat -c %u:%g:%a "$MOUNT") != "0:$SMB_GROUP:710" ]]; then
         must "restrict $MOUNT" install -d -o 0 -g "$SMB_GROUP" -m 710 "$MOUNT"
@@ -214,6 +230,10 @@ prepare_share() {
         mkdir "$MOUNT/state/nfs"
         printf '%s\n' "$HISTORY" >"$MOUNT/state/history"
         sync "$MOUNT/state/history"
+    fi
+    if [[ -n $DOMAIN_SID && ! -L $MOUNT/state/domain ]]; then
+        must "mark the file system" ln -sT "$DOMAIN_SID" "$MOUNT/state/domain"
+        flush
     fi
     [[ -d $SETTINGS/etc ]] || mkdir "$SETTINGS/etc"
     volume_smb_options >"$SETTINGS/etc/volume.conf"

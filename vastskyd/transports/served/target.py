@@ -18,7 +18,7 @@ from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
-from vastskyd.transports.served import clients, file_system, objects, plan, smb_sessions
+from vastskyd.transports.served import clients, file_system, objects, plan, smb_domain, smb_sessions
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
@@ -76,12 +76,14 @@ class ServedVolumes:
             if state.failure
         ]
         has_space = mounted and applied.volume.serving.store is None
+        logins = smb_domain.problem(applied.volume, directory.path)
         status = ServiceStatus(
             mounted=mounted,
             ready=all(state.running for state in states.values())
             and reachable
+            and logins is not None
             and (mounted or mount is None),
-            problem=(directory.problem() or failed[0]) if failed else "",
+            problem=(directory.problem() or failed[0]) if failed else logins or "",
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
         )
         service = applied.volume.objects
@@ -156,6 +158,7 @@ class ServedVolumes:
         # The services keep running, because clients may still be able to read.
         if volume.serving.mount and (reason := file_system.problem(volume, self.proc, self.sys)):
             raise DeviceError(reason)
+        await smb_domain.first_problem(volume, directory.path)  # `status` reports it
         if volume.objects:
             await self._objects(volume.volume).wait_until_ready()
 
@@ -286,7 +289,8 @@ class ServedVolumes:
 
 def _missing_packages() -> dict[str, str]:
     is_debian = Path("/etc/debian_version").exists()
-    return objects.missing_packages() | {
+    others = objects.missing_packages() | smb_domain.missing_packages(is_debian=is_debian)
+    return others | {
         server: deb if is_debian else rpm
         for server, (programs, deb, rpm) in _SERVERS.items()
         if not all(Path("/usr/sbin", each).exists() for each in programs)

@@ -10,9 +10,11 @@ from vastskyd.cli.completion import head_names, share_names, standby_names
 from vastskyd.cli.connect import Client
 from vastskyd.cli.job_wait import check_job, start_job, wait_visibly
 from vastskyd.cli.options import RequestOptions, not_empty, option
+from vastskyd.cli.secrets import read_text
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.shares import NFS_OPTIONS
 from vastskyd.model.ids import NodeId
+from vastskyd.model.join_file import secret_of
 
 share_argument = click.argument("name", callback=not_empty, shell_complete=share_names)
 
@@ -39,6 +41,15 @@ def nfs_networks(
         }
         found.append(views.NfsAccess(network=network, **given))
     return tuple(found)
+
+
+def join_text(file: str | None) -> str:
+    """Returns the text of a valid join file. D-Bus cannot carry its final NUL."""
+    if file is None:
+        return ""
+    text = "".join(read_text(file, "join data").replace("\0", "").split())
+    secret_of(text)
+    return text
 
 
 def standby_heads(standby: tuple[str, ...], no_standby: bool) -> tuple[NodeId, ...] | None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from vastskyd.cli.commands.share.common import change_share, head_options, nfs_networks
+from vastskyd.cli.commands.share.common import change_share, head_options, join_text, nfs_networks
 from vastskyd.cli.commands.volume.arguments import name_argument
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
@@ -15,6 +15,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.options import NETWORK, Choice, RequestOptions, job_options, option
 from vastskyd.cli.output.share import show_started
 from vastskyd.cli.output.watch import print_answer
+from vastskyd.cli.secrets import file_option
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Transport
 
@@ -30,6 +31,12 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
     @option("--smb", field=requests.NewShare.smb, is_flag=True)
     @option("--time-machine", is_flag=True,
             help="Serve SMB, also for Time Machine (preview). This excludes NFS.")  # fmt: skip
+    @file_option("--domain-join",
+                 "Serve SMB in an Active Directory domain (preview), with the computer account in"
+                 " FILE from `djoin /provision` or `net offlinejoin provision`. This excludes NFS"
+                 " and `share user`.")  # fmt: skip
+    @option("--dns", field=requests.NewShare.dns, multiple=True, metavar="ADDRESS",
+            default_text="the controller that created FILE")  # fmt: skip
     @option("--gateway", field=requests.NewShare.gateway, default="", metavar="ADDRESS")
     @head_options
     @wraps(command)
@@ -38,14 +45,17 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
         nfs: tuple[views.NfsAccess, ...],
         smb: bool,
         time_machine: bool,
+        domain_join: str | None,
+        dns: tuple[str, ...],
         gateway: str,
         heads: dict[str, object],
         **others: object,
     ) -> None:
-        smb |= time_machine
+        smb |= time_machine or bool(domain_join)
         if not (nfs or smb):
             raise click.UsageError("use --nfs NETWORK, --smb or both")
         settings = {"address": address, "nfs": nfs, "smb": smb, "gateway": gateway}
+        settings |= {"domain_join": join_text(domain_join), "dns": dns}
         command(settings=settings | heads | {"time_machine": time_machine}, **others)
 
     return with_settings
@@ -81,6 +91,7 @@ def create(
     Examples:
       vastskyctl share create docs 500G --address 192.0.2.10/24 --smb
       vastskyctl share create iso 1T --address 192.0.2.11/24 --nfs 192.0.2.0/24
+      vastskyctl share create hr 1T --address 192.0.2.12/24 --domain-join hr.join
 
     With --json: ShareView; Job with --no-wait.
     \f

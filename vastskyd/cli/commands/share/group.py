@@ -6,6 +6,7 @@ from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.share.common import (
     ask_share,
     change_share,
+    join_text,
     nfs_networks,
     share_argument,
     standby_heads,
@@ -18,6 +19,7 @@ from vastskyd.cli.lazy_commands import LazyCommands
 from vastskyd.cli.options import NETWORK, RequestOptions, job_options, not_empty, option, yes_option
 from vastskyd.cli.output.share import show_share, show_shares
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
+from vastskyd.cli.secrets import file_option
 from vastskyd.model.api import requests, views
 
 
@@ -85,6 +87,8 @@ def show(name: str, watch: bool) -> None:
 @option("--time-machine", is_flag=True,
         help="Turn Time Machine support on (preview). SMB clients are disconnected.")  # fmt: skip
 @option("--no-time-machine", is_flag=True, help="Turn Time Machine support off.")
+@file_option("--domain-join", "Read the computer account's new password from this join file.")
+@option("--dns", field=requests.SetShare.dns, multiple=True, metavar="ADDRESS")
 @option("--address", field=requests.SetShare.address, metavar="ADDRESS/BITS", callback=not_empty)
 @option("--gateway", field=requests.SetShare.gateway, metavar="ADDRESS")
 @option("--standby", field=requests.SetShare.standby, multiple=True, metavar="HEAD",
@@ -101,6 +105,8 @@ def set_(
     no_smb: bool,
     time_machine: bool,
     no_time_machine: bool,
+    domain_join: str | None,
+    dns: tuple[str, ...],
     address: str | None,
     gateway: str | None,
     standby: tuple[str, ...],
@@ -132,6 +138,8 @@ def set_(
         remove_nfs=tuple(each.network for each in remove_nfs),
         smb=smb if smb or no_smb else None,
         time_machine=time_machine if time_machine or no_time_machine else None,
+        domain_join=join_text(domain_join),
+        dns=dns,
         address=address or "",
         gateway=gateway,
         standby=standby_heads(standby, no_standby),

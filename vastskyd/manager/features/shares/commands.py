@@ -14,6 +14,7 @@ from vastskyd.manager.commands.service_checks import (
 )
 from vastskyd.manager.commands.service_heads import choose_heads, with_head
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, detach_volume
+from vastskyd.manager.features.shares.domain import changed_domain, check_dns, new_domain
 from vastskyd.manager.features.shares.rules import start_share_job
 from vastskyd.manager.features.shares.state import check_options, find_share, is_share
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
@@ -42,6 +43,7 @@ from vastskyd.model.errors import (
     UnreachableError,
 )
 from vastskyd.model.ids import volume_name
+from vastskyd.model.join_file import account_of
 from vastskyd.model.state.capabilities import Capability
 
 
@@ -95,7 +97,8 @@ def _record_share(
     address = checked_address(context, volume, request.address)
     share = Share(
         nfs=_networks(request.nfs),
-        smb=request.smb,
+        smb=request.smb or bool(request.domain_join),
+        domain=new_domain(context, request),
         streams=not reported_hosts(context, hosts_without(context, Capability.SHARE_OPTIONS)),
         time_machine=request.time_machine,
     )
@@ -128,6 +131,7 @@ def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
         nfs=_changed_networks(volume, old, request),
         smb=old.smb if request.smb is None else request.smb,
         time_machine=old.time_machine if request.time_machine is None else request.time_machine,
+        domain=changed_domain(context, volume.name, old.domain, request),
     )
     _check(volume.name, address, share)
     check_options(context, old, share)
@@ -147,6 +151,7 @@ def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
         context.records.put(changed)
         message = f"share {volume.name} is changed: {_summary(address, share)}"
         message += f"; heads {', '.join(changed.standby)}" if request.standby is not None else ""
+        message += "; new join file" if request.domain_join else ""
         context.event(Severity.INFO, "share-changed", volume.id, message)
     return start_share_job(context, changed)
 
@@ -204,6 +209,8 @@ def _check(name: str, address: str, share: Share) -> None:
             hint="use --nfs NETWORK or --smb; to stop sharing, run"
             f" `vastskyctl share delete {name} --keep-volume`",
         )
+    if share.domain:
+        check_dns(address, share.domain)
     version = ipaddress.ip_interface(address).version
     for each in share.nfs:
         if ipaddress.ip_network(each.network).version != version:
@@ -219,6 +226,9 @@ def _summary(address: str, share: Share) -> str:
         parts.append(f"NFS for {' '.join(map(nfs_text, share.nfs))}")
     if share.smb:
         parts.append("SMB with Time Machine" if share.time_machine else "SMB")
+    if share.domain:
+        host = account_of(share.domain.secret).host
+        parts.append(f"domain member {host} with DNS {' '.join(share.domain.dns)}")
     return "; ".join(parts)
 
 

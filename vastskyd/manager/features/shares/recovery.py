@@ -33,6 +33,8 @@ def _confirmed_by_head(name: str, found: Share, running: Share) -> _Checked:
     """Keeps the SMB access that both disks and head grant; either may have missed a change."""
     if found == running:
         return found, ()
+    if found.domain and running.domain and running.domain.joined_s > found.domain.joined_s:
+        found = msgspec.structs.replace(found, domain=running.domain)
     users = tuple(user for user in found.users if user in running.users)
     notes = [
         f"the disks and the head of share {name} have different settings; check them with"

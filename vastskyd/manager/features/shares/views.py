@@ -10,9 +10,10 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.requests import ListShares
-from vastskyd.model.api.views import NfsAccess, ShareList, ShareUserView, ShareView
+from vastskyd.model.api.views import NfsAccess, ShareDomain, ShareList, ShareUserView, ShareView
 from vastskyd.model.cluster.records import Volume, VolumeState
-from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.cluster.serving import Domain, ServiceState
+from vastskyd.model.join_file import account_of
 from vastskyd.model.state.reported_state import ServiceReport
 
 
@@ -29,6 +30,13 @@ def list_shares(context: PlanningContext, request: ListShares) -> ShareList:
     return ShareList(shares=tuple(_view(context, volume) for volume in shown), next=next_page)
 
 
+def _domain_view(domain: Domain) -> ShareDomain:
+    account = account_of(domain.secret)
+    return ShareDomain(
+        name=account.domain, workgroup=account.workgroup, host=account.host, dns=domain.dns
+    )
+
+
 def _view(context: PlanningContext, volume: Volume) -> ShareView:
     _, serving, share = find_share(context, volume.id)
     attachment = volume.user_attachment()
@@ -42,6 +50,7 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
         message = "its volume is detached"
     elif awaits_start(context, volume):
         message = "the cluster is stopped"
+    domain = None if share.domain is None else _domain_view(share.domain)
     return ShareView(
         id=volume.id,
         name=volume.name,
@@ -60,11 +69,12 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
             ShareUserView(name=user.name, uid=user.uid, read_only=user.read_only)
             for user in share.users
         ),
+        domain=domain,
         clients=report.clients,
         used_bytes=report.used_bytes,
         free_bytes=report.free_bytes,
         nfs_source=(f"[{serving.ip}]:/" if ":" in serving.ip else f"{serving.ip}:/")
         if share.nfs
         else "",
-        smb_source=f"//{serving.ip}/{volume.name}" if share.smb else "",
+        smb_source=f"//{domain.host if domain else serving.ip}/{volume.name}" if share.smb else "",
     )

@@ -7,6 +7,7 @@ from vastskyd.model.api import views
 from vastskyd.model.api.requests.base import ChangeRequest, JobRequest, Paged, UserRequest
 from vastskyd.model.api.views.shares import NfsAccess
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, Layout, Transport
+from vastskyd.model.cluster.serving import repr_without
 from vastskyd.model.ids import NodeId
 
 
@@ -22,7 +23,7 @@ class ListShares(Paged):
 class NewShare(JobRequest, kw_only=True):
     """Base of the requests that start a share. It needs `nfs`, `smb` or both."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"time_machine": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"time_machine": 5, "domain_join": 5, "dns": 5}
 
     address: str
     """The floating IP address that clients mount, with its prefix length, such as `192.0.2.10/24`.
@@ -42,6 +43,15 @@ class NewShare(JobRequest, kw_only=True):
     standby: tuple[NodeId, ...] | None = None
     """Heads to fail over to, in order of preference. API: Omit it for the volume's standby heads,
     or else up to two suitable heads. An empty list disables failover."""
+    domain_join: str = ""
+    """The Base64 text of an offline join file, without its final NUL. The share then serves SMB
+    to the users of that Active Directory domain (preview). This excludes NFS."""
+    dns: tuple[str, ...] = ()
+    """The addresses of up to three DNS servers of the domain. API: Omit it for the controller that
+    created the join file."""
+
+    def __repr__(self) -> str:
+        return repr_without(self, "domain_join")
 
 
 class CreateShare(NewShare):
@@ -82,7 +92,7 @@ class ShareVolume(NewShare):
 class SetShare(JobRequest):
     """Changes a share. Omitted settings stay unchanged."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"time_machine": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"time_machine": 5, "domain_join": 5, "dns": 5}
 
     volume: str
     nfs: tuple[NfsAccess, ...] | None = None
@@ -101,6 +111,13 @@ class SetShare(JobRequest):
     """Heads to fail over to, in order of preference. Replaces the current list."""
     time_machine: bool | None = None
     """Turn Time Machine support on or off. This disconnects the SMB clients."""
+    domain_join: str = ""
+    """The text of a new join file for the same computer account, with its new password."""
+    dns: tuple[str, ...] = ()
+    """Replace the DNS servers of a share in a domain."""
+
+    def __repr__(self) -> str:
+        return repr_without(self, "domain_join")
 
 
 class UnshareVolume(ChangeRequest):

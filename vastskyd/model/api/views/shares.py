@@ -45,10 +45,28 @@ class ShareUserList(Record):
     """The users, sorted by name."""
 
 
+class ShareDomain(Record):
+    """A share's membership in an Active Directory domain."""
+
+    name: str
+    """The domain's DNS name."""
+    workgroup: str
+    """Its short (NetBIOS) name."""
+    host: str
+    """The share's DNS name, which clients must use for Kerberos."""
+    dns: tuple[str, ...]
+    """The share's DNS servers."""
+
+
 class ShareView(Record):
     """A volume that is served over NFS or SMB."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3, "time_machine": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "used_bytes": 3,
+        "free_bytes": 3,
+        "time_machine": 5,
+        "domain": 5,
+    }
 
     id: VolumeId
     """The id of the share's volume."""
@@ -88,6 +106,8 @@ class ShareView(Record):
     """Its available space. Both are 0 if they are unknown, as while it is not mounted."""
     time_machine: bool = False
     """Whether Macs can use the share for Time Machine."""
+    domain: ShareDomain | None = None
+    """The domain whose users can log in, if any."""
 
 
 class ShareList(Record):
