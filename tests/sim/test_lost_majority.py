@@ -272,6 +272,9 @@ async def test_schedules_survive_also_for_a_lost_volume(cluster):
 )
 async def test_large_cluster_becomes_whole(cluster, count, size_bytes):
     names = [f"v{number}" for number in range(count)]
+    names, detached = names[:10], names[10:]
+    for name in detached:
+        await cluster.create(name, size_bytes, copies=3)
     for name in names:
         await written(cluster, "n1", name, size_bytes=size_bytes, copies=3)
     power_cut(cluster, "n2", "n3")
@@ -280,6 +283,7 @@ async def test_large_cluster_becomes_whole(cluster, count, size_bytes):
         await write(cluster, "n1", 2, name)
     cluster.power_on("n2", "n3")
     await become_whole(cluster)
+    assert (await cluster.status()).volumes_redundant == count
     for name in names:
         assert await read(cluster, "n1", name) == {2}
 
