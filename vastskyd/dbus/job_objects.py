@@ -8,8 +8,8 @@ from vastskyd.dbus.backend import Cluster
 from vastskyd.dbus.exported_objects import ExportedObjects
 from vastskyd.dbus.object_paths import Kind, ObjectRef
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.errors import NotFoundError, UnreachableError
 from vastskyd.model.ids import JobId
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -21,6 +21,7 @@ KEPT_S = 600.0  # after a job's end
 PAUSE_S = 0.5  # between two signals about a job
 RETRY_S = 1.0
 _WATCH_S = 30.0
+REMOVED_S = 120.0  # without a manager, after which this host may have left the cluster
 # The session with the manager allows 256 requests in flight, which this host also needs for other
 # purposes.
 WAITS_MAX = 64
@@ -102,17 +103,22 @@ class JobTracker:
                 self._exported.put(ref, job)
                 async with self._changed:
                     self._changed.notify_all()
-                if job.state is JobState.RUNNING:
+                if job.state is JobState.RUNNING and not self._is_about_this_host(job):
                     await asyncio.sleep(PAUSE_S)
-        except NotFoundError as error:  # the manager's database was rebuilt, without jobs
+        except (NotFoundError, UnreachableError) as error:  # a rebuilt database has no jobs
             self._exported.send_completed(ref, error.code, error.message, error.hint)
         else:
             self._exported.send_completed(ref, job.error_code, job.message, job.hint)
             await asyncio.sleep(KEPT_S)
         self._exported.remove(ref)
 
+    def _is_about_this_host(self, job: Job) -> bool:
+        """Returns whether the job may remove this host, which can then no longer ask for it."""
+        return job.kind is JobKind.MAINTAIN and job.subject == self._cluster.local().node
+
     async def _next(self, job: Job) -> Job:
         """Returns the job when it has changed. Retries while the manager is unreachable."""
+        deadline_s = time.monotonic() + REMOVED_S
         while True:
             request = requests.ShowJob(job=job.id, wait_s=_WATCH_S, seen=job)
             try:
@@ -121,6 +127,11 @@ class JobTracker:
                 raise
             except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
                 log.debug("job %s: %s", job.id, as_vastsky_error(f"job {job.id}", raised).message)
+                if self._is_about_this_host(job) and time.monotonic() > deadline_s:
+                    raise UnreachableError(
+                        "no manager answers this host",
+                        hint=f"run `vastskyctl job wait {job.id}` on another host",
+                    ) from raised
                 await asyncio.sleep(RETRY_S)
                 continue
             if answer.jobs:
