@@ -90,6 +90,7 @@ def largest(extents: int) -> DiskDescription:
                 segment_copies=LEGS_MAX,
                 volume_layout=Layout.RAID6,
                 undecided_bytes=2**64 - 1,
+                fork=2**64 - 1,
             )
             for number in range(extents)
         ),

@@ -13,10 +13,12 @@ from tests.sim.fixtures.majorities import (
     written,
 )
 from tests.sim.fixtures.managers import new_cluster
+from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.shapes import all_roles, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.units import MIB
 
 
@@ -119,3 +121,43 @@ async def test_blocked_head_does_not_outrank_a_rebuilt_parity_leg(cluster):
     await rejoined(cluster, "n4")
     await cluster.attach(head="n2", force=True)
     assert await read(cluster, "n2") == {2}
+
+
+async def change_settings(cluster):
+    for number in range(10):
+        await cluster.ask(requests.SetLabels(volume="v", add=(f"a={number}",), remove=()))
+
+    def is_recorded():
+        (disk,) = cluster.world.hosts["n3"].media
+        (record,) = choose(tuple(disk.slots)).description.extents
+        return record.settings.labels == ("a=9",)
+
+    await cluster.until("the disk has the settings", 10, is_recorded)
+
+
+@simulated(three_hosts)
+async def test_settings_do_not_outrank_after_the_database_is_lost_again(cluster):
+    await leave_n3_behind(cluster)
+    await recover_on_n3(cluster)
+    await change_settings(cluster)
+    await lose(cluster)
+    await recover(cluster, without=("n1", "n2"))
+    cluster.power_on("n1")
+    await cluster.ask(requests.BeginRecovery())
+    await recover(cluster, without=("n2",))
+    await cluster.attach(head="n1", force=True)
+    assert await read(cluster, "n1") == {2}
+
+
+@simulated(three_hosts)
+async def test_waiting_side_returns_to_a_later_recovery_with_newer_data(cluster):
+    await leave_n3_behind(cluster)
+    await recover_on_n3(cluster)
+    await change_settings(cluster)
+    power_cut(cluster, "n3")
+    cluster.power_on("n1")
+    await recover_on(cluster, "n1")
+    cluster.power_on("n3")
+    await rejoined(cluster, "n3")
+    await cluster.attach(head="n1", force=True)
+    assert await read(cluster, "n1") == {2}

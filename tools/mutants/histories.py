@@ -11,7 +11,7 @@ MUTANTS = (
         "history-compares-raised-revisions",
         "settings of a waiting volume make its stale legs prevail over the returning ones",
         "vastskyd/manager/rebuild/histories.py",
-        ("self._passed(volume, ours, theirs)", "set()"),
+        ("_passed(our_forks, ours, theirs)", "set()"),
         "tests/sim/test_waiting_volumes.py::test_settings_do_not_outrank_a_later_in_sync_set",
     ),
     mutant(

@@ -14,6 +14,7 @@ from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
 from vastskyd.manager.state.leg_status import (
+    fork_revision,
     has_rebooted,
     may_have_suspects,
     reachable_spare_legs,
@@ -239,6 +240,7 @@ def _recovery_metadata(
         parity=segment.parity,
         segment_copies=segment.copies,
         volume_layout=volume.layout if has_parity else None,
+        fork=fork_revision(context.records, volume, segment),
     )
 
 

@@ -71,7 +71,7 @@ def fork_of(
         disk = source.before.disks.get(each.disk)
         return each.record.segment not in forked or not disk or disk.state is DiskState.UNSEEN
 
-    for index, revision in _revisions(f.record for f in found if is_comparable(f)).items():
+    for index, revision in _forks(f.record for f in found if is_comparable(f)).items():
         forked[index] = max(revision, forked.get(index, 0))
     return tuple(sorted(forked.items()))
 
@@ -83,6 +83,11 @@ def _forked(source: RebuildInput, volume: VolumeId) -> dict[int, int]:
 
 def _revisions(records: Iterable[ExtentRecord]) -> dict[int, int]:
     return dict(sorted((each.segment, each.set_revision) for each in records))
+
+
+def _forks(records: Iterable[ExtentRecord]) -> dict[int, int]:
+    """Returns each segment's last revision, not counting those that were issued while it waited."""
+    return dict(sorted((r.segment, r.set_revision if r.fork is None else r.fork) for r in records))
 
 
 def vacancy(extent: ExtentId) -> ExtentId:
@@ -158,23 +163,16 @@ class _Comparison:
             self._revived.add(volume)
         # The side without the parity quorums may have dropped legs, but acknowledged no write.
         self._outdate(theirs if self._has_parity_quorums(ours, our_sets) else ours, diverged)
+        our_forks, their_forks = _forks(ours) | _forked(self._source, volume), _forks(theirs)
+        # They have recovered too, and only waited with an older set.
+        waited = {each.segment for each in theirs if each.fork == their_forks[each.segment]}
+        behind = {index for index in waited if their_forks[index] < our_forks.get(index, 0)}
+        self._outdate(theirs, behind - diverged)
         if ours and _epoch(theirs) > _epoch(ours):
             # Our recovery raised the revisions of a volume that was still waiting for their legs.
-            self._outdate(ours, without_us - without_them)
-        passed = self._passed(volume, ours, theirs) - without_them
+            self._outdate(ours, without_us - without_them - behind)
+        passed = _passed(our_forks, ours, theirs) - without_them
         self._outdate(ours, passed & without_us if volume in self._kept else passed)
-
-    def _passed(
-        self, volume: VolumeId, ours: list[ExtentRecord], theirs: list[ExtentRecord]
-    ) -> set[int]:
-        """Returns the segments that they have changed since the fork, and whose revisions we have
-        raised at least as far while the volume was waiting."""
-        forked, our_last = _forked(self._source, volume), _revisions(ours)
-        return {
-            index
-            for index, revision in _revisions(theirs).items()
-            if forked.get(index, revision) < revision <= our_last.get(index, 0)
-        }
 
     def _has_grown(self, ours: list[ExtentRecord], without_us: set[int]) -> bool:
         """Returns whether they have added a segment to a volume that we run alone. The disks that
@@ -195,7 +193,9 @@ class _Comparison:
     def _outdate(self, records: list[ExtentRecord], segments: set[int]) -> None:
         """Lets the other side's records of these segments prevail."""
         for each in (each for each in records if each.segment in segments):
-            self._records[each.id] = replace(each, set_revision=0, settings=None, sealed=b"")
+            self._records[each.id] = replace(
+                each, set_revision=0, fork=None, settings=None, sealed=b""
+            )
             if each.segment == 0 and self._found.extents[each.id].disk in self._our_disks:
                 self._overtaken.add(each.volume)
             if each.parity is None:
@@ -306,6 +306,19 @@ def _in_sync_sets(records: list[ExtentRecord]) -> dict[int, _Legs]:
     return {
         each.segment: {leg.extent: leg.disk for leg in each.legs if leg.state in CURRENT}
         for each in sorted(records, key=lambda each: each.set_revision)
+    }
+
+
+def _passed(
+    our_forks: dict[int, int], ours: list[ExtentRecord], theirs: list[ExtentRecord]
+) -> set[int]:
+    """Returns the segments that they have changed since the fork, and whose revisions we have
+    raised at least as far while the volume was waiting."""
+    our_last = _revisions(ours)
+    return {
+        index
+        for index, revision in _forks(theirs).items()
+        if our_forks.get(index, revision) < revision <= our_last.get(index, 0)
     }
 
 

@@ -126,6 +126,14 @@ def may_be_outdated(records: ClusterState, volume: Volume) -> bool:
     return is_unseen or not all(segment.legs for segment in doubtful)
 
 
+def fork_revision(records: ClusterState, volume: Volume, segment: Segment) -> int | None:
+    """Returns the segment's revision in `Volume.forked` while it waits for an in-sync leg."""
+    for disk in map(records.disk_of, recovery_set(segment)) if volume.forked else ():
+        if disk.state is DiskState.UNSEEN if disk else segment.in_doubt:
+            return dict(volume.forked).get(segment.index)
+    return None
+
+
 def lacks_legs(context: PlanningContext, volume: Volume) -> bool:
     """Returns whether the head has not started a segment that has an unreachable in-sync leg,
     or has refused the legs or the journal of a parity segment."""

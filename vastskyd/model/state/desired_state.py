@@ -62,6 +62,7 @@ class RecoveryMetadata(SparseRecord):
         "volume_layout": 2,
         "sealed": 3,
         "undecided_bytes": 4,
+        "fork": 5,
     }
 
     segment_length_bytes: int = 0
@@ -105,6 +106,8 @@ class RecoveryMetadata(SparseRecord):
     """The layout to which `copies` belongs. Set only if the volume has or is to get parity."""
     sealed: bytes = b""
     """Replaces `settings` that storage hosts must not read or change. Older releases drop it."""
+    fork: int | None = None
+    """The segment's revision in `Volume.forked`, while it waits. Older releases drop it."""
 
 
 class ExtentSpec(SparseRecord):
