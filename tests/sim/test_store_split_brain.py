@@ -1,8 +1,19 @@
 """Object stores on both sides of a recovery."""
 
+import re
+
 import pytest
 
-from tests.sim.fixtures.majorities import HOSTS, become_whole, copied, recover_on, rejoined
+from tests.sim.disaster.site import Site
+from tests.sim.fixtures.majorities import (
+    HOSTS,
+    become_whole,
+    copied,
+    power_cut,
+    recover_on,
+    rejoined,
+    remove,
+)
 from tests.sim.fixtures.managers import settle_on
 from tests.sim.shapes import INSTANT, converged, simulated
 from tests.sim.stores import gateways, new_store, store_view, until_state
@@ -79,3 +90,22 @@ async def test_returning_store_is_renamed_if_its_name_is_in_use(cluster):
     assert (await store_view(cluster)).id == ours.id
     events = cluster.state().events.values()
     assert any(f"is now named {renamed}" in each.message for each in events)
+
+
+@simulated(lambda: Site(1, hosts=3))
+async def test_lost_store_is_given_up_with_the_suggested_commands(site):
+    await settle_on(site, *HOSTS)
+    await site.do(requests.MaintainNode(node="n3"))
+    await site.do(new_store(head="n1", standby=("n2",)))
+    await site.ask(requests.ResumeNode(node="n3"))
+    await copied(site, *HOSTS)
+    power_cut(site, "n1", "n2")
+    await recover_on(site, "n3")
+    for node in ("n1", "n2"):
+        await site.ask(requests.FailNode(node=node))
+    for name in ("media-set-1", "media-index", "media-index"):
+        (command,) = re.findall("`vastskyctl (.*?)`", (await site.volume(name)).message)
+        result = await site.run("n3", command)
+        assert result.code == 0, result.output
+    assert not site.state().volumes
+    await remove(site, "n1", "n2")

@@ -138,7 +138,7 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
         raise NotYetError
     is_deferred = request.when_unused and deletion.is_needed(volume)
     if not is_deferred:
-        volume = _without_lost_head(context, volume)
+        volume = without_lost_head(context, volume)
     attachment = volume.user_attachment()
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         raise BusyError(
@@ -159,7 +159,7 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
     return context.instant_job(JobKind.DELETE, volume.id, volume.name, outcome)
 
 
-def _without_lost_head(context: PlanningContext, volume: Volume) -> Volume:
+def without_lost_head(context: PlanningContext, volume: Volume) -> Volume:
     """Ends the attachment of a volume that is lost together with its head. No leg is left to fence
     that head, so the administrator must declare that it is not merely cut off."""
     head = head_with_access(volume.attachment)

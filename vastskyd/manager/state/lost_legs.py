@@ -42,7 +42,7 @@ def _lacks_quorum(context: PlanningContext, segment: Segment) -> bool:
 def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> str:
     """Returns the next step for an attachment that waits; empty if enough legs are reachable."""
     if lacks_data(context, volume):
-        return _deletion_hint(volume)
+        return deletion_hint(context.records, volume)
     status = volume_status(context, volume)
     is_refused = status is not None and status.error_code == ConflictError.code
     if is_refused and (hint := _stale_legs_hint(context, volume, on)):
@@ -101,7 +101,8 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     if was_not_found(context.records, volume) and volume_status(context, volume) is None:
         return (
             "its data is on disks that the recovery did not find. Start their hosts, or, if they"
-            f" are lost, run `vastskyctl volume delete {volume.name}` and restore it from a backup"
+            f" are lost, run {deletion_command(context.records, volume)} and restore it from a"
+            " backup"
         )
     if not awaits_unseen_legs(context, volume):
         return ""
@@ -139,7 +140,7 @@ def _stale_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -
     if all(reachable(context, leg) for each in segments for leg in each.in_sync()):
         return ""
     if on.forced or not all(is_readable(context, each) for each in segments):
-        return _deletion_hint(volume)
+        return deletion_hint(context.records, volume)
     command = f"`vastskyctl volume attach {volume.name} {on.head} --force`"
     return f"{_RESTORE} accept the possible loss of the last writes: {command}"
 
@@ -151,8 +152,19 @@ def blocked_io_hint(context: PlanningContext, volume: Volume) -> str:
     return f"{_RESTORE} make its I/O fail: `vastskyctl volume failover {volume.name} HEAD`"
 
 
-def _deletion_hint(volume: Volume) -> str:
-    return f"{_RESTORE} give up the data: `vastskyctl volume delete {volume.name}`"
+def deletion_hint(records: ClusterState, volume: Volume) -> str:
+    return f"{_RESTORE} give up the data: {deletion_command(records, volume)}"
+
+
+def deletion_command(records: ClusterState, volume: Volume) -> str:
+    """Returns the command that gives up a lost volume. An object store refuses `volume delete`."""
+    part = volume.serving.store if volume.serving else None
+    index = records.volumes.get(part.store) if part else None
+    if part is None or index is None or index.store is None:
+        return f"`vastskyctl volume delete {volume.name}`"
+    if volume.id == index.id:
+        return f"`vastskyctl objects delete {index.store.name} --keep-volumes`"
+    return f"`vastskyctl objects set remove {index.store.name} {part.number} --force`"
 
 
 def is_rejoining(context: PlanningContext, node: NodeId) -> bool:

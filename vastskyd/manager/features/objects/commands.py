@@ -5,6 +5,7 @@ import math
 import msgspec
 
 from vastskyd.manager.commands.service_checks import check_networks, checked_address
+from vastskyd.manager.commands.volumes import without_lost_head
 from vastskyd.manager.features.objects.certificates import bucket_names, renew_certificate
 from vastskyd.manager.features.objects.creation import (
     changeable_store,
@@ -105,7 +106,7 @@ def delete_store(context: PlanningContext, request: requests.DeleteStore) -> Job
     for volume in volumes:
         check_no_clones(context, volume)
         check_deletion(context, volume)
-        _check_reachable(context, store, volume)
+        _check_reachable(context, store, without_lost_head(context, volume))
     put_settings(context, store, deleting=True)
     for volume in volumes:
         for job in context.running_jobs(JobKind.DRAIN, subject=volume.id):
@@ -116,7 +117,7 @@ def delete_store(context: PlanningContext, request: requests.DeleteStore) -> Job
 
 def _release_store(context: PlanningContext, store: Store) -> Job:
     for volume in store.volumes(context.records):
-        _check_reachable(context, store, volume)
+        _check_reachable(context, store, without_lost_head(context, volume))
     job = context.start_job(JobKind.STORE, store.id, store.name)
     begin_release(context, store, job)
     return job
@@ -238,6 +239,8 @@ def remove_set(context: PlanningContext, request: requests.RemoveStoreSet) -> Jo
     # Either flag shows that the set never got a file, but a database rebuild can revive one.
     is_empty = old.deleting or bool(old.joining and mount and mount.create)
     if is_empty or request.force:
+        if volume is not None:
+            without_lost_head(context, volume)
         if not is_empty:
             message = f"set {old.id} of object store {store.name} is removed by force"
             context.event(Severity.WARNING, "store-set-forced", store.id, message)

@@ -14,7 +14,7 @@ from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_with
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.leg_status import leg_statuses
-from vastskyd.manager.state.lost_legs import lost_with
+from vastskyd.manager.state.lost_legs import deletion_command, deletion_hint, lost_with
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack, Obstacle
@@ -49,9 +49,10 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
         check_parity_legs(context, disk, BusyError)
     alone = sorted({v.name for v, s, _ in legs if not LAYOUTS[v.layout_of(s)].redundant})
     if alone and disk.state not in SERVING:
+        command = deletion_command(context.records, context.records.volume(alone[0]))
         raise BusyError(
             f"{disk_name(disk)} is {disk.state}, and holds the only copy of {', '.join(alone)}",
-            hint=f"restore the disk, or give the data up: `vastskyctl volume delete {alone[0]}`",
+            hint=f"restore the disk, or give the data up: {command}",
         )
     if legs and disk.state not in SERVING:
         names = sorted({volume.name for volume, _, _ in legs})
@@ -76,7 +77,7 @@ def check_sole_data(context: PlanningContext, disk: Disk) -> None:
     if lost := volumes_only_on(context, disk):
         raise BusyError(
             f"{disk.node} is unreachable, and {disk_name(disk)} holds {sole_data(context, lost)}",
-            hint=host_hint(disk.node, lost),
+            hint=host_hint(context, disk.node, lost),
         )
 
 
@@ -84,8 +85,7 @@ def check_lost_volumes(context: PlanningContext, disk: Disk, error: type[Vastsky
     if lost := lost_with(context.records, disk):
         raise error(
             f"{disk_name(disk)} may hold data of {join_names(lost)} that the recovery did not find",
-            hint="restore the missing hosts or disks; or, if they are permanently lost, give up the"
-            f" data: `vastskyctl volume delete {lost[0]}`",
+            hint=deletion_hint(context.records, context.records.volume(lost[0])),
         )
 
 
@@ -136,11 +136,11 @@ def sole_data(context: PlanningContext, names: list[str]) -> str:
     return f"the only copy of {', '.join(names)}"
 
 
-def host_hint(node: NodeId, volumes_only_on: list[str]) -> str:
+def host_hint(context: PlanningContext, node: NodeId, volumes_only_on: list[str]) -> str:
     """Returns the hint for volumes that only an unreachable host holds."""
     return (
         f"wait for {node}; or, if it is permanently lost, delete the volumes that were lost with "
-        f"it: `vastskyctl volume delete {volumes_only_on[0]}`"
+        f"it: {deletion_command(context.records, context.records.volume(volumes_only_on[0]))}"
     )
 
 

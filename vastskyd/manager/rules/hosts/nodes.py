@@ -142,7 +142,7 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
     if lost := sorted({name for disk in disks for name in volumes_only_on(context, disk)}):
         raise ConflictError(
             f"{node} is unreachable and holds {sole_data(context, lost)}",
-            hint=host_hint(node, lost),
+            hint=host_hint(context, node, lost),
         )
     for disk in disks:
         check_lost_volumes(context, disk, ConflictError)
