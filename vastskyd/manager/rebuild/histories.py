@@ -16,9 +16,9 @@ from vastskyd.manager.rebuild.access import unsealed
 from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
-from vastskyd.manager.state.cluster_state import Transaction
+from vastskyd.manager.rebuild.split_clones import known_sources, on_split_source, uncopied
 from vastskyd.manager.state.leg_status import may_be_outdated
-from vastskyd.model.clone_sources import source_disk
+from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import split_id, split_suffix
 from vastskyd.model.cluster.parity import is_journal
@@ -49,16 +49,6 @@ def separate_histories(source: RebuildInput) -> RebuildInput:
     for history in sorted({*histories.values()}, key=rank, reverse=True)[1:]:
         source = _Comparison(source, history, rank).run()
     return source
-
-
-def move_clones(records: Transaction) -> None:
-    """Lets their unfinished clones continue from the second volume."""
-    for volume in (each for each in records.volumes.values() if each.split_from):
-        for source in volume.pool.clones if volume.pool else ():
-            for extent in list(records.extents_on(source_disk(volume.split_from, source.device))):
-                if extent.volume == source.clone:
-                    records.delete(extent)
-                    records.put(replace(extent, disk=source_disk(volume.id, source.device)))
 
 
 def fork_of(
@@ -125,8 +115,9 @@ class _Comparison:
         self._our_deletions = {volume for disk in ours for volume in deletions_on(disk)}
 
     def run(self) -> RebuildInput:
-        for volume, found in sorted(self._found.volumes.items()):
-            self._compare(volume, found)
+        volumes = self._found.volumes
+        for volume in sorted(volumes, key=lambda each: (self._is_clone(each), each)):
+            self._compare(volume, volumes[volume])
         self._split_off_successors()
         hosts = {node: self._host(host) for node, host in self._source.hosts.items()}
         return replace(self._source, hosts=hosts, overtaken=frozenset(self._overtaken))
@@ -150,12 +141,15 @@ class _Comparison:
             if self._their_disks.isdisjoint(legs.values())
             and legs.keys().isdisjoint(their_sets.get(index, ()))
         }
+        sources = self._our_sources(volume)
+        idle = {index for index, source in sources.items() if not self._has_served(source, volume)}
+        without_them = (without_them | (sources.keys() & without_us)) - idle
         if without_them or self._has_parity_quorums(ours, our_sets):
             self._kept.add(volume)
         if not theirs:
             return
         diverged = without_us & without_them
-        is_split = split_id(volume, self._history) in self._found.volumes
+        is_split = self._is_split(volume, theirs)
         if is_split or _can_both_write(ours, theirs, diverged) or self._has_grown(ours, without_us):
             self._split_off(volume, theirs, their_sets.values())
             return
@@ -163,16 +157,54 @@ class _Comparison:
             self._revived.add(volume)
         # The side without the parity quorums may have dropped legs, but acknowledged no write.
         self._outdate(theirs if self._has_parity_quorums(ours, our_sets) else ours, diverged)
+        self._outdate(ours, idle & without_us)
+        self._order(volume, ours, theirs, without_us, without_them)
+
+    def _order(
+        self,
+        volume: VolumeId,
+        ours: list[ExtentRecord],
+        theirs: list[ExtentRecord],
+        without_us: set[int],
+        without_them: set[int],
+    ) -> None:
+        """Outdates the records of a side that has only waited for the other's later ones."""
         our_forks, their_forks = _forks(ours) | _forked(self._source, volume), _forks(theirs)
         # They have recovered too, and only waited with an older set.
         waited = {each.segment for each in theirs if each.fork == their_forks[each.segment]}
         behind = {index for index in waited if their_forks[index] < our_forks.get(index, 0)}
-        self._outdate(theirs, behind - diverged)
+        self._outdate(theirs, behind - (without_us & without_them))
         if ours and _epoch(theirs) > _epoch(ours):
             # Our recovery raised the revisions of a volume that was still waiting for their legs.
             self._outdate(ours, without_us - without_them - behind)
         passed = _passed(our_forks, ours, theirs) - without_them
         self._outdate(ours, passed & without_us if volume in self._kept else passed)
+
+    def _is_clone(self, volume: VolumeId) -> bool:
+        legs = (leg for each in self._found.volumes[volume] for leg in each.record.legs)
+        return any(source_volume(leg.disk) for leg in legs) or bool(self._our_sources(volume))
+
+    def _our_sources(self, clone: VolumeId) -> dict[int, VolumeId]:
+        """Returns the source of each uncopied segment. No disk records one that lacks space."""
+        ours = [f.record for f in self._on(self._our_disks, clone)]
+        recorded, known = _revisions(ours), known_sources(self._source.before, clone)
+        return {index: known[index] for index in known.keys() - recorded} | uncopied(ours)
+
+    def _our_clones(self, source: VolumeId) -> set[VolumeId]:
+        pools = (f.record.pool for f in self._on(self._our_disks, source))
+        return {each.clone for pool in pools if pool for each in pool.clones}
+
+    def _has_served(self, source: VolumeId, clone: VolumeId) -> bool:
+        """Returns whether our side of the source may have taken writes for the clone."""
+        is_waiting = any(f.record.fork is not None for f in self._on(self._our_disks, source))
+        return clone in self._our_clones(source) and (source in self._kept or not is_waiting)
+
+    def _is_split(self, volume: VolumeId, theirs: list[ExtentRecord]) -> bool:
+        """Returns whether its second volume exists, or is listed by that of its source."""
+        other = split_id(volume, self._history)
+        pools = (each.pool for each in self._records.values()) if uncopied(theirs) else ()
+        clones = (each.clone for pool in pools if pool for each in pool.clones)
+        return other in self._found.volumes or other in clones
 
     def _has_grown(self, ours: list[ExtentRecord], without_us: set[int]) -> bool:
         """Returns whether they have added a segment to a volume that we run alone. The disks that
@@ -219,25 +251,27 @@ class _Comparison:
         self._split.add(volume)
         self._owners |= {leg.extent: volume for each in theirs for leg in each.legs}
         for legs in sets:
-            self._owners |= {
-                leg: other for leg, disk in legs.items() if disk not in self._our_disks
-            }
+            real = (leg for leg, disk in legs.items() if not source_volume(disk))
+            self._owners |= {leg: other for leg in real if legs[leg] not in self._our_disks}
         for each in theirs:
             self._owners[each.id] = other
             split = _as_split(each, other, volume)
-            self._records[each.id] = replace(split, pool=self._their_pool(each))
+            moved = tuple(on_split_source(leg, self._history) for leg in each.legs)
+            self._records[each.id] = replace(split, legs=moved, pool=self._their_pool(each))
 
     def _their_pool(self, record: ExtentRecord) -> Pool | None:
-        """Returns the pool without the clones that we are copying too."""
+        """Returns the pool, in which second volumes replace the clones that both sides have."""
         if (pool := record.pool) is None:
             return None
-        ours = (f.record.pool for f in self._on(self._our_disks, record.volume))
-        common = {source.clone for each in ours if each for source in each.clones}
-        common = {clone for clone in common if self._on(self._our_disks, clone)}
-        clones = tuple(each for each in pool.clones if each.clone not in common)
-        devices = {each.device for each in clones}
-        thin_clones = tuple(each for each in pool.thin_clones if each.device in devices)
-        return replace(pool, clones=clones, thin_clones=thin_clones, group=())
+
+        def their_id(clone: VolumeId) -> VolumeId:
+            is_common = bool(self._on(self._our_disks, clone))
+            if self._our_sources(clone):
+                is_common = clone in self._our_clones(record.volume)
+            return split_id(clone, self._history) if is_common else clone
+
+        clones = tuple(replace(each, clone=their_id(each.clone)) for each in pool.clones)
+        return replace(pool, clones=clones, group=())
 
     def _on(self, disks: set[DiskId], volume: VolumeId) -> list[LocatedExtent]:
         found = (f for f in self._found.volumes.get(volume, ()) if f.disk in disks)
@@ -271,6 +305,11 @@ class _Comparison:
         def is_ours(stack: StackInventory) -> bool:
             if stack.volume in self._fenced:
                 return False
+            if stack.volume in self._split and self._is_clone(stack.volume):
+                # Its legs in the source do not show the side.
+                epochs = {f.record.epoch for f in self._on(self._our_disks, stack.volume)}
+                if stack.epoch not in epochs or self._their_disks & host.descriptions.keys():
+                    return False
             legs = {extent for segment in stack.segments for extent in segment.in_sync}
             return stack.volume not in self._split or (bool(legs) and moved.isdisjoint(legs))
 

@@ -12,14 +12,16 @@ from msgspec.structs import asdict, replace
 
 from vastskyd.manager.derived.desired_state import extent_spec
 from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
-from vastskyd.manager.rebuild.histories import move_clones, vacancy
+from vastskyd.manager.rebuild.histories import vacancy
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.rebuild.settings import settle_services
+from vastskyd.manager.rebuild.split_clones import move_clones
 from vastskyd.manager.rebuild.volumes import free_name, rebuild
 from vastskyd.manager.rules.attachment.attach import begin_attachment
 from vastskyd.manager.rules.deletion import delete_detached
 from vastskyd.manager.state.access import access_of
+from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.lost_legs import is_waiting
@@ -101,6 +103,9 @@ class _Readmission:
         rebuilt = rebuild(self._input(), abandon=lambda _: True)
         self._rebuilt, self._notes = rebuilt.records, rebuilt.notes
         self._affected |= {v.id for v in self._rebuilt.volumes.values() if self._has_leg_here(v)}
+        # The second volume of an uncopied clone has no leg on a disk.
+        extents = filter(None, map(self._rebuilt.extents.get, self._found.extents))
+        self._affected |= {each.volume for each in extents}
 
     def run(self) -> None:
         records = self._records
@@ -215,13 +220,21 @@ class _Readmission:
         volume = records.volumes.get(rebuilt.id)
         if volume is None:
             return not self._is_obsolete(rebuilt.id)
-        if is_waiting(self._context, volume):
+        if is_waiting(self._context, volume) or self._was_copied(volume, rebuilt):
             return True
         return any(
             self._is_ahead(volume, segment, leg)
             for segment in volume.active_segments()
             for leg in segment.legs
             if leg.state in CURRENT
+        )
+
+    def _was_copied(self, clone: Volume, rebuilt: Volume) -> bool:
+        """Returns whether the other side has moved a segment from the source to a returned disk."""
+        return any(
+            any(is_on_source(self._context, leg) for leg in old.legs)
+            and any(leg in self._found.extents for leg in new.in_sync())
+            for old, new in zip(clone.segments, rebuilt.segments, strict=False)
         )
 
     def _is_foreign(self, volume: Volume, leg: Leg) -> bool:

@@ -34,7 +34,7 @@ from vastskyd.manager.rebuild.attached_segments import (
     reported_segment,
 )
 from vastskyd.manager.rebuild.growth import without_unfinished_growth
-from vastskyd.manager.rebuild.histories import fork_of, move_clones, separate_histories
+from vastskyd.manager.rebuild.histories import fork_of, separate_histories
 from vastskyd.manager.rebuild.hosts import HostRecords, RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
 from vastskyd.manager.rebuild.lost_volumes import (
@@ -58,6 +58,7 @@ from vastskyd.manager.rebuild.settings import (
     settle_services,
     with_settings,
 )
+from vastskyd.manager.rebuild.split_clones import move_clones
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
