@@ -9,6 +9,7 @@ from tests.sim.fixtures.majorities import (
     power_cut,
     recover_on,
     rejoined,
+    write,
     written,
 )
 from tests.sim.fixtures.managers import new_cluster
@@ -116,3 +117,17 @@ async def test_clone_of_a_waiting_source_gets_the_other_sides_writes(cluster, he
     cluster.power_on(*(each for each in ("n1", "n2") if each != first))
     await become_whole(cluster)
     assert await contents(cluster) == [{3}]
+
+
+@simulated(three_hosts)
+async def test_returning_clone_that_never_got_its_snapshot_is_explained(cluster):
+    await written(cluster, "n3", thin=True, without="n1")
+    cluster.world.partition("n3")
+    await cluster.ask(requests.CloneVolume(volume="v", name="c"))
+    await recover_on(cluster, "n3")
+    await write(cluster, "n3", 2)
+    cluster.world.heal()
+    await rejoined(cluster, "n2")
+    assert "give it up: `vastskyctl volume delete c`" in (await cluster.volume("c")).message
+    await cluster.delete("c")
+    await become_whole(cluster)

@@ -9,7 +9,7 @@ from vastskyd.manager.rules.hosts.disk_health import disk_warnings
 from vastskyd.manager.rules.legs.redundancy import is_lost
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
-from vastskyd.manager.state.clones import has_clones, is_pending, source_of
+from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import (
     leg_statuses,
@@ -53,7 +53,7 @@ GOOD = (LegState.IN_SYNC, LegState.JOINING)
 def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
     """Returns the volume's health, and a sentence about what is wrong or unfinished."""
     attachment = volume.user_attachment()
-    if advice := unseen_disks_advice(context, volume):
+    if advice := unseen_disks_advice(context, volume) or lost_snapshot_advice(context, volume):
         return Health.UNAVAILABLE, advice
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         why = f"its last head {attachment.head} is not fenced and may still write to it"

@@ -112,6 +112,19 @@ def pending_obstacle(context: PlanningContext, volume: Volume) -> str:
     return "" if error is None else f"{error.message}; {error.hint}"
 
 
+def lost_snapshot_advice(context: PlanningContext, volume: Volume) -> str:
+    """Says what to do with a clone that the recovered history of its source does not know."""
+    source = source_of(context, volume)
+    if source is None or (source.pool and any(c.clone == volume.id for c in source.pool.clones)):
+        return ""
+    if not any(is_on_source(context, leg) for each in volume.segments for leg in each.legs):
+        return ""
+    return (
+        f"its source {source.name} was recovered without its snapshot. Start the missing hosts,"
+        f" or, if there are none, give it up: `vastskyctl volume delete {volume.name}`"
+    )
+
+
 def check_copied(context: PlanningContext, volume: Volume, what: str) -> None:
     """Raises ConflictError if the volume is a clone that is still being copied."""
     source = source_of(context, volume)
