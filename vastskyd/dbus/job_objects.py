@@ -125,7 +125,7 @@ class JobTracker:
                 answer = await self._ask(request)
             except NotFoundError:
                 raise
-            except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            except Exception as raised:  # logged by as_vastsky_error
                 log.debug("job %s: %s", job.id, as_vastsky_error(f"job {job.id}", raised).message)
                 if self._is_about_this_host(job) and time.monotonic() > deadline_s:
                     raise UnreachableError(
