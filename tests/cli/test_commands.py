@@ -114,6 +114,7 @@ ASKED: list[tuple[list[str], Record]] = [
     (["disk", "retire", "d1"], requests.RetireDisk(disk="d1")),
     (["disk", "fail", "d1", "--reason", "it clicks"],
      requests.FailDisk(disk="d1", reason="it clicks")),
+    (["volume", "discard-kept", "data", "--yes"], requests.DiscardKeptLegs(volume="data")),
     (["disk", "fail", "d1", "--undo"], requests.FailDisk(disk="d1", undo=True)),
     (["node", "fail", "m1"], requests.FailNode(node=NodeId("m1"))),
     (
@@ -182,6 +183,7 @@ DRY_RUNS = [
     ["volume", "detach", "data"], ["volume", "scrub", "data"], ["volume", "delete", "data"],
     ["volume", "failover", "data", "m1"], ["volume", "set", "data", "--standby", "m1"],
     ["disk", "enrol", "/dev/sdb", "--wipe"], ["disk", "retire", "d1"], ["node", "remove", "store2"],
+    ["volume", "discard-kept", "data"],
     ["disk", "fail", "d1"], ["node", "fail", "store2"], ["node", "maintain", "store2"],
     ["node", "resume", "store2"], ["node", "set", "store2", "--rack", "b"],
     ["volume", "serve", "data", "--stop"], ["volume", "grow", "data", "900G"],

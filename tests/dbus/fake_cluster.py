@@ -409,6 +409,7 @@ class FakeCluster:
             requests.SetLocalCopy: requests.Done,
             requests.SetStandby: requests.Done,
             requests.RenameVolume: requests.Done,
+            requests.DiscardKeptLegs: requests.Done,
             requests.ReplaceVolume: requests.Done,
             requests.SetLabels: requests.Done,
             requests.SetForGuest: requests.Done,

@@ -79,7 +79,8 @@ async def test_introspection_lists_properties_and_methods(
     assert [line.split()[0] for line in said.splitlines() if "method" in line] == [
         ".AddShareUser", ".Attach", ".AttachSnapshot", ".Backup", ".Clone", ".Compact",
         ".Configure", ".Delete",
-        ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".EndShareSessions",
+        ".DeleteShare", ".DeleteSnapshot", ".Detach", ".DetachSnapshot", ".DiscardKeptLegs",
+        ".EndShareSessions",
         ".Failover", ".GetStatistics", ".Grow", ".ListChanges", ".ListShareSessions", ".Move",
         ".Promote",
         ".RemoveShareUser", ".Rename", ".Replace", ".Rollback",

@@ -90,6 +90,7 @@ ALLOWED_IN = {
     "backing-up protected": """
         compact_volume serve_mount serve_volume share_volume stop_serving
     """,
+    "backing-up store attached-store standby updating deleted": "discard_kept_legs",
     "standby replacement deleted": "delete_volume",
 }
 """For each set of states, the requests that exactly these allow."""

@@ -24,7 +24,31 @@ _GUARDS = (
     "tests/head/test_segment_layout.py::test_volume_signatures_are_not_visible_on_lower_devices"
 )
 
+_KEEPING = "vastskyd/manager/state/kept_legs.py"
+_KEPT = "tests/sim/test_kept_legs.py"
+
 MUTANTS = (
+    mutant(
+        "kept-leg-wiped",
+        "a replaced leg is wiped before its replacement is in sync",
+        _KEEPING,
+        ("kept_at=segment.revision + 1", "kept_at=0"),
+        f"{_KEPT}::test_a_scrub_keeps_the_only_good_copy",
+    ),
+    mutant(
+        "kept-leg-not-recovered",
+        "a database rebuild wipes the kept legs",
+        _KEEPING,
+        ("if has_data and is_needed", "if False"),
+        f"{_KEPT}::test_a_database_rebuild_keeps_the_leg",
+    ),
+    mutant(
+        "kept-leg-unbounded",
+        "failed replacements are kept too, and fill the disks",
+        _KEEPING,
+        ("if has_data and _lacks_legs", "if _lacks_legs"),
+        f"{_KEPT}::test_failed_replacements_are_not_kept",
+    ),
     mutant(
         "disks-refused-for-ever",
         "a rebuild is retried indefinitely on a disk that rejects the same write",

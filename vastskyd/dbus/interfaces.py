@@ -548,6 +548,11 @@ VOLUME = Interface(
             Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
+            "DiscardKeptLegs", requests.DiscardKeptLegs,
+            "Wipes the replaced legs that are kept until their replacements are in sync.",
+            Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),
+        ),
+        Method(
             "Delete", requests.DeleteVolume,
             "Deletes the volume with its data and its snapshots. The volume must be detached.",
             Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),

@@ -135,12 +135,12 @@ def _show_segments(view: views.VolumeView) -> None:
         if segment.journal in journals:
             parts.append((f"Journal of segment {segment.index}", journals.pop(segment.journal)))
     parts += [("Journal of a change in progress", journal) for journal in journals.values()]
-    legs = iter(columns([_leg_row(leg) for _, part in parts for leg in part.legs]))
+    legs = iter(columns([row for _, part in parts for row in _leg_rows(part)]))
     for title, part in parts:
         geometry = f", {_geometry(part)} legs" if part.parity_legs else ""
         say(f"{heading(title)}  {format_size(part.length_bytes)}{geometry}")
-        for number, _ in enumerate(part.legs, start=1):
-            branch = "└─" if number == len(part.legs) else "├─"
+        for left in reversed(range(len(part.legs) + len(part.kept))):
+            branch = "└─" if left == 0 else "├─"
             say(f"{branch} {next(legs)}")
 
 
@@ -239,6 +239,11 @@ def _verdict_row(verdict: views.DiskVerdict) -> tuple[str, ...]:
 
 def _scrubbed(result: ScrubResult | None) -> str:
     return "never" if result is None else f"{format_time(result.ended_s)}: {result.message}"
+
+
+def _leg_rows(segment: views.SegmentView) -> list[tuple[str, ...]]:
+    kept = [(each.node, each.disk_path, "kept", "until the rebuild ends") for each in segment.kept]
+    return [*map(_leg_row, segment.legs), *kept]
 
 
 def _leg_row(leg: views.LegView) -> tuple[str, ...]:

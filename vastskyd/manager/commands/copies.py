@@ -19,6 +19,7 @@ from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
+from vastskyd.manager.state.kept_legs import kept_extents
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.space.geometry import check_options, full_copies, legs_for
 from vastskyd.manager.state.space.leg_placement import host_shortage
@@ -32,7 +33,7 @@ from vastskyd.manager.state.support import (
     check_support,
 )
 from vastskyd.manager.state.volumes import check_created
-from vastskyd.model.api.requests import SetCopies, SetLayout
+from vastskyd.model.api.requests import DiscardKeptLegs, SetCopies, SetLayout
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS, uses_parity
 from vastskyd.model.cluster.records import (
@@ -42,6 +43,7 @@ from vastskyd.model.cluster.records import (
     Layout,
     LegState,
     Segment,
+    Severity,
     Volume,
 )
 from vastskyd.model.errors import ConflictError, InvalidError, NoSpaceError, UnreachableError
@@ -244,3 +246,12 @@ def _no_space(context: PlanningContext, volume: Volume, segment: Segment) -> NoS
         f"{message}, and {policy.journal_copies} copies of a journal of {journal}",
         hint="enrol disks (`vastskyctl disk list --all` shows candidates), or delete volumes",
     )
+
+
+def discard_kept_legs(context: PlanningContext, request: DiscardKeptLegs) -> None:
+    volume = context.records.volume(request.volume)
+    if kept := kept_extents(context.records, volume.id):
+        for extent in kept:
+            context.release_extent(extent.id)
+        message = f"volume {volume.name}: its replaced legs are wiped before the rebuild has ended"
+        context.event(Severity.WARNING, "legs-discarded", volume.id, message)

@@ -49,6 +49,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.ScrubVolume: volumes.scrub_volume,
         requests.GrowVolume: growth.grow_volume,
         requests.SetCopies: copies.set_copies,
+        requests.DiscardKeptLegs: copies.discard_kept_legs,
         requests.SetLayout: copies.set_layout,
         requests.ServeVolume: serving.serve_volume,
         requests.ServeMount: mounts.serve_mount,

@@ -143,8 +143,8 @@ class DesiredStateBuilder:
         records, sent = context.records, self._sent[node.id]
         storage = self._storage_without_extents(context, node)
         disks = {spec.id: records.disks[spec.id] for spec in storage.disks}
-        found = map(records.extents.get, extent_ids)
-        on_disks = [(disks[each.disk], each) for each in found if each and each.disk in disks]
+        found = (each for each in map(records.extents.get, extent_ids) if each and not each.kept_at)
+        on_disks = [(disks[each.disk], each) for each in found if each.disk in disks]
         in_pools = [(d, e) for d in records.pools_on(node.id) for e in records.extents_on(d.id)]
         extents = tuple(extent_spec(context, *each) for each in on_disks + in_pools)
         servers = export_servers(context, {spec.head for spec in extents if spec.head is not None})

@@ -35,6 +35,7 @@ from vastskyd.manager.state.absences import has_rebooted, stopped_nodes
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
+from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.manager.state.services import mount_problem, service_report
@@ -159,6 +160,11 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
     if names := sorted(context.records.volumes[each].name for each in in_too_few_racks(context)):
         hint = "separate them: `vastskyctl cluster rebalance`"
         yield problem("rack-shared", f"legs of {join_names(names)} share a rack", hint)
+    kept = filter(None, map(context.records.volumes.get, context.records.indexes.kept))
+    if names := sorted(each.name for each in kept if has_kept_legs(context, each.id)):
+        message = f"replaced legs of {join_names(names)} are kept until the new ones are in sync"
+        hint = f"only if a rebuild or a volume needs their space: {discard_command(names[0])}"
+        yield problem("legs-kept", message, hint, Severity.INFO)
     if crowded := managers_in_one_rack(context):
         yield problem("managers-share-rack", *crowded)
     if message := lack_of_space(context, spaces):

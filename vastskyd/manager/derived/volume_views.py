@@ -13,6 +13,7 @@ from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.caches import leg_obstacle, use_obstacle, volume_obstacle
 from vastskyd.manager.state.clones import is_on_source, is_tentative, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.kept_legs import kept_extents
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.pools import is_thin, pool_report
 from vastskyd.manager.state.services import service_report, service_state
@@ -28,6 +29,7 @@ from vastskyd.model.api.requests import (
     VolumeOrder,
 )
 from vastskyd.model.api.views import (
+    KeptLegView,
     LegView,
     SegmentView,
     ServiceView,
@@ -288,7 +290,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         attachment=None if attachment is None else attachment.state,
         device="" if nowhere else volume_device(volume.name),
         message="; ".join(filter(None, (why, change_note(context, volume), importing))),
-        segments=() if brief else _segment_views(context, volume.segments, statuses),
+        segments=() if brief else _segment_views(context, volume, volume.segments, statuses),
         sector_bytes=sector_bytes(context, volume),
         cache_note=cache_note(context, volume, statuses),
         users=user_views(context, volume),
@@ -304,7 +306,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         data_legs=volume.copies - parity_legs if parity_legs else 0,
         parity_legs=parity_legs,
         local_copy_note=local_copy_note(context, volume),
-        journals=() if brief else _segment_views(context, volume.journals, statuses),
+        journals=() if brief else _segment_views(context, volume, volume.journals, statuses),
         raw_bytes=_raw_bytes(context, volume),
         tolerated_failures=tolerated_failures(context, volume),
         stopped=attachment is not None and awaits_start(context, volume),
@@ -325,8 +327,21 @@ def _raw_bytes(context: PlanningContext, volume: Volume) -> int:
 
 
 def _segment_views(
-    context: PlanningContext, segments: tuple[Segment, ...], statuses: dict[ExtentId, LegStatus]
+    context: PlanningContext,
+    volume: Volume,
+    segments: tuple[Segment, ...],
+    statuses: dict[ExtentId, LegStatus],
 ) -> tuple[SegmentView, ...]:
+    kept: dict[int, list[KeptLegView]] = {}
+    for extent in kept_extents(context.records, volume.id):
+        if disk := context.records.disks.get(extent.disk):
+            view = KeptLegView(
+                node=disk.node,
+                disk_path=disk.path,
+                offset_bytes=extent.offset_bytes,
+                length_bytes=extent.length_bytes,
+            )
+            kept.setdefault(extent.segment, []).append(view)
     return tuple(
         SegmentView(
             index=segment.index,
@@ -335,6 +350,7 @@ def _segment_views(
             data_legs=segment.parity.data_legs if segment.parity else 0,
             parity_legs=segment.parity.parity_legs if segment.parity else 0,
             journal=segment.parity.journal if segment.parity else 0,
+            kept=tuple(kept.get(segment.index, ())),
         )
         for segment in segments
     )

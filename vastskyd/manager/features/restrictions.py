@@ -55,7 +55,7 @@ def _concerns_remaining_data(request: r.ChangeRequest) -> bool:
     if isinstance(request, r.CloneVolume):
         return bool(request.snapshot)
     kinds = (r.DeleteSnapshot, r.DeleteVolume, r.DetachVolume, r.SetCopies, r.VerifyBackups)
-    return isinstance(request, kinds)
+    return isinstance(request, (*kinds, r.DiscardKeptLegs))
 
 
 def _deleted(_context: PlanningContext, volume: Volume) -> ConflictError | None:
@@ -116,6 +116,7 @@ RESTRICTIONS: Final = (
         _only(
             r.DeleteVolume, r.PromoteVolume, r.RenameVolume, r.SetCopies, r.SetLabels, r.SetLayout,
             r.SetVolumeClass, r.SetVolumeTransport, r.UpdateStandby, r.VerifyBackups,
+            r.DiscardKeptLegs,
         ),
     ),
     Restriction(backups.being_updated, _all_but(r.DeleteVolume), prevents_deletion=True),

@@ -24,6 +24,7 @@ from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.kept_legs import recovered_kept_at
 from vastskyd.manager.state.lost_legs import is_waiting
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
@@ -396,7 +397,8 @@ class _Readmission:
             if known is not None and known.disk != found.disk:
                 continue
             if actual and (known is None or is_wiping(found) or not records.leg_of(known)):
-                self._overwrite(replace(actual, state=ExtentState.RELEASED, wipe_first=True))
+                released = replace(actual, state=ExtentState.RELEASED, wipe_first=True)
+                self._overwrite(replace(released, kept_at=recovered_kept_at(records, found.record)))
 
 
 def _legs(volume: Volume) -> Iterator[Leg]:

@@ -62,6 +62,7 @@ from vastskyd.manager.rebuild.split_clones import move_clones
 from vastskyd.manager.rebuild.unfinished import completed, was_never_assembled
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import segment_name
+from vastskyd.manager.state.kept_legs import recovered_kept_at
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.clone_sources import source_volume
@@ -501,6 +502,7 @@ class _Rebuilding:
                 segment=record.segment,
                 state=state,
                 wipe_first=state is not ExtentState.READY,
+                kept_at=0 if keep else recovered_kept_at(self._transaction, record),
             )
         )
 

@@ -39,6 +39,7 @@ from vastskyd.manager.rules.stalls import watch_work
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.manager.state.extension import Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
+from vastskyd.manager.state.kept_legs import release_kept_legs
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 
 _Rule = Callable[[PlanningContext], None]
@@ -177,6 +178,7 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         migrate_legs,
         change_layouts,
         change_copies,
+        release_kept_legs,
         widen_volumes,
         change_transports,
         follow_classes,

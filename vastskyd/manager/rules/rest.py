@@ -68,6 +68,7 @@ class RestJudge:
             volume.state is not _AVAILABLE
             or volume.scrub is not None
             or volume.unclean
+            or volume.id in self._context.records.indexes.kept
             or (volume.split_from and split_brain(self._context.records, volume))
             or volume.growing
             or volume.queued_bytes

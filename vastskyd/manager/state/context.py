@@ -349,12 +349,17 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         extent = self.records.extents.get(extent_id)
         if extent is not None and source_volume(extent.disk) is not None:
             self.records.delete(extent)  # the pool deletes its device (rules/pools/clones.py)
-        elif extent is not None and extent.state is not ExtentState.RELEASED:
-            self.records.update(extent, state=ExtentState.RELEASED)
+        elif extent is not None and (extent.kept_at or extent.state is not ExtentState.RELEASED):
+            self.records.update(extent, state=ExtentState.RELEASED, kept_at=0)
 
     def with_leg_states(self, segment: Segment, states: Mapping[ExtentId, LegState]) -> Segment:
         legs = tuple(
-            msgspec.structs.replace(leg, state=states[leg.extent], since_s=self.wall_s)
+            msgspec.structs.replace(
+                leg,
+                state=states[leg.extent],
+                since_s=self.wall_s,
+                unproven=leg.is_new and states[leg.extent] is not LegState.IN_SYNC,
+            )
             if leg.extent in states
             else leg
             for leg in segment.legs

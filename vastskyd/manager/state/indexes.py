@@ -62,7 +62,9 @@ _GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[Any]]]]] = {
     },
 }
 """The sets of IDs by key, each with the keys of a record. Unused keys are removed."""
-_COPIED: Final = {"on_disk", "used_bytes", "shapes", *_GROUPS[Disk], *_GROUPS[Volume]} - {"tagged"}
+_COPIED: Final = {"on_disk", "used_bytes", "kept", "shapes", *_GROUPS[Disk], *_GROUPS[Volume]} - {
+    "tagged"
+}
 
 
 class Indexes:
@@ -70,7 +72,8 @@ class Indexes:
 
     `on_disk` holds the sorted extents of each disk and `used_bytes` their total length. `in_work`
     holds the extents that are being prepared or deleted, `disks_of` the disks of each node, and
-    `online` and `slow_flush` the disks with these properties.
+    `online` and `slow_flush` the disks with these properties. `kept` holds each volume's released
+    extents that are not being deleted yet.
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
@@ -120,12 +123,15 @@ class Indexes:
         on_disk: dict[DiskId, list[ExtentId]] = defaultdict(list)
         used_bytes: dict[DiskId, int] = defaultdict(int)
         in_work = set()
+        self.kept: dict[VolumeId, frozenset[ExtentId]] = {}
         ready = ExtentState.READY
         for extent in extents:
             disk = extent.disk
             on_disk[disk].append(extent.id)
             used_bytes[disk] += extent.length_bytes
-            if extent.state is not ready:
+            if extent.kept_at:
+                _toggle(self.kept, [extent.volume], extent.id)
+            elif extent.state is not ready:
                 in_work.add(extent.id)
         self.on_disk = {disk: tuple(sorted(found)) for disk, found in on_disk.items()}
         self.used_bytes, self.in_work = dict(used_bytes), frozenset(in_work)
@@ -178,6 +184,9 @@ class Indexes:
         record = old or new
         if isinstance(record, Extent):
             self._follow_extent(record, new)
+            for each in (old, new):
+                if isinstance(each, Extent) and each.kept_at:
+                    _toggle(self.kept, [each.volume], each.id)
         elif isinstance(record, Disk | Volume):
             for name, is_member in _SETS[type(record)].items():
                 setattr(self, name, _with(getattr(self, name), record.id, new and is_member(new)))
@@ -232,7 +241,7 @@ class Indexes:
         elif not is_there:
             self.on_disk[extent.disk] = (*there[:place], extent.id, *there[place:])
             self._use(extent, extent.length_bytes)
-        if isinstance(new, Extent) and new.state is not ExtentState.READY:
+        if isinstance(new, Extent) and new.state is not ExtentState.READY and not new.kept_at:
             self.in_work |= {extent.id}
         elif extent.id in self.in_work:
             self.in_work -= {extent.id}

@@ -96,6 +96,8 @@ class ExtentState(StrEnum):
 class Extent(SparseRecord):
     """A range of a disk that is, or was, a leg of a segment."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"kept_at": 5}
+
     id: ExtentId
     disk: DiskId
     offset_bytes: int
@@ -104,3 +106,6 @@ class Extent(SparseRecord):
     segment: int
     state: ExtentState
     wipe_first: bool
+    kept_at: int = 0
+    """If it is released but must not be wiped yet (manager/state/kept_legs.py): the first revision
+    of its segment without it."""

@@ -244,7 +244,7 @@ class LegState(StrEnum):
 class Leg(SparseRecord):
     """One copy of a segment."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "moving_to": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "moving_to": 2, "unproven": 5}
 
     extent: ExtentId
     state: LegState
@@ -253,6 +253,12 @@ class Leg(SparseRecord):
     """The transport that heads currently use for it. It converges to the volume's transport."""
     moving_to: DiskId | None = None
     """The disk on which a new leg is to replace this one (manager/rules/legs/moves.py)."""
+    unproven: bool = False
+    """It has left the state REBUILDING, but has never been in sync."""
+
+    @property
+    def is_new(self) -> bool:
+        return self.unproven or self.state is LegState.REBUILDING
 
 
 class LayoutChange(SparseRecord):

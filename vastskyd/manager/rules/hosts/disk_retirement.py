@@ -13,6 +13,7 @@ from vastskyd.manager.rules.legs.layout_changes import drop_change
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
+from vastskyd.manager.state.kept_legs import discard_command
 from vastskyd.manager.state.leg_status import leg_statuses
 from vastskyd.manager.state.lost_legs import deletion_command, deletion_hint, lost_with
 from vastskyd.manager.state.space.reserve import evacuation_shortage
@@ -244,7 +245,7 @@ def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:
             note = suspension_note(context, volume, segment)
             return Obstacle(f"waiting for volume {volume.name}, {note}")
     if context.node_status[disk.node].online:
-        return outlook(context, disk) if legs else "its former contents are being wiped"
+        return outlook(context, disk) if legs else _wipe_outlook(context, disk)
     if not legs:
         return Lack(
             f"{disk.node} is unreachable; unless it returns, the disk is removed without being "
@@ -255,6 +256,16 @@ def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:
     if volumes_without_space(context, disk):
         message = f"{disk.node} is unreachable, and {outlook(context, disk)}"
     return Lack(f"{message}; if it is permanently lost: `vastskyctl node remove {disk.node}`")
+
+
+def _wipe_outlook(context: PlanningContext, disk: Disk) -> str:
+    for extent in context.records.extents_on(disk.id):
+        if extent.kept_at and (volume := context.records.volumes.get(extent.volume)):
+            return Obstacle(
+                f"it keeps a replaced leg of {volume.name} until the new one is in sync; to wipe it"
+                f" now: {discard_command(volume.name)}"
+            )
+    return "its former contents are being wiped"
 
 
 def _bytes_on(context: PlanningContext, disk: Disk) -> int:

@@ -10,6 +10,7 @@ from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.first_reports import absence_limit_s
+from vastskyd.manager.state.kept_legs import release_leg, release_oldest
 from vastskyd.manager.state.leg_status import (
     active_legs,
     extent_status,
@@ -96,6 +97,9 @@ def _follow_volume(
             surplus = len(segment.in_sync()) > volume.copies_of(segment)
             volume = context.put_segment(volume, after)
             _report_changes(context, volume, segment, changes, reported, surplus=surplus)
+            for leg in segment.legs:
+                if leg.is_new and changes.get(leg.extent) is LegState.IN_SYNC:
+                    release_oldest(context, volume, segment)
         _track_rebuilds(context, volume, after, reported)
 
 
@@ -243,7 +247,7 @@ def add_leg(
 ) -> Volume:
     """Adds a leg to the segment, emits an event of this kind and text, and returns the volume.
 
-    The leg that it `replaces` is released at once, so its data must not be needed.
+    The leg that it `replaces` leaves the segment at once.
     """
     extent = context.new_extent(volume, segment.index, placed)
     state = LegState.REBUILDING if segment.initialised else LegState.IN_SYNC
@@ -251,7 +255,7 @@ def add_leg(
     legs = (*segment.legs, new)
     if replaces is not None:
         legs = tuple(new if leg.extent == replaces else leg for leg in segment.legs)
-        context.release_extent(replaces)
+        release_leg(context, volume, segment, replaces)
     volume = context.put_segment(volume, msgspec.structs.replace(segment, legs=legs))
     if segment.initialised and volume.attachment is not None:
         _start_rebuild(context, volume, segment, extent.id)
@@ -265,7 +269,7 @@ def remove_leg(context: PlanningContext, volume: Volume, index: int, extent: Ext
     volume = context.records.volumes[volume.id]
     segment = volume.segment(index)
     report_removal(context, volume, segment, extent)
-    context.release_extent(extent)
+    release_leg(context, volume, segment, extent)
     rest = tuple(leg for leg in segment.legs if leg.extent != extent)
     context.put_segment(volume, msgspec.structs.replace(segment, legs=rest))
     end_rebuilds(context, volume, [extent])

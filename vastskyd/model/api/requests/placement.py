@@ -21,6 +21,12 @@ class SetVolumeClass(JobRequest):
     """Store the volume only on disks of this class. API: An empty string allows any disk."""
 
 
+class DiscardKeptLegs(ChangeRequest):
+    """Wipes a volume's replaced legs, although their replacements are not in sync yet."""
+
+    volume: str
+
+
 class SetLocalCopy(ChangeRequest):
     """Sets whether a volume keeps a copy on its head."""
 

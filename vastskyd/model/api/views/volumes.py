@@ -45,10 +45,23 @@ class LegView(Record):
     """Whether its storage host acknowledges writes before they are flushed."""
 
 
+class KeptLegView(Record):
+    """A replaced leg that has not been wiped yet. It lacks the writes since it was lost."""
+
+    node: NodeId
+    """The node that has its disk."""
+    disk_path: str
+    """The persistent device name of its disk."""
+    offset_bytes: int
+    """Where it begins on its disk."""
+    length_bytes: int
+    """The space that it occupies."""
+
+
 class SegmentView(Record):
     """A part of a volume, or a journal, with its own legs."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"data_legs": 2, "parity_legs": 2, "journal": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"data_legs": 2, "parity_legs": 2, "journal": 2, "kept": 5}
 
     index: int
     """The segment's number, from 0. Journals are numbered from 5000."""
@@ -62,6 +75,8 @@ class SegmentView(Record):
     """With parity: how many of the legs may be lost; else 0."""
     journal: int = 0
     """With parity: the `index` of the segment's journal; else 0."""
+    kept: tuple[KeptLegView, ...] = ()
+    """The replaced legs that are kept until their replacements are in sync, oldest first."""
 
 
 class ChangedRange(Record):
