@@ -42,6 +42,14 @@ async def test_measurement_flushes_and_changes_only_the_scratch_block(disk: str)
     assert not direct_io.read(disk, 0, 8 * MIB).strip(b"\0")
 
 
+async def test_a_second_path_is_told_from_a_copy(disk: str, tmp_path: Path) -> None:
+    disks, copy = discovery.LinuxDisks(CallsHere()), tmp_path / "copy"
+    (backing,) = tmp_path.iterdir()
+    assert await disks.is_same_disk(disk, str(backing))
+    copy.write_bytes(direct_io.read(disk, 0, 8 * MIB))
+    assert not await disks.is_same_disk(disk, str(copy))
+
+
 def test_zeros_are_flushed(disk: str) -> None:
     direct_io.write(disk, 2 * MIB, b"x" * 4096)
     before = flushes(disk)

@@ -29,6 +29,20 @@ _KEPT = "tests/sim/test_kept_legs.py"
 
 MUTANTS = (
     mutant(
+        "wipe-path-from-another-host",
+        "a disk in service is wiped through another host",
+        "vastskyd/manager/commands/disks.py",
+        ("    _check_not_enrolled(context, candidate, request)\n", ""),
+        "tests/sim/test_disk_paths.py::test_a_path_from_another_host_is_not_wiped",
+    ),
+    mutant(
+        "wipe-unchecked",
+        "a host wipes a device that is in use under another name",
+        _MEMBERS,
+        ("await self._identity.check_wipe(spec, block, present)", "pass"),
+        "tests/sim/test_disk_paths.py",
+    ),
+    mutant(
         "kept-leg-wiped",
         "a replaced leg is wiped before its replacement is in sync",
         _KEEPING,

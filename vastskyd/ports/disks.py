@@ -23,6 +23,7 @@ class BlockDevice(msgspec.Struct, frozen=True):
     may do so after a reboot. `fua`: it can make a single write durable without a flush.
     `below_swap`: the UUIDs of vastskyd's devices that this host swaps to; "" for an unknown device.
     `in_use`: something else uses the disk, so it is refused even with --wipe.
+    `has_extents`: extents are mapped onto this device.
     """
 
     path: str
@@ -43,6 +44,7 @@ class BlockDevice(msgspec.Struct, frozen=True):
     has_cache: bool = False
     fua: bool = False
     below_swap: frozenset[str] = frozenset()
+    has_extents: bool = False
 
 
 class Activity(msgspec.Struct, frozen=True):
@@ -109,6 +111,10 @@ class Disks(Protocol):
 
     async def restore_write_cache(self, path: str) -> None:
         """Enables a cache that `turn_off_write_cache` has disabled since the boot, and no other."""
+
+    async def is_same_disk(self, path: str, other: str) -> bool:
+        """Returns whether `other` shows what is written to the scratch block of `path`, which must
+        have vastskyd's metadata."""
 
     async def time_flush(self, path: str) -> tuple[float, float]:
         """Returns the shortest times in seconds for a durable write and for a read of the scratch

@@ -43,6 +43,7 @@ from vastskyd.model.state.reported_state import (
 from vastskyd.model.units import MIB, align_down, format_size
 from vastskyd.ports.disks import BlockDevice, Disks
 from vastskyd.ports.unexpected_errors import as_vastsky_error
+from vastskyd.storage.disk_identity import DiskIdentity
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
 
@@ -56,6 +57,7 @@ class _Foreign(msgspec.Struct, frozen=True):
 
     reason: str
     claim: DiskClaim | None = None
+    is_copy: bool = False
 
 
 _UNREADABLE = DiskClaim(cluster=ClusterId(""), cluster_name="", disk=DiskId(""))
@@ -120,6 +122,7 @@ class EnrolledDisks:
         self.auto_enroll: tuple[str, ...] = ()
         self.scan_error = ""
         self._disks = disks
+        self._identity = DiskIdentity(disks, cluster)
         self._smart = smart
         self._latency = latency
         self._cluster = cluster
@@ -179,6 +182,7 @@ class EnrolledDisks:
         self._blocks = await self._disks.list(reread=reread)
         self.scan_error = ""
         self._scans += 1
+        self._identity.update(self._blocks)
         blocks = {block.path: block for block in self._blocks}
         gone: dict[DiskId, str] = {}
         for disk, enrolled in list(self._present.items()):
@@ -197,31 +201,32 @@ class EnrolledDisks:
                 if new is not None:
                     found.setdefault(new.description.disk, []).append(new)
         for disk, copies in found.items():
-            self._add(disk, copies)
+            await self._add(disk, copies)
         for disk, path in gone.items():
             if disk not in self._present:  # else only its path has changed
                 log.warning("disk %s was removed from %s", disk, path)
                 self._retired.discard(disk)
                 self._removed.add(disk)
 
-    def _add(self, disk: DiskId, copies: list[EnrolledDisk]) -> None:
-        """Accepts a disk only if its id is unique in this host.
-
-        Of two devices with the same id, one may be an old copy, or both may be paths to the same
-        disk.
-        """
-        if disk in self._present:
-            reason = f"a copy of disk {disk}, which is at {self._present[disk].path}"
-        elif len(copies) > 1:
-            paths = " and ".join(copy.path for copy in copies)
+    async def _add(self, disk: DiskId, devices: list[EnrolledDisk]) -> None:
+        """Accepts a disk only if all devices with its id are paths to it: a copy may be older."""
+        own = self._present.get(disk) or max(devices, key=lambda each: each.block.has_extents)
+        others = [each.block for each in devices if each is not own]
+        is_same = {each.path: await self._identity.compare(own.block, each) for each in others}
+        claim = _claim(own.description)
+        if disk not in self._present and not all(is_same.values()):
+            paths = " and ".join(each.path for each in devices)
             reason = f"disk {disk} is present more than once, at {paths}: remove the copies"
-        else:
-            (self._present[disk],) = copies
-            self._foreign.pop(copies[0].path, None)
-            self._removed.discard(disk)
+            self._foreign |= {each.path: _Foreign(reason, claim) for each in devices}
             return
-        for copy in copies:
-            self._foreign[copy.path] = _Foreign(reason, _claim(copy.description))
+        self._present[disk] = own
+        self._removed.discard(disk)
+        for path in (own.path, *is_same):
+            self._foreign.pop(path, None)
+        for path in (path for path, same in is_same.items() if not same):
+            is_copy = is_same[path] is False
+            reason = f"a copy{'' if is_copy else ' or path'} of disk {disk}, which is at {own.path}"
+            self._foreign[path] = _Foreign(reason, claim, is_copy)
 
     async def _read_description(self, block: BlockDevice) -> EnrolledDisk | None:
         """Returns the disk if it belongs to this cluster; else records it as foreign."""
@@ -280,7 +285,13 @@ class EnrolledDisks:
             )
         before = next((d for d, found in self._present.items() if found.path == block.path), None)
         await self._refuse_unfit(spec, block, before)
+        if before is not None and await self._identity.disk_on(block) != before:
+            del self._present[before]  # another host has enrolled it
+            self._retired.discard(before)
+            before = None
         if block.found:
+            present = {disk: each.block for disk, each in self._present.items()}
+            await self._identity.check_wipe(spec, block, present)
             await self._disks.erase_signatures(block.path)
         found = choose((await self._disks.read_slots(block.path)).slots)
         description = DiskDescription(
@@ -300,6 +311,8 @@ class EnrolledDisks:
         self._present[spec.id] = EnrolledDisk(block, second)
         await self.measure(spec.id, self._present[spec.id])
         log.info("disk %s enrolled at %s", spec.id, block.path)
+        if self._identity.lookalikes(block):
+            await self.scan(reread=True)
 
     async def measure(self, disk: DiskId, enrolled: EnrolledDisk) -> None:
         """Stores the disk's flush latency. After a failure, the next vastskyd tries again."""
@@ -501,7 +514,7 @@ class EnrolledDisks:
             smart=self._smart.reading(disk),
             drive=block.drive,
             file=block.file,
-            aliases=block.aliases,
+            aliases=(*block.aliases, *self._identity.other_paths(block)),
             sector_bytes=block.sector_bytes,
             disk_class=enrolled.description.disk_class or _proposed_class(block),
             integrity=block.integrity,
@@ -512,6 +525,7 @@ class EnrolledDisks:
     def candidates(self) -> tuple[CandidateStatus, ...]:
         """Lists the block devices that are not enrolled, and retired disks."""
         enrolled = {e.path for disk, e in self._present.items() if disk not in self._retired}
+        enrolled.update(*(self._identity.other_paths(e.block) for e in self._present.values()))
         return tuple(self._candidate(block) for block in self._blocks if block.path not in enrolled)
 
     def _candidate(self, block: BlockDevice) -> CandidateStatus:
@@ -525,6 +539,7 @@ class EnrolledDisks:
             in_use=block.in_use,
             aliases=block.aliases,
             claim=claim,
+            is_copy=block.path in self._foreign and self._foreign[block.path].is_copy,
             matches=match(self.auto_enroll, names),
         )
 

@@ -44,6 +44,9 @@ class NoDisks:
     async def restore_write_cache(self, path: str) -> None:
         raise _none(path)
 
+    async def is_same_disk(self, path: str, other: str) -> bool:
+        raise _none(path)
+
     async def time_flush(self, path: str) -> tuple[float, float]:
         raise _none(path)
 

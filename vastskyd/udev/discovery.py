@@ -152,6 +152,11 @@ class LinuxDisks:
         act = partial(write_cache.restore, path)
         await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
+    async def is_same_disk(self, path: str, other: str) -> bool:
+        what = f"compare {path} with another device"
+        act = partial(_is_same_disk, path, other)
+        return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
+
     async def time_flush(self, path: str) -> tuple[float, float]:
         what = f"measure the flush latency of {path}"
         act = partial(_time_flush, path)
@@ -247,6 +252,7 @@ class LinuxDisks:
             has_cache=write_cache.is_present(sysfs.whole(directory)),
             fua=sysfs.attribute(sysfs.whole(directory) / "queue" / "fua") == "1",
             below_swap=device_users.below_swap() if member else frozenset(),
+            has_extents=member and bool(ours),
         )
 
     async def _content(self, name: str, path: str, file: str) -> tuple[bool, str]:
@@ -406,6 +412,15 @@ def _write_ours(path: str, offset_bytes: int, content: bytes) -> None:
     _refuse_taken(path)
     _refuse_others(path)
     direct_io.write(path, offset_bytes, content)
+
+
+def _is_same_disk(path: str, other: str) -> bool:
+    mark = os.urandom(direct_io.BLOCK_BYTES)
+    _write_ours(path, SCRATCH_OFFSET_BYTES, mark)
+    there, here = (direct_io.read(each, SCRATCH_OFFSET_BYTES, len(mark)) for each in (other, path))
+    if here != mark:
+        raise ConflictError(f"another program or host writes to {path}")
+    return there == mark
 
 
 def _time_flush(path: str) -> tuple[float, float]:

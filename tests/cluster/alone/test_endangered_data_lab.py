@@ -46,3 +46,22 @@ def test_replaced_leg_keeps_the_only_good_copy(cluster):
     guest.heal_sectors(source_disk)
     cluster.healthy("data")
     eventually("the leg is wiped", lambda: guest.run(read).stdout != before, 60)
+
+
+def test_second_path_is_not_wiped(cluster):
+    guest = cluster[MANAGER]
+    guest.run("modprobe scsi_debug dev_size_mb=72 add_host=2 vpd_use_hostno=0; udevadm settle")
+    names = "basename -a /sys/bus/pseudo/drivers/scsi_debug/adapter*/host*/target*/*/block/*"
+    first, second = guest.run(names).stdout.split()
+    eventually("it is listed", lambda: second in cluster.ctl("disk list --all").stdout, 60)
+    cluster.ctl(f"disk enrol /dev/{second}")
+    cluster.ctl(f"disk set /dev/{second} --class dual")
+    cluster.ctl("volume create one 16M --copies 1 --class dual --attach", 120)
+    guest.run("dd if=/dev/urandom of=/dev/vastsky/one bs=4096 count=1 oflag=direct")
+    read = "dd if=/dev/vastsky/one bs=4096 count=1 iflag=direct | sha256sum"
+    before = guest.run(read).stdout
+    assert "nothing was wiped" in cluster.ctl(f"disk enrol /dev/{first} --wipe").stdout
+    guest.run("systemctl restart vastskyd")
+    cluster.online()
+    cluster.ctl("volume grow one 24M", 120)
+    assert guest.run(read).stdout == before

@@ -12,6 +12,7 @@ from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.disk_selection import FROM_DISKS, is_in_use
 from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError, UnreachableError
+from vastskyd.model.ids import DiskId
 from vastskyd.model.state.reported_state import CandidateStatus
 
 
@@ -27,13 +28,31 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
         if f"{request.node}:{request.path}" in names_of(context, known):
             return _enrolled_already(context, known, wipe=request.wipe)
     candidate = _candidate(node_status.report.storage.candidates, request)
+    _check_not_enrolled(context, candidate, request)
     if candidate.found and not request.wipe:
         raise ConflictError(
             f"{request.node}:{candidate.path} is not empty: {candidate.found}",
             hint=_not_empty_hint(context, candidate, request),
         )
     flags = {"smart_ignored": request.failing, "wipe": request.wipe}
-    return begin_enrolment(context, node.id, candidate, **flags)
+    claimed = candidate.claim.disk if candidate.claim else DiskId("")
+    overwrites = claimed if request.wipe else None
+    return begin_enrolment(context, node.id, candidate, overwrites=overwrites, **flags)
+
+
+def _check_not_enrolled(
+    context: PlanningContext, found: CandidateStatus, request: EnrolDisk
+) -> None:
+    """Refuses a device with the id of an enrolled disk, unless it has proved to be a copy."""
+    disk = context.records.disks.get(found.claim.disk) if found.claim else None
+    if disk is None or (found.is_copy and disk.node == request.node):
+        return
+    hint = f"if it is a copy, disconnect it, or first run `vastskyctl disk retire {disk.id}`"
+    raise ConflictError(
+        f"{request.node}:{found.path} may be another path to {disk_name(disk)}: it has the metadata"
+        f" of disk {disk.id}",
+        hint=f"to keep its volumes: {ADD_DISKS}" if disk.state is DiskState.UNSEEN else hint,
+    )
 
 
 def _not_empty_hint(context: PlanningContext, disk: CandidateStatus, request: EnrolDisk) -> str:

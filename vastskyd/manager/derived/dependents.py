@@ -61,8 +61,10 @@ class Dependents:
             case BackupTask():
                 if (before := _of_task(old)) != (after := _of_task(new)):
                     self.nodes |= {each[0] for each in (before, after) if each is not None}
-            case Candidate(node=node) | Retired(node=node):
+            case Candidate(node=node):
                 self.parts[node] = None
+            case Retired():  # any host may have a path to the disk
+                self.parts |= dict.fromkeys(self._records.nodes)
 
     def _follow_lost_leg(self, extent: Extent) -> None:
         """Marks the segment's hosts as outdated: their disks record where a failed leg is."""

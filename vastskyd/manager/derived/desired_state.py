@@ -98,6 +98,7 @@ def disk_spec(context: PlanningContext, disk: Disk, names: VolumeNames) -> DiskS
         serial=disk.serial,
         enrol=disk.state is DiskState.ENROLLING,
         wipe=disk.wipe,
+        overwrites=disk.overwrites,
         failing=disk.smart_ignored,
         automatic=disk.automatic,
         info=manager_disk_info(context, disk, names),

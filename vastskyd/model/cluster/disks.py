@@ -41,6 +41,7 @@ class Disk(SparseRecord):
         "history": 5,
         "obsolete": 5,
         "undeleted": 5,
+        "overwrites": 5,
     }
 
     id: DiskId
@@ -85,6 +86,8 @@ class Disk(SparseRecord):
     """While it is unseen: the extents that had been released before the rebuild."""
     undeleted: tuple[VolumeId, ...] = ()
     """The volumes that it lists as deleted, although only another history has deleted them."""
+    overwrites: DiskId | None = None
+    """With `wipe`: the id that the device had when the request was checked; empty for none."""
 
 
 class ExtentState(StrEnum):

@@ -166,7 +166,7 @@ SLOT_BYTES = MIB
 # not coincide with the second slot of the whole disk.
 SLOT_OFFSETS_BYTES = (64 * KIB, 64 * KIB + MIB + MIB // 2)
 AREA_START_BYTES = 4 * MIB
-# An otherwise unused block, for measuring flushes.
+# An otherwise unused block, for measuring flushes and recognising second paths.
 SCRATCH_OFFSET_BYTES = AREA_START_BYTES - 4 * KIB
 # This many extents always fit into a slot, whatever their field values.
 EXTENTS_MAX = 800

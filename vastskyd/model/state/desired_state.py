@@ -176,7 +176,12 @@ class CandidateMessage(SparseRecord):
 
 
 class DiskSpec(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"disk_class": 2, "histories": 5, "undeleted": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "disk_class": 2,
+        "histories": 5,
+        "undeleted": 5,
+        "overwrites": 5,
+    }
 
     id: DiskId
     path: str
@@ -196,6 +201,9 @@ class DiskSpec(SparseRecord):
     """The histories that the disk may name (model/cluster/histories.py). It stores the last."""
     undeleted: tuple[VolumeId, ...] = ()
     """The volumes to remove from its list of deleted ones."""
+    overwrites: DiskId | None = None
+    """With `wipe`: the only disk of this cluster that may be destroyed; empty for none. Older
+    managers do not say."""
 
 
 class StorageDesiredState(SparseRecord):

@@ -102,7 +102,7 @@ class DiskClaim(SparseRecord):
 class CandidateStatus(SparseRecord):
     """A block device that is not enrolled."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"in_use": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {"in_use": 4, "is_copy": 5}
 
     path: str
     serial: str
@@ -114,6 +114,8 @@ class CandidateStatus(SparseRecord):
     matches: str = ""
     """The pattern of `auto_enroll` that it matches. Partitions match none."""
     in_use: bool = False
+    is_copy: bool = False
+    """It has the id of another disk in this host, and has proved not to be a path to that."""
 
 
 class ExtentCondition(StrEnum):

@@ -321,6 +321,7 @@ class FakeDisks:
             has_cache=bool(media.cache or media.disabled_cache),
             fua=media.fua,
             below_swap=media.below_swap,
+            has_extents=any("(vastsky-extent-" in user for user in block.users),
         )
 
     async def activity(self) -> dict[str, Activity]:
@@ -346,6 +347,10 @@ class FakeDisks:
         async with self._door.step("disks.restore_write_cache"):
             media = self._usable(path).media
             media.cache = media.cache or media.disabled_cache
+
+    async def is_same_disk(self, path: str, other: str) -> bool:
+        async with self._door.step("disks.is_same_disk"):
+            return self._usable(path).media is self._usable(other).media
 
     async def time_flush(self, path: str) -> tuple[float, float]:
         async with self._door.step("disks.time_flush"):

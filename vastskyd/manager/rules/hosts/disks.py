@@ -37,6 +37,7 @@ def follow_disks(context: PlanningContext) -> None:
                     area_start_bytes=status.area_start_bytes,
                     area_end_bytes=status.area_end_bytes,
                     wipe=False,
+                    overwrites=None,
                     automatic=False,
                 )
                 forget_retired(context, online)

@@ -1,0 +1,111 @@
+"""Tests disks that are reachable through several paths, in one host or in two."""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.parity import fill
+from tests.sim.shapes import converged, simulated
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.errors import ConflictError, DeviceError
+from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
+
+
+class SecondPath(DiskBlock):
+    stable_path = "/dev/disk/by-path/second-port"
+
+
+def pair() -> SimCluster:
+    return converged(1, 2, disks=1)
+
+
+async def connect(cluster: SimCluster, host: str, media: FakeMedia) -> None:
+    """Adds /dev/sdz, which the host lists before its other disks."""
+    kernel = cluster.world.hosts[host].kernel
+    others = dict(kernel.blocks)
+    kernel.blocks.clear()
+    kernel.blocks.update({"sdz": SecondPath(kernel, "sdz", media)} | others)
+    kernel.notify(disks=True)
+    await asyncio.sleep(3)
+
+
+async def wipe(cluster: SimCluster, host: str) -> str:
+    job = await cluster.start_job(requests.EnrolDisk(node=host, path="/dev/sdz", wipe=True))
+    return (await cluster.job(job)).message
+
+
+def disk_of(cluster: SimCluster, host: str) -> FakeMedia:
+    return cluster.world.hosts[host].media[0]
+
+
+@simulated(pair)
+async def test_a_second_path_is_the_same_disk(cluster: SimCluster) -> None:
+    await cluster.create("v", 8 * MIB)
+    await cluster.attach("v", "n1")
+    await fill(cluster)
+    (before,) = cluster.state().disks_of("n2")
+    await connect(cluster, "n2", disk_of(cluster, "n2"))
+    assert "nothing was wiped" in await wipe(cluster, "n2")
+    cluster.world.kill_daemon("n2")
+    await asyncio.sleep(25)
+    (after,) = (await cluster.ask(requests.ListDisks(node="n2"))).disks
+    assert (after.state, after.path) == (DiskState.ONLINE, before.path)
+    await cluster.checker.read_all("n1", "v")
+
+
+@simulated(pair)
+async def test_a_path_from_another_host_is_not_wiped(cluster: SimCluster) -> None:
+    await connect(cluster, "n1", disk_of(cluster, "n2"))
+    for is_wiped in (False, True):
+        with pytest.raises(ConflictError, match="another path to n2:") as refused:
+            await cluster.ask(requests.EnrolDisk(node="n1", path="/dev/sdz", wipe=is_wiped))
+        assert "--wipe" not in refused.value.hint
+
+
+@simulated(pair)
+async def test_a_disk_that_another_host_has_just_enrolled_is_not_wiped(cluster: SimCluster) -> None:
+    (old,), media = cluster.state().disks_of("n2"), disk_of(cluster, "n2")
+    await cluster.do(requests.RetireDisk(disk=old.id))
+    await connect(cluster, "n1", media)
+    await cluster.do(requests.EnrolDisk(node="n2", path=old.path, wipe=True))
+    with suppress(ConflictError):
+        await wipe(cluster, "n1")
+    assert len(cluster.state().disks) == 2
+
+
+@pytest.mark.parametrize("is_comparable", [True, False])
+@simulated(pair)
+async def test_only_a_proven_copy_is_wiped(
+    cluster: SimCluster, is_comparable: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def fail(*_: object) -> bool:
+        raise DeviceError("the path is in standby")
+
+    if not is_comparable:
+        monkeypatch.setattr(FakeDisks, "is_same_disk", fail)
+    media = disk_of(cluster, "n2")
+    await connect(cluster, "n2", FakeMedia(media.serial, media.size_bytes, slots=list(media.slots)))
+    with suppress(ConflictError):
+        await wipe(cluster, "n2")
+    assert len(cluster.state().disks) == 2 + is_comparable
+
+
+@simulated(pair)
+async def test_the_drive_of_an_enrolled_partition_is_not_wiped(cluster: SimCluster) -> None:
+    disk_of(cluster, "n2").drive = "/dev/sdz"
+    await connect(cluster, "n2", FakeMedia("drive", 512 * MIB, found="GPT partition table"))
+    assert "a partition of" in await wipe(cluster, "n2")
+
+
+@simulated(pair)
+async def test_a_second_path_to_a_foreign_disk_in_use_is_not_wiped(cluster: SimCluster) -> None:
+    host, media = cluster.world.hosts["n2"], FakeMedia("root", 512 * MIB, found="LVM")
+    host.insert(media, told=False)
+    host.kernel.find("/dev/disk/by-id/root").users.append("held by dm-0 (vg-root)")
+    await connect(cluster, "n2", media)
+    assert "vg-root" in await wipe(cluster, "n2")
+    assert media.found == "LVM"
