@@ -949,6 +949,15 @@
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
       </arg>
     </method>
+    <method name="SetSmartIgnored">
+      <annotation name="org.gtk.GDBus.DocString" value="Sets whether the disk stays in use although it fails its SMART health check. Errors: NotFound. polkit: org.vastsky.vastsky1.manage-disks." />
+      <arg name="ignored" type="b" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="Keep using the disk even if it fails its SMART health check." />
+      </arg>
+      <arg name="options" type="a{sv}" direction="in">
+        <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />
+      </arg>
+    </method>
     <property name="Id" type="s" access="read">
       <annotation name="org.gtk.GDBus.DocString" value="The disk's id; empty if the disk is not enrolled." />
       <annotation name="org.freedesktop.DBus.Property.EmitsChangedSignal" value="true" />

@@ -116,6 +116,9 @@ ASKED: list[tuple[list[str], Record]] = [
      requests.FailDisk(disk="d1", reason="it clicks")),
     (["volume", "discard-kept", "data", "--yes"], requests.DiscardKeptLegs(volume="data")),
     (["disk", "fail", "d1", "--undo"], requests.FailDisk(disk="d1", undo=True)),
+    (["disk", "set", "d1", "--ignore-smart"], requests.SetSmartIgnored(disk="d1", ignored=True)),
+    (["disk", "set", "d1", "--no-ignore-smart"],
+     requests.SetSmartIgnored(disk="d1", ignored=False)),
     (["node", "fail", "m1"], requests.FailNode(node=NodeId("m1"))),
     (
         ["node", "maintain", "m1", "--for", "30m", "--empty", "--no-wait"],

@@ -405,6 +405,7 @@ class FakeCluster:
                 notes=("alone was left out",),
                 message="2 legs would move",
             ),
+            requests.SetSmartIgnored: requests.Done,
             requests.SetDiskClass: requests.Done,
             requests.SetLocalCopy: requests.Done,
             requests.SetStandby: requests.Done,

@@ -195,6 +195,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (DISK, "Enrol", "a{sv}", [{}], "manage-disks", SDB),
     (DISK, "Enrol", "a{sv}", [{"wipe": TRUE}], "destroy-data", SDB),
     (DISK, "Retire", "a{sv}", [{}], "manage-disks", ENROLLED),
+    (DISK, "SetSmartIgnored", "ba{sv}", [True, {}], "manage-disks", ENROLLED),
     (DISK, "SetClass", "sa{sv}", ["hdd", {}], "manage-disks", ENROLLED),
     (DISK, "Fail", "a{sv}", [{}], "manage-disks", ENROLLED),
     (ObjectRef(Kind.JOB, "j1").path, "Cancel", "a{sv}", [{}], "cancel-job", JOB),

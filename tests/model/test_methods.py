@@ -9,7 +9,7 @@ METHODS_BY_ANSWER = {
     "DiskList": "list_disks",
     "Done": """
         cancel_job delete_snapshot fail_disk fail_node remove_backup_target remove_node
-        discard_kept_legs rename_volume renew_ca replace_volume revoke_tokens
+        discard_kept_legs rename_volume renew_ca replace_volume revoke_tokens set_smart_ignored
         resume_node roll_back_volume serve_mount set_backup_schedule
         set_cluster set_cluster_copies
         set_cluster_cache set_cluster_transport set_copies_apart set_disk_class set_for_guest

@@ -31,7 +31,7 @@ from tests.tiers import Select, long_except, sweep
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.smart import SmartHealth, SmartLimits
-from vastskyd.model.errors import BusyError, ConflictError
+from vastskyd.model.errors import BusyError, ConflictError, ExistsError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
@@ -231,7 +231,25 @@ async def test_a_failing_disk_is_not_enrolled_unless_told_to(
     await cluster.do(msgspec.structs.replace(request, failing=True))
     await asyncio.sleep(FOUND_S)
     assert await _is(cluster, "bad", DiskState.ONLINE)
-    assert await says(cluster, "it was enrolled although SMART predicts a failure")
+    assert await says(cluster, "it is used although SMART predicts a failure")
+
+
+@simulated(spread_with_policy)
+async def test_smart_is_overruled_for_enrolled_disks(cluster: SimCluster) -> None:
+    for host in STORES:
+        media_of(cluster, host).smart = FAILING
+    await cluster.until("all are failing", FOUND_S, lambda: not cluster.state().indexes.online)
+    first, second, reported, _ = cluster.state().disks.values()
+    with pytest.raises(ExistsError) as refused:
+        await cluster.ask(requests.EnrolDisk(node=first.node, path=first.path, failing=True))
+    assert f"disk set {first.id} --ignore-smart" in refused.value.hint
+    await cluster.ask(requests.FailDisk(disk=reported.id))
+    for disk in (first, second, reported):
+        await cluster.ask(requests.SetSmartIgnored(disk=disk.id, ignored=True))
+    await cluster.create("v", 8 * MIB)
+    assert cluster.state().indexes.online == {first.id, second.id}
+    await cluster.ask(requests.SetSmartIgnored(disk=first.id, ignored=False))
+    assert cluster.state().indexes.online == {second.id}
 
 
 # --- more goes wrong meanwhile ------------------------------------------------------------

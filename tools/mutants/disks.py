@@ -29,6 +29,20 @@ _KEPT = "tests/sim/test_kept_legs.py"
 
 MUTANTS = (
     mutant(
+        "wear-hides-damage",
+        "a worn SSD passes although it has become read-only",
+        "vastskyd/udev/smartctl_json.py",
+        (" and len(severe) == 1:", ":"),
+        "tests/udev/test_wear.py",
+    ),
+    mutant(
+        "smart-override-clears-report",
+        "ignoring SMART also withdraws an administrator's report",
+        "vastskyd/manager/rules/hosts/disk_health.py",
+        ("elif is_marked and disk.smart_ignored:", "elif disk.smart_ignored:"),
+        "tests/sim/test_failing_disks.py::test_smart_is_overruled_for_enrolled_disks",
+    ),
+    mutant(
         "wipe-path-from-another-host",
         "a disk in service is wiped through another host",
         "vastskyd/manager/commands/disks.py",

@@ -343,6 +343,11 @@ DISK = Interface(
             "SetClass", requests.SetDiskClass, "Changes the disk's class. No data is moved.",
             Action.MANAGE_DISKS, raises=(ConflictError, NotFoundError),
         ),
+        Method(
+            "SetSmartIgnored", requests.SetSmartIgnored,
+            "Sets whether the disk stays in use although it fails its SMART health check.",
+            Action.MANAGE_DISKS, raises=(NotFoundError,),
+        ),
     ),
     properties=(
         Property("Id", "id"),

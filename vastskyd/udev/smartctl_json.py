@@ -34,6 +34,11 @@ _NVME_BITS = (
     (0x10, "its power-loss protection has failed", True),
     (0x20, "its persistent memory is read-only", False),
 )
+_NVME_DEGRADED = 0x04
+
+# Mirrored SSDs reach their rated endurance together, and usually work long beyond it.
+_WORN = "it fails its health check only because its rated endurance is used up"
+_SCSI_ENDURANCE_MET = (0x5D, 0x73)
 
 # The SCSI additional sense code of warnings (SPC), such as too high a temperature or an expected
 # power loss. smartctl reports it as failing health, as it does 0x5D, an impending failure.
@@ -53,6 +58,9 @@ _LIFE_LEFT = (
     "SSD_Life_Left",
     "Wear_Leveling_Count",
 )
+# Phison and Silicon Motion controllers leave these at 100, and count the raw value down. SandForce
+# controllers leave the raw value at 0 or 1.
+_RAW_LIFE_LEFT = ("Remaining_Lifetime_Perc", "SSD_Life_Left")
 
 # Kinds and results of self-tests, as numbered by the standards. Tests with other results are
 # running or were aborted.
@@ -116,18 +124,22 @@ def _nvme(found: dict[str, Any], status: int) -> SmartReading:
         spare = None  # QEMU's disks always report 0
     health, reason = _verdict(found, status), ""
     notes: tuple[str, ...] = ()
+    errors, wear = _count(_get(log, "media_errors")), _percent(_get(log, "percentage_used"))
     if bits is not None:
         severe = [why for bit, why, failing in _NVME_BITS if failing and bits & bit]
         notes = tuple(why for bit, why, failing in _NVME_BITS if not failing and bits & bit)
-        if severe:
+        is_worn = (wear or 0) >= 100 and errors == 0
+        if is_worn and bits & _NVME_DEGRADED and len(severe) == 1:
+            health, notes = SmartHealth.PASSED, (*notes, _WORN)
+        elif severe:
             health, reason = SmartHealth.FAILING, "; ".join(severe)
         elif notes or health is SmartHealth.UNKNOWN:
             health = SmartHealth.PASSED
     return SmartReading(
         health=health,
         reason=reason or _reason(health, found, status),
-        media_errors=_count(_get(log, "media_errors")),
-        wear_percent=_percent(_get(log, "percentage_used")),
+        media_errors=errors,
+        wear_percent=wear,
         spare_percent=spare,
         spare_least_percent=_limited_percent(_get(log, "available_spare_threshold")),
         notes=notes,
@@ -145,6 +157,8 @@ def _scsi(found: dict[str, Any], status: int) -> SmartReading:
     kinds = ("read", "write", "verify")
     failed = [_count(_get(log, kind, "total_uncorrected_errors")) for kind in kinds]
     known = [count for count in failed if count is not None]
+    if (_get(sense, "asc"), _get(sense, "ascq")) == _SCSI_ENDURANCE_MET and not any(known):
+        health, notes = SmartHealth.PASSED, (_WORN,)
     return SmartReading(
         health=health,
         reason=why if why and health is SmartHealth.FAILING else _reason(health, found, status),
@@ -171,6 +185,9 @@ def _ata(found: dict[str, Any], status: int) -> SmartReading:
     uncorrectable = [_raw(by_number.get(number)) for number in _UNCORRECTABLE]
     known = [count for count in uncorrectable if count is not None]
     health = _verdict(found, status)
+    has_errors = any(known) or _raw(by_number.get(_PENDING))
+    if health is SmartHealth.FAILING and _fails_by_wear(attributes) and not has_errors:
+        health, below = SmartHealth.PASSED, [_WORN, *below]
     failing = health is SmartHealth.FAILING
     return SmartReading(
         health=health,
@@ -191,6 +208,15 @@ def _ata(found: dict[str, Any], status: int) -> SmartReading:
     )
 
 
+def _fails_by_wear(attributes: list[dict[str, Any]]) -> bool:
+    """Only pre-failure attributes affect the verdict. A value of 0 can mean read-only."""
+    failed = (each for each in attributes if _get(each, "when_failed") == "now")
+    causes = [each for each in failed if _get(each, "flags", "prefailure") is not False]
+    return bool(causes) and all(
+        _get(each, "name") in _LIFE_LEFT and _count(_get(each, "value")) for each in causes
+    )
+
+
 def _attributes(found: dict[str, Any]) -> list[dict[str, Any]]:
     return _dicts(_get(found, "ata_smart_attributes", "table"))[:_ATTRIBUTES_MAX]
 
@@ -205,8 +231,10 @@ def _raw(attribute: dict[str, Any] | None) -> int | None:
 
 def _attribute_wear(attributes: list[dict[str, Any]]) -> int | None:
     for attribute in attributes:
-        left = _count(_get(attribute, "value"))
-        if _get(attribute, "name") in _LIFE_LEFT and left is not None:
+        name, left = _get(attribute, "name"), _count(_get(attribute, "value"))
+        if name in _RAW_LIFE_LEFT and left == 100 and 1 < (_raw(attribute) or 0) < 100:
+            left = _raw(attribute)
+        if name in _LIFE_LEFT and left is not None:
             return max(0, 100 - left)
     return None
 

@@ -194,11 +194,15 @@ def fail(words: tuple[str, ...], reason: str, undo: bool, options: RequestOption
 
 @disk.command("set")
 @_disks_argument
-@option("--class", "disk_class", field=requests.SetDiskClass.disk_class, required=True,
+@option("--class", "disk_class", field=requests.SetDiskClass.disk_class,
         metavar="CLASS", shell_complete=class_names)  # fmt: skip
+@option("--ignore-smart/--no-ignore-smart", "ignored", field=requests.SetSmartIgnored.ignored,
+        default=None)  # fmt: skip
 @change_options
-def set_(words: tuple[str, ...], disk_class: str, options: RequestOptions) -> None:
-    """Change the class of disks.
+def set_(
+    words: tuple[str, ...], disk_class: str | None, ignored: bool | None, options: RequestOptions
+) -> None:
+    """Change the class of disks, or overrule their SMART health check.
 
     A disk is enrolled as `hdd` if the kernel reports that it rotates, and otherwise as `ssd`. No
     data is moved until `vastskyctl cluster rebalance`. A path without NODE refers to this host.
@@ -207,12 +211,17 @@ def set_(words: tuple[str, ...], disk_class: str, options: RequestOptions) -> No
     Examples:
       vastskyctl disk set store1:/dev/sdb --class ssd
       vastskyctl disk set store1:/dev/sdc store2:/dev/sdc --class archive
+      vastskyctl disk set store1:/dev/sdb --ignore-smart
 
     With --json: Done.
     """
+    if (disk_class is None) == (ignored is None):
+        raise click.UsageError("specify one of --class, --ignore-smart and --no-ignore-smart")
     with connect() as client:
         changes = {
-            name: requests.SetDiskClass(disk=name, disk_class=disk_class)
+            name: requests.SetSmartIgnored(disk=name, ignored=bool(ignored))
+            if disk_class is None
+            else requests.SetDiskClass(disk=name, disk_class=disk_class)
             for name in disks(client, words)
         }
         change_each(client, changes, options, "set", "changed")

@@ -180,6 +180,10 @@ def _of_policy(policy: VolumePolicy) -> Settings:
     return found
 
 
+def _of_disk(disk: Disk) -> Settings:
+    return {"class": disk.disk_class, "SMART ignored": disk.smart_ignored}
+
+
 def _of_target(target: BackupTarget) -> Settings:
     return {"URL": target.access.url, "head": target.head}
 
@@ -190,6 +194,6 @@ _KINDS: Final[Mapping[type, tuple[str, Callable[[Any], str], Callable[[Any], Set
     VolumePolicy: ("policy", lambda policy: policy.name, _of_policy),
     BackupTarget: ("backup target", lambda target: target.name, _of_target),
     Node: ("node", lambda node: node.id, lambda node: {"rack": node.rack, "roles": node.roles}),
-    Disk: ("disk", disk_name, lambda disk: {"class": disk.disk_class}),
+    Disk: ("disk", disk_name, _of_disk),
 }
 """For each type of record: its noun, its name and its settings."""

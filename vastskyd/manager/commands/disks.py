@@ -3,13 +3,14 @@
 import shlex
 
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, begin_enrolment, was_missed
+from vastskyd.manager.rules.hosts.disk_health import follow_verdict
 from vastskyd.manager.rules.hosts.disk_retirement import retire
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk, names_of
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.model.api.requests import EnrolDisk, RetireDisk
+from vastskyd.model.api.requests import EnrolDisk, RetireDisk, SetSmartIgnored
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.records import Role
+from vastskyd.model.cluster.records import Role, Severity
 from vastskyd.model.disk_selection import FROM_DISKS, is_in_use
 from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError, UnreachableError
 from vastskyd.model.ids import DiskId
@@ -77,6 +78,9 @@ def _enrolled_already(context: PlanningContext, disk: Disk, *, wipe: bool) -> Jo
     if disk.state is not DiskState.ONLINE:
         keep = "to keep using it, cancel its job: `vastskyctl job list --running` shows it"
         again = f"to enrol it again, retire it first: `vastskyctl disk retire {disk.id}`"
+        if disk.state is DiskState.FAILING:
+            command = "fail {} --undo" if disk.reported else "set {} --ignore-smart"
+            again = f"to keep using it: `vastskyctl disk {command.format(disk.id)}`"
         draining = disk.state is DiskState.DRAINING
         raise ExistsError(f"{message}, and is {disk.state}", hint=keep if draining else again)
     outcome = f"{message}; nothing was wiped" if wipe else message
@@ -97,6 +101,15 @@ def _candidate(candidates: tuple[CandidateStatus, ...], request: EnrolDisk) -> C
             "listed was not detected by the host"
         )
     raise NotFoundError(f"{request.node} has no free disk {request.path}", hint=hint)
+
+
+def set_smart_ignored(context: PlanningContext, request: SetSmartIgnored) -> None:
+    disk = find_disk(context, request.disk)
+    if disk.smart_ignored != request.ignored:
+        what = "is ignored" if request.ignored else "applies again"
+        message = f"the SMART health check of {disk_name(disk)} {what}"
+        context.event(Severity.INFO, "smart-set", disk.id, message)
+        follow_verdict(context, context.records.update(disk, smart_ignored=request.ignored))
 
 
 def retire_disk(context: PlanningContext, request: RetireDisk) -> Job:

@@ -75,6 +75,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.SetNode: nodes.set_node,
         requests.RemoveNode: nodes.remove_node,
         # Placement
+        requests.SetSmartIgnored: disks.set_smart_ignored,
         requests.SetDiskClass: placement.set_disk_class,
         requests.SetVolumeClass: placement.set_volume_class,
         requests.Rebalance: placement.rebalance,

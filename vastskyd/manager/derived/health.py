@@ -28,6 +28,7 @@ from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import AttachmentState, FailureDomain, LegState, Segment, Volume
+from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.quorum import has_all_writes, stale_leg_advice
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, VolumeCondition
@@ -290,10 +291,8 @@ def disk_state(context: PlanningContext, disk: Disk) -> str:
 def smart_warnings(context: PlanningContext, disk: Disk) -> list[str]:
     """Returns the SMART warnings of the disk, as sentences."""
     messages = [warning.message for warning in disk_warnings(context, disk)]
-    if disk.smart_ignored and disk.smart is not None and disk.smart.last.reason:
-        messages.append(
-            f"it was enrolled although SMART predicts a failure: {disk.smart.last.reason}"
-        )
+    if disk.smart_ignored and disk.smart and disk.smart.last.health is SmartHealth.FAILING:
+        messages.append(f"it is used although SMART predicts a failure: {disk.smart.last.reason}")
     return messages
 
 

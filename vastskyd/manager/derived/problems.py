@@ -334,9 +334,10 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
             if disk.reported
             else f"SMART predicts a failure ({disk.reason})"
         )
-        yield problem(
-            "disk-failing", Severity.ERROR, f" is failing: {why}; {outlook(context, disk)}"
-        )
+        message = f" is failing: {why}; {outlook(context, disk)}"
+        found = problem("disk-failing", Severity.ERROR, message)
+        hint = f"replace it; only if SMART is wrong: `vastskyctl disk set {disk.id} --ignore-smart`"
+        yield found if disk.reported else msgspec.structs.replace(found, hint=hint)
     if disk.state is DiskState.DRAINING and volumes_without_space(context, disk):
         message = f" cannot be emptied: {outlook(context, disk)}"
         yield problem("disk-not-emptied", Severity.WARNING, message)

@@ -75,7 +75,9 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
     ): RequestClass({"node": Subject.NODE}, _never),
     (r.ReplaceNode,): RequestClass({"node": Subject.NODE, "successor": Subject.NODE}, _never),
     (r.EnrolDisk,): RequestClass({"node": Subject.NODE, "path": Subject.DISK}, _never),
-    (r.FailDisk, r.RetireDisk, r.SetDiskClass): RequestClass({"disk": Subject.DISK}, _never),
+    (
+        r.FailDisk, r.RetireDisk, r.SetDiskClass, r.SetSmartIgnored,
+    ): RequestClass({"disk": Subject.DISK}, _never),
     (
         r.AddShareUser, r.AttachSnapshot, r.AttachVolume, r.CompactVolume, r.CreateBackup,
         r.CreateSnapshot, r.DeleteSnapshot, r.DetachSnapshot, r.DetachVolume, r.FailoverVolume,

@@ -60,7 +60,7 @@ class Disk(SparseRecord):
     smart: SmartHistory | None = None
     """None until the disk's SMART data was read."""
     smart_ignored: bool = False
-    """An administrator enrolled the disk although SMART reported it as failing."""
+    """An administrator chose to use the disk even if SMART reports it as failing."""
     drive: str = ""
     """The path of the disk that holds this partition or loop device; empty for a whole disk, or if
     unknown.

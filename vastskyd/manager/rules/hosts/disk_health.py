@@ -24,18 +24,23 @@ def follow_smart(context: PlanningContext, disk: Disk, reading: SmartReading) ->
     for warning in news(before, warnings(history, limits)):
         message = f"{disk_name(disk)}: {warning.message}"
         context.event(Severity.WARNING, "disk-warning", disk.id, message)
-    _mark(context, disk, history.last)
+    follow_verdict(context, disk)
 
 
-def _mark(context: PlanningContext, disk: Disk, last: SmartReading) -> None:
-    if last.health is SmartHealth.FAILING and not disk.smart_ignored:
+def follow_verdict(context: PlanningContext, disk: Disk) -> None:
+    """Applies the last result of the disk's health check, unless it is to be ignored."""
+    if disk.smart is None or disk.state not in SERVING:
+        return
+    last = disk.smart.last
+    is_marked = disk.state is DiskState.FAILING and not disk.reported
+    if _smart_is_failing(disk):
         context.records.update(disk, state=DiskState.FAILING, reason=last.reason)
         if disk.state is not DiskState.FAILING:
             message = f"{disk_name(disk)} reports that it is failing: {last.reason}"
             context.event(Severity.ERROR, "disk-failing", disk.id, message)
-    elif (
-        last.health is SmartHealth.PASSED and disk.state is DiskState.FAILING and not disk.reported
-    ):
+    elif is_marked and disk.smart_ignored:
+        context.records.update(disk, state=DiskState.ONLINE, reason="")
+    elif is_marked and last.health is SmartHealth.PASSED:
         context.records.update(disk, state=DiskState.ONLINE, reason="")
         message = f"{disk_name(disk)} no longer reports that it is failing"
         context.event(Severity.INFO, "disk-well", disk.id, message)

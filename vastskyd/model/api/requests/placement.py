@@ -13,6 +13,14 @@ class SetDiskClass(ChangeRequest):
     """The disk's class, such as `ssd` or `hdd`: 1 to 32 lower-case letters, digits and hyphens."""
 
 
+class SetSmartIgnored(ChangeRequest):
+    """Sets whether a disk stays in use although it fails its SMART health check."""
+
+    disk: str
+    ignored: bool
+    """Keep using the disk even if it fails its SMART health check."""
+
+
 class SetVolumeClass(JobRequest):
     """Changes a volume's class, and moves its legs to disks of that class."""
 
