@@ -44,7 +44,7 @@ async def test_measurement_flushes_and_changes_only_the_scratch_block(disk: str)
 
 async def test_a_second_path_is_told_from_a_copy(disk: str, tmp_path: Path) -> None:
     disks, copy = discovery.LinuxDisks(CallsHere()), tmp_path / "copy"
-    (backing,) = tmp_path.iterdir()
+    (backing,) = tmp_path.iterdir()  # noqa: ASYNC240
     assert await disks.is_same_disk(disk, str(backing))
     copy.write_bytes(direct_io.read(disk, 0, 8 * MIB))
     assert not await disks.is_same_disk(disk, str(copy))

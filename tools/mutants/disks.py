@@ -26,8 +26,44 @@ _GUARDS = (
 
 _KEEPING = "vastskyd/manager/state/kept_legs.py"
 _KEPT = "tests/sim/test_kept_legs.py"
+_HUNG = "tests/sim/test_hung_disks.py"
 
 MUTANTS = (
+    mutant(
+        "hung-disk-fenced",
+        "a disk records a new epoch while old requests are in flight",
+        "vastskyd/storage/service.py",
+        (" and disk_id not in self._blocked:", ":"),
+        f"{_HUNG}::test_a_leg_with_requests_in_flight_is_not_fenced",
+    ),
+    mutant(
+        "hung-failover-without-quorum",
+        "a volume is taken from the only head that can run it",
+        "vastskyd/manager/rules/legs/hung_disks.py",
+        ("is_overdue and can_leave_head(context, volume)", "is_overdue"),
+        f"{_HUNG}::test_a_head_keeps_a_volume_that_no_other_could_start",
+    ),
+    mutant(
+        "hung-without-test-read",
+        "one long request makes a disk count as hung",
+        "vastskyd/storage/latency_monitor.py",
+        ("(latency.idle or latency.stalled_s > 0)", "latency.idle"),
+        f"{_HUNG}::test_a_disk_that_answers_other_requests_does_not_hang",
+    ),
+    mutant(
+        "stuck-leg-stays",
+        "a leg on a very slow disk is never replaced",
+        "vastskyd/manager/rules/reconcile.py",
+        ("        replace_stuck_legs,\n", ""),
+        f"{_HUNG}::test_a_leg_is_replaced_after_the_rebuild_delay",
+    ),
+    mutant(
+        "stuck-leg-was-queued",
+        "a leg is replaced although it only waits for its turn",
+        "vastskyd/manager/rules/legs/stuck_legs.py",
+        (" if each.leg.extent in admitted}", "}"),
+        f"{_HUNG}::test_a_leg_that_waits_for_the_copy_budget_stays",
+    ),
     mutant(
         "wear-hides-damage",
         "a worn SSD passes although it has become read-only",

@@ -22,7 +22,7 @@ PROGRAM_LIMIT_S = 60.0
 ATTEMPT_DELAYS_S = (0.0, 10.0, 60.0, 300.0)
 _CURSOR_MAX_BYTES = 4096
 # These events begin the problem of the same kind, which may end before the next poll.
-_BEGINNINGS = ("node-unreachable", "disk-missing", "disk-slow")
+_BEGINNINGS = ("node-unreachable", "disk-missing", "disk-slow", "disk-hung")
 
 _Cursor = tuple[int, float]
 """An event's number and time. Numbers are reused after the database was restored or rebuilt."""

@@ -144,6 +144,13 @@ class EnrolledDisks:
         """Returns all present disks, including failed ones."""
         return dict(self._present)
 
+    def hung(self) -> set[DiskId]:
+        stalled_s = self._latency.stalled_s
+        return {disk for disk, each in self._present.items() if stalled_s(each.block.kernel_name)}
+
+    def holder_of(self, extent: ExtentId) -> DiskId | None:
+        return next((disk for disk, each in self._present.items() if each.record(extent)), None)
+
     @property
     def scanned(self) -> bool:
         return self._scans > 0
@@ -511,6 +518,7 @@ class EnrolledDisks:
             area_end_bytes=enrolled.description.area_end_bytes,
             message=enrolled.failed,
             slow_ms=self._latency.slow_ms(block.kernel_name),
+            stalled_s=self._latency.stalled_s(block.kernel_name),
             smart=self._smart.reading(disk),
             drive=block.drive,
             file=block.file,

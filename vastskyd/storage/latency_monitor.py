@@ -13,6 +13,8 @@ _INTERVAL_S = 4.0
 # slow state keeps a disk from switching back and forth.
 SLOW_S = 1.0
 HEALTHY_S = 0.5
+# Longer than a hard disk needs to spin up.
+HUNG_S = 20.0
 
 
 class _Latency(msgspec.Struct, frozen=True):
@@ -23,6 +25,7 @@ class _Latency(msgspec.Struct, frozen=True):
     slow: bool = False
     request_s: float = 0.0
     idle: bool = False
+    stalled_s: float = 0.0
 
 
 class LatencyMonitor:
@@ -51,10 +54,16 @@ class LatencyMonitor:
             return 0
         return max(1, round(latency.request_s * 1000))
 
-    def is_unproven(self, kernel_name: str) -> bool:
-        """Returns whether the disk was slow when it last had requests, and is idle now."""
+    def stalled_s(self, kernel_name: str) -> int:
+        """Returns for how long a hung disk has had requests and completed none; else 0."""
         latency = self._latencies.get(kernel_name)
-        return latency is not None and latency.slow and latency.idle
+        return round(latency.stalled_s) if latency and latency.stalled_s >= HUNG_S else 0
+
+    def is_unproven(self, kernel_name: str) -> bool:
+        """Returns whether the disk was slow when it last had requests, and completes none now. It
+        may be idle, or have only discards or requests at idle priority."""
+        latency = self._latencies.get(kernel_name)
+        return latency is not None and latency.slow and (latency.idle or latency.stalled_s > 0)
 
     def _sample(self, name: str, activity: Activity, now_s: float) -> _Latency:
         before = self._latencies.get(name)
@@ -64,12 +73,13 @@ class LatencyMonitor:
         if elapsed_s < _INTERVAL_S:
             return before
         if before.sampled_s < self._excused_s.get(name, before.sampled_s):
-            return msgspec.structs.replace(before, sampled_s=now_s, activity=activity)
+            return msgspec.structs.replace(before, sampled_s=now_s, activity=activity, stalled_s=0)
         taken_s = request_s(before.activity, activity, elapsed_s)
         slow = is_slow(before.slow, taken_s)
         if taken_s is None:
             return _Latency(now_s, activity, slow, before.request_s, idle=True)
-        return _Latency(now_s, activity, slow, taken_s)
+        stalled_s = before.stalled_s + elapsed_s if activity.done == before.activity.done else 0.0
+        return _Latency(now_s, activity, slow, taken_s, stalled_s=stalled_s)
 
 
 def request_s(before: Activity, after: Activity, elapsed_s: float) -> float | None:

@@ -12,23 +12,18 @@ import msgspec
 from vastskyd.model.changes import by_id, changed_keys, without
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import (
-    export_key,
     extent_dm_name,
     extent_dm_uuid,
     parse_extent_uuid,
 )
-from vastskyd.model.errors import BusyError, NotFoundError, UnreachableError
+from vastskyd.model.errors import NotFoundError, UnreachableError, VastskyError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import (
     DiskDescription,
     ExtentRecord,
     ExtentRecordState,
 )
-from vastskyd.model.protocol.host_inventory import (
-    ExportInventory,
-    ExportServerInventory,
-    HostInventory,
-)
+from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus, StorageReportedState
 from vastskyd.model.units import SECTOR_BYTES
@@ -39,6 +34,7 @@ from vastskyd.ports.host import ALL_DEVICES, Clock, Kernel
 from vastskyd.ports.transport import Export, ExportServer, Target
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.background_zeroing import BackgroundZeroing
+from vastskyd.storage.disk_probes import DiskProbes
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.extent_metadata import with_specs
 from vastskyd.storage.extents import (
@@ -51,6 +47,7 @@ from vastskyd.storage.extents import (
     swap_problem,
     wanted_export,
 )
+from vastskyd.storage.inventory import with_storage
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES, Wiper
@@ -120,9 +117,12 @@ class StorageRole:
         self._specs: dict[str, ExtentSpec] = {}
         self._retry = False
         self._is_clear = False  # nothing is exported, and nothing should be
-        self._test_reads: dict[DiskId, asyncio.Task[None]] = {}
+        self._probes = DiskProbes(self._enrolled, disks, self._latency)
         self._caches = WriteCaches(self._enrolled, disks)
         self._swap_problem = ""
+        # The disks that this pass leaves unchanged: they hang, or still have a stale export.
+        self._blocked: set[DiskId] = set()
+        self._removal_error = ""
         # The export servers that run with these settings.
         self._servers: dict[NodeId, ExportServer] = {}
 
@@ -132,6 +132,7 @@ class StorageRole:
             "disks cannot be listed": self._enrolled.scan_error,
             "disk metadata is full": self._enrolled.overflow,
             "volumes are not served by iSCSI": "; ".join(self._caches.refused.values()),
+            "an export cannot be removed": self._removal_error,
             "swap can deadlock this host": self._swap_problem,
         }
 
@@ -165,11 +166,8 @@ class StorageRole:
         return self._scanned_s + (_SCAN_PAUSE_S if self._scan_due else _SCAN_S)
 
     async def stop(self) -> None:
-        tasks = list(self._test_reads.values())
-        for task in tasks:
-            task.cancel()
         stops = (self._wiper.stop(), self._zeroing.stop(), self._smart.stop())
-        await asyncio.gather(*tasks, *stops, return_exceptions=True)
+        await asyncio.gather(self._probes.stop(), *stops, return_exceptions=True)
 
     async def converge(
         self, desired: StorageDesiredState | None, revision: int
@@ -188,7 +186,7 @@ class StorageRole:
             self._converged = None
             await self._enrolled.try_scan()
         self._latency.update(await self._disks.activity(), now_s)
-        self._start_test_reads()
+        self._probes.start()
         if desired is None:
             return StorageReportedState(candidates=self._enrolled.candidates())
         desired = self._enrolled.without_diverged(desired)
@@ -209,7 +207,8 @@ class StorageRole:
         if self._converged == (desired, before) and not self._is_busy(desired):
             return self._with_disks(desired, self._last_report)
         self._converged = None
-        self._retry = False
+        self._blocked = self._enrolled.hung()
+        self._retry, self._removal_error = bool(self._blocked), ""
         self._wiper.keep(self._specs)
         left = before
         if await self._remove_stale_exports(desired, before):
@@ -220,7 +219,7 @@ class StorageRole:
         mapped = {device.name: device.slaves for device in before.devices}
         for disk_id, extents in by_disk.items():
             enrolled = self._enrolled.get(disk_id)
-            if enrolled is not None:
+            if enrolled is not None and disk_id not in self._blocked:
                 await self._converge_disk(disk_id, enrolled, extents, mapped)
         await self._unmap_unknown(before.devices)
         await self._export(desired, left)
@@ -285,25 +284,6 @@ class StorageRole:
                 self._changed()
                 return
 
-    def _start_test_reads(self) -> None:
-        """Reads from slow disks that have become idle: without requests they would stay marked as
-        slow. Runs in the background, because such a disk may still be slow."""
-        for disk, enrolled in self._enrolled.all().items():
-            running = self._test_reads.get(disk)
-            if self._latency.is_unproven(enrolled.block.kernel_name) and (
-                running is None or running.done()
-            ):
-                self._test_reads[disk] = asyncio.create_task(
-                    self._test_read(enrolled.path), name=f"test read {disk}"
-                )
-
-    async def _test_read(self, path: str) -> None:
-        try:
-            await self._disks.read_slots(path)
-        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
-            error = as_vastsky_error(f"read from {path}", raised)
-            log.info("test read from the slow disk %s: %s", path, error.message)
-
     async def follow_servers(self) -> None:
         """Restarts export servers that exit unexpectedly. Runs until cancelled."""
         while True:
@@ -318,31 +298,7 @@ class StorageRole:
     async def introduce(self, inventory: HostInventory) -> HostInventory:
         """Returns the inventory with this host's disks and exports. Raises BusyError before the
         first scan of the disks."""
-        if not self._enrolled.scanned:
-            raise BusyError("this host has not scanned its disks yet", hint="try again in a moment")
-        servers = [
-            ExportServerInventory(
-                head=each.head, port=each.port, addresses=each.addresses, encryption=each.encryption
-            )
-            for each in await self._exports.running()
-        ]
-        exports = [
-            ExportInventory(
-                head=each.head,
-                extent=each.extent,
-                epoch=each.epoch,
-                export_key=export_key(each.extent, each.name),
-                transport=each.transport,
-            )
-            for each in await self._exports.exports()
-        ]
-        return msgspec.structs.replace(
-            inventory,
-            disks=self._enrolled.inventory(),
-            unreadable=self._enrolled.foreign(),
-            servers=tuple(servers),
-            exports=tuple(exports),
-        )
+        return await with_storage(inventory, self._enrolled, self._exports)
 
     def description(self, disk: DiskId) -> DiskDescription:
         """Returns the metadata last read from or written to the disk, even if the disk
@@ -402,18 +358,31 @@ class StorageRole:
             for export in observed.exports
             if (spec := self._specs.get(export.extent)) is None or not is_wanted(export, spec)
         ]
-        for export in stale:
-            await self._exports.remove(export.head, export.extent)
+        remaining = [export for export in stale if not await self._remove_export(export)]
         for split in direct_reads(observed.devices):
             spec = self._specs.get(split.extent)
             if spec is None or spec.head is None or spec.epoch != split.epoch:
                 with self._retried(f"direct reads of extent {split.extent}"):
                     await self._kernel.dm.end_split(split)
-        heads = {server.head for server in desired.servers}
+        heads = {server.head for server in desired.servers} | {each.head for each in remaining}
         unneeded = [head for head in observed.servers if head not in heads]
         for head in unneeded:
             await self._exports.stop_server(head)
         return bool(stale or unneeded)
+
+    async def _remove_export(self, export: Export) -> bool:
+        """Returns whether the export is gone. Otherwise its disk is blocked, so that it records no
+        new epoch and is not wiped, while the host's other disks and its reports continue."""
+        disk = self._enrolled.holder_of(export.extent)
+        if disk not in self._blocked:
+            try:
+                await self._exports.remove(export.head, export.extent)
+            except VastskyError as error:
+                if disk is None:
+                    raise
+                self._blocked.add(disk)
+                self._retry, self._removal_error = True, error.message
+        return disk not in self._blocked
 
     async def _export(self, desired: StorageDesiredState, observed: _Observed) -> None:
         exports = observed.exports
@@ -449,7 +418,7 @@ class StorageRole:
 
     def _is_fenced(self, spec: ExtentSpec) -> bool:
         """Returns whether the extent is ready, and its disk has recorded its epoch."""
-        record = self._record(spec)
+        record = None if spec.disk in self._blocked else self._record(spec)
         is_ready = record is not None and record.state is ExtentRecordState.READY
         return is_ready and record is not None and record.epoch == spec.epoch
 
@@ -536,7 +505,9 @@ class StorageRole:
         """Removes the devices of extents that are not wanted here. Their data stays."""
         for device in devices:
             extent = parse_extent_uuid(device.uuid)
-            if extent is not None and extent not in self._specs:
+            if extent is None or extent in self._specs:
+                continue
+            if self._enrolled.holder_of(extent) not in self._blocked:
                 with self._retried(f"extent {extent}"):
                     await self._kernel.dm.remove(device.name)
 

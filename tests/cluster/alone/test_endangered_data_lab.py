@@ -65,3 +65,14 @@ def test_second_path_is_not_wiped(cluster):
     cluster.online()
     cluster.ctl("volume grow one 24M", 120)
     assert guest.run(read).stdout == before
+
+
+def test_smart_is_overruled(cluster):
+    def disk():
+        return cluster.disk_of(MANAGER, DISKS[0])
+
+    cluster.put_settings("[smart]\ninterval_s = 10\n")
+    cluster[MANAGER].smart_fail(DISKS[0])
+    eventually("it is failing", lambda: disk().state == "failing", 60)
+    cluster.ctl(f"disk set {disk().id} --ignore-smart")
+    assert disk().state == "online"

@@ -6,6 +6,7 @@ from vastskyd.manager.derived.fault_tolerance import needed_legs
 from vastskyd.manager.rules.attachment import detached_repair
 from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_health import disk_warnings
+from vastskyd.manager.rules.legs.hung_disks import blocking_legs, can_leave_head
 from vastskyd.manager.rules.legs.redundancy import is_lost
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
@@ -83,7 +84,7 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
     found = [
         _segment_health(context, volume, segment, statuses) for segment in required_segments(volume)
     ]
-    found.append(_pool_health(context, volume))
+    found += (_own_disk_health(context, volume), _pool_health(context, volume))
     if stalled := stalled_users(context, volume):
         found.append((Health.STALLED, stalled))
     worst, why = max(found, key=lambda each: _ORDER.index(each[0]), default=(Health.REDUNDANT, ""))
@@ -117,6 +118,15 @@ def _restart_obstacle(context: PlanningContext, volume: Volume) -> str:
     if on is None or on.state is not AttachmentState.ATTACHED or status is None:
         return ""
     return "" if any(segment.created for segment in status.segments) else status.message
+
+
+def _own_disk_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
+    for disk in blocking_legs(context, volume).values() if volume.user_attachment() else ():
+        why = f"I/O waits for {disk_name(disk)}, which hangs"
+        if can_leave_head(context, volume):
+            why += f"; unplug it, or run `vastskyctl volume failover {volume.name} HEAD`"
+        return Health.STALLED, why
+    return Health.REDUNDANT, ""
 
 
 def _pool_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:

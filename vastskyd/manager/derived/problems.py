@@ -27,6 +27,7 @@ from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
 from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.hosts.nodes import STANDBY_HINT
+from vastskyd.manager.rules.legs.hung_disks import hung_s
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
 from vastskyd.manager.rules.legs.scrub import undecided
@@ -343,7 +344,11 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
         yield problem("disk-not-emptied", Severity.WARNING, message)
     for each in smart_warnings(context, disk):
         yield problem("disk-warning", Severity.WARNING, f": {each}")
-    if disk.slow:
+    if stalled_s := hung_s(context, disk):
+        message = f" has completed no request for {format_duration(stalled_s)}"
+        hint = f"check `journalctl -k` on {disk.node}, or run `vastskyctl disk retire {name}`"
+        yield msgspec.structs.replace(problem("disk-hung", Severity.ERROR, message), hint=hint)
+    elif disk.slow:
         message = f" is slow{_latency_note(context, disk)}"
         yield problem("disk-slow", Severity.WARNING, message)
 

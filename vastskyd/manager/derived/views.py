@@ -457,6 +457,8 @@ def _verdict(disk: Disk, space: FreeSpace | None, takes_bytes: int, reason: str)
 def _unusable(context: PlanningContext, disk: Disk) -> str:
     if disk.state is not DiskState.ONLINE:
         return f"it is {disk.state}" + (f": {disk.reason}" if disk.reason else "")
+    if disk.hung:
+        return "it completes no requests"
     if context.records.nodes[disk.node].maintenance is not None:
         return f"its node {disk.node} is in maintenance"
     return f"its node {disk.node} is unreachable" * (not context.node_status[disk.node].online)

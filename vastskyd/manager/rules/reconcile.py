@@ -29,6 +29,7 @@ from vastskyd.manager.rules.legs.migration import migrate_legs
 from vastskyd.manager.rules.legs.moves import follow_marks
 from vastskyd.manager.rules.legs.redundancy import follow_head, replace_lost_legs
 from vastskyd.manager.rules.legs.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
+from vastskyd.manager.rules.legs.stuck_legs import replace_stuck_legs
 from vastskyd.manager.rules.legs.transport_changes import change_transports
 from vastskyd.manager.rules.legs.widening import widen_volumes
 from vastskyd.manager.rules.pools.clones import follow_clones
@@ -175,6 +176,7 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
     Phase.LEGS: (
         follow_marks,
         replace_lost_legs,
+        replace_stuck_legs,
         migrate_legs,
         change_layouts,
         change_copies,

@@ -149,6 +149,7 @@ class RestJudge:
                 or leg.transport is not volume.transport
                 or extent.state is not _READY
                 or disk.state is not _ONLINE
+                or disk.hung
             ):
                 break
             statuses = self._statuses(disk.node)

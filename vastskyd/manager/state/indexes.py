@@ -39,6 +39,7 @@ def _tags(volume: Volume) -> Collection[str]:
 _SETS: Final[dict[type, dict[str, Callable[[Any], object]]]] = {
     Disk: {
         "online": lambda disk: disk.state is DiskState.ONLINE,
+        "hung": attrgetter("hung"),
         "slow_flush": attrgetter("flush.slow"),
     },
     Volume: {
@@ -72,8 +73,8 @@ class Indexes:
 
     `on_disk` holds the sorted extents of each disk and `used_bytes` their total length. `in_work`
     holds the extents that are being prepared or deleted, `disks_of` the disks of each node, and
-    `online` and `slow_flush` the disks with these properties. `kept` holds each volume's released
-    extents that are not being deleted yet.
+    `online`, `hung` and `slow_flush` the disks with these properties. `kept` holds each volume's
+    released extents that are not being deleted yet.
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
@@ -88,6 +89,7 @@ class Indexes:
     """
 
     online: frozenset[DiskId]
+    hung: frozenset[DiskId]
     slow_flush: frozenset[DiskId]
     scheduled: frozenset[VolumeId]
     auto_legs: frozenset[VolumeId]

@@ -289,7 +289,7 @@ def _may_concern_volumes(old: Record | None, new: Record | None) -> bool:
     if not isinstance(old, Disk) or not isinstance(new, Disk):
         return True
     before, after = ((d.state, d.node, d.sector_bytes, d.drive, d.file) for d in (old, new))
-    return before != after or old.disk_class != new.disk_class
+    return before != after or old.disk_class != new.disk_class or old.hung != new.hung
 
 
 def _volumes_of(records: ClusterState, node: NodeId) -> Iterator[VolumeId]:

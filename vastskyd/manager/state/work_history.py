@@ -30,7 +30,8 @@ class WorkHistory:
     """`jobs` is ordered by the time of the last sample, and `next_s` is the time of the next ones.
     `transfers` is a hash of the positions of all copies and wipes, which changed at `moved_s`.
 
-    `dropouts` holds when a segment's leg on a disk last dropped out.
+    `dropouts` holds when a segment's leg on a disk last dropped out. `stuck` holds how far a leg
+    that may be stuck has ever been copied, and since when it waits.
     """
 
     next_s: float = 0.0
@@ -38,3 +39,4 @@ class WorkHistory:
     transfers: int = 0
     moved_s: float = 0.0
     dropouts: dict[tuple[VolumeId, int, DiskId], _Times] = field(default_factory=dict)
+    stuck: dict[ExtentId, tuple[int, float]] = field(default_factory=dict)

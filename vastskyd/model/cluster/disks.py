@@ -42,6 +42,7 @@ class Disk(SparseRecord):
         "obsolete": 5,
         "undeleted": 5,
         "overwrites": 5,
+        "hung": 5,
     }
 
     id: DiskId
@@ -88,6 +89,8 @@ class Disk(SparseRecord):
     """The volumes that it lists as deleted, although only another history has deleted them."""
     overwrites: DiskId | None = None
     """With `wipe`: the id that the device had when the request was checked; empty for none."""
+    hung: bool = False
+    """It completes no requests, and takes no new extents."""
 
 
 class ExtentState(StrEnum):

@@ -12,7 +12,7 @@ from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
-from vastskyd.model.record import PointInTime, SparseRecord
+from vastskyd.model.record import Duration, PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
 from vastskyd.model.state.use_state import UseStatus
 
@@ -51,6 +51,7 @@ class DiskStatus(SparseRecord):
         "integrity": 3,
         "flush": 3,
         "history": 5,
+        "stalled_s": 5,
     }
 
     id: DiskId
@@ -89,6 +90,8 @@ class DiskStatus(SparseRecord):
     flush: FlushProfile = FlushProfile()
     history: int = 0
     """The history in the disk's metadata."""
+    stalled_s: Duration = 0.0
+    """If it hangs: for how long it has had requests and completed none."""
 
 
 class DiskClaim(SparseRecord):

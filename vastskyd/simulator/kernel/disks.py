@@ -252,7 +252,8 @@ class DiskBlock(Block):
             await ends[0].wait()
 
     def activity(self) -> Activity:
-        return Activity(self.media.done, self.took_s, len(self._taken))
+        has_slot_access = self.media.slow_s > 0 and self.order.locked()
+        return Activity(self.media.done, self.took_s, len(self._taken) + has_slot_access)
 
     def in_flight(self) -> set[asyncio.Task[object]]:
         return set(self._taken)
@@ -401,6 +402,8 @@ class FakeDisks:
             self._usable(block.path)
             store_slot(block.media, slot, content)
             block.writing.pop(slot, None)
+            block.media.done += bool(block.media.slow_s)
+            block.took_s += block.media.slow_s
             block.media.flush()
 
     async def remnants(self, path: str) -> str:

@@ -3,6 +3,7 @@
 import msgspec
 
 from vastskyd.manager.rules.attachment.head_choice import next_standby
+from vastskyd.manager.rules.legs.hung_disks import must_leave_head
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import absence_limit_s
@@ -201,7 +202,7 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
 
 
 def fail_over(context: PlanningContext) -> None:
-    """Moves volumes to a standby head when no host can reach their head.
+    """Moves volumes to a standby head when no host can reach their head, or its own disk hangs.
 
     If only the manager is cut off from the head, the volume stays.
     """
@@ -219,6 +220,8 @@ def fail_over(context: PlanningContext) -> None:
         patience_s = failover_delay_s(context, attachment.head)
         if away_s > 0 and away_s >= patience_s and (standby := next_standby(context, volume)):
             attach_on(context, volume, standby, f"unreachable for {format_duration(away_s)}")
+        elif must_leave_head(context, volume) and (standby := next_standby(context, volume)):
+            attach_on(context, volume, standby, "whose disk hangs")
 
 
 def failover_delay_s(context: PlanningContext, head: NodeId) -> float:

@@ -19,6 +19,7 @@ from vastskyd.manager.rules.attachment.attach import (
     with_unclean_head,
 )
 from vastskyd.manager.rules.attachment.head_choice import by_load
+from vastskyd.manager.rules.legs.hung_disks import must_leave_head
 from vastskyd.manager.rules.legs.layout_changes import is_copied
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds, is_gone
 from vastskyd.manager.state.clones import has_readers, readers_of
@@ -301,7 +302,7 @@ def _follow_repair(check: RepairCheck, volume: Volume, attachment: Attachment) -
         _follow_detach(context, volume, attachment, away=away)
     elif not check.needs_repair(volume):
         _finish(context, volume, attachment)
-    elif away:
+    elif away or must_leave_head(context, volume):
         other = _choose_head(context, volume, excluded=attachment.head)
         if other is not None and check.is_safe_to_attach(volume):
             begin_attachment(context, volume, other, mending=True)

@@ -158,6 +158,9 @@ def _awaits_other_legs(context: PlanningContext, volume: Volume, attachment: Att
     ):
         return False
     waited_s = context.condition_lasted_s(volume.id, _HAS_QUORUM, str(attachment.epoch))
+    legs = (extent for segment in required_segments(volume) for extent in recovery_set(segment))
+    if any(disk and disk.hung for disk in map(context.records.disk_of, legs)):
+        return waited_s < _OTHER_LEGS_S
     quorum_s = min(_OTHER_LEGS_MAX_S, context.wall_s - attachment.since_s - waited_s)
     return waited_s < (max(_OTHER_LEGS_S, quorum_s) if attachment.fences else _OTHER_LEGS_MAX_S)
 

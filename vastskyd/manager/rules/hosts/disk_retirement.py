@@ -9,6 +9,7 @@ import msgspec
 from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_discovery import remember_retired
 from vastskyd.manager.rules.hosts.switch_off import move_single_copies
+from vastskyd.manager.rules.legs.hung_disks import GIVE_UP_S, hung_s
 from vastskyd.manager.rules.legs.layout_changes import drop_change
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
@@ -170,10 +171,14 @@ def _continue_retirement(context: PlanningContext, disk: Disk) -> None:
         return
     dead = context.is_dead(disk.node)
     then = f"; if {disk.node} returns, the disk's contents are left unchanged" if dead else ""
+    if disk.hung and not dead and context.records.extents_on(disk.id):
+        then = "; it hangs, so its contents were not wiped"
     remove_disk(context, disk, f"{disk_name(disk)} retired{then}")
 
 
 def _is_being_wiped(context: PlanningContext, disk: Disk) -> bool:
+    if hung_s(context, disk) >= GIVE_UP_S:
+        return any(extent.kept_at for extent in context.records.extents_on(disk.id))
     statuses = [
         context.node_status.extent(disk.node, extent.id)
         for extent in context.records.extents_on(disk.id)

@@ -59,6 +59,7 @@ def follow_disks(context: PlanningContext) -> None:
             if disk.reported:  # a disk that returns is online at first
                 follow_report(context, context.records.disks[disk.id])
             _follow_latency(context, context.records.disks[disk.id], status.slow_ms)
+            _follow_hang(context, context.records.disks[disk.id], status.stalled_s)
             _follow_path(context, context.records.disks[disk.id], status)
             _follow_size(context, context.records.disks[disk.id], status)
             if status.smart is not None and status.condition is DiskCondition.PRESENT:
@@ -117,6 +118,14 @@ def _follow_latency(context: PlanningContext, disk: Disk, slow_ms: int) -> None:
         context.event(Severity.WARNING, "disk-slow", disk.id, message)
     else:
         context.event(Severity.INFO, "disk-quick", disk.id, f"{disk_name(disk)} is no longer slow")
+
+
+def _follow_hang(context: PlanningContext, disk: Disk, stalled_s: float) -> None:
+    if disk.hung != (stalled_s > 0):
+        context.records.update(disk, hung=stalled_s > 0)
+    if stalled_s and not disk.hung:
+        message = f"{disk_name(disk)} has completed no request for {stalled_s:.0f} s"
+        context.event(Severity.ERROR, "disk-hung", disk.id, message)
 
 
 def _follow_size(context: PlanningContext, disk: Disk, status: DiskStatus) -> None:

@@ -2,11 +2,12 @@
 
 import math
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
+from vastskyd.manager.rules.legs.hung_disks import GIVE_UP_S, blocking_legs, hung_s
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.first_reports import absence_limit_s
@@ -20,7 +21,7 @@ from vastskyd.manager.state.leg_status import (
     needs_migration,
 )
 from vastskyd.manager.state.space.leg_placement import place_replacement
-from vastskyd.manager.state.space.placement import PlacedExtent
+from vastskyd.manager.state.space.placement import FreeSpace, PlacedExtent
 from vastskyd.manager.state.work_history import DROPOUTS_MAX
 from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -311,7 +312,7 @@ def replace_lost_legs(context: PlanningContext) -> None:
         if context.has_started_enough(volume_id):
             continue
         volume = context.records.volumes[volume_id]
-        _replace(context, volume, volume.segment(index), extent, rebuilds)
+        replace_leg(context, volume, volume.segment(index), extent, rebuilds, context.free_spaces())
 
 
 def _urgency(segment: Segment) -> tuple[int, bool]:
@@ -336,7 +337,7 @@ def is_lost(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg
     """
     if segment.in_doubt:  # no leg is replaced before the head has assembled the array
         return False
-    if segment.parity is not None and _may_be_needed(context, volume, segment, leg):
+    if segment.parity is not None and may_be_needed(context, volume, segment, leg):
         return False
     if leg.state is LegState.FAILED:
         return True
@@ -349,11 +350,13 @@ def is_lost(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg
         return False
     if not LAYOUTS[volume.layout_of(segment)].redundant and segment.initialised:
         return False
+    if leg.extent in blocking_legs(context, volume):  # md could not remove it
+        return False
     moves_without_copy = not segment.initialised and needs_migration(context, leg.extent)
     return moves_without_copy or is_gone(context, leg.extent)
 
 
-def _may_be_needed(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
+def may_be_needed(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
     """Returns whether a leg with parity may hold data that the in-sync legs cannot restore. It may
     have been rebuilt completely just before another one was lost."""
     if leg.state is LegState.IN_SYNC or not segment.initialised:
@@ -374,6 +377,8 @@ def is_gone(context: PlanningContext, extent: ExtentId) -> bool:
     disk = context.records.disk_of(extent)
     if disk is not None and disk.state is DiskState.DRAINING and context.is_dead(node):
         return True  # the disk is being retired
+    if disk is not None and (stalled_s := hung_s(context, disk)) >= GIVE_UP_S:
+        return context.is_evacuating(disk) or stalled_s >= rebuild_delay_s(context, node)
     away_s = context.node_status[node].unreachable_s(context.monotonic_s)
     return away_s > 0 and away_s >= rebuild_delay_s(context, node)
 
@@ -395,17 +400,22 @@ def _disk_has_vanished(context: PlanningContext, extent: ExtentId) -> bool:
     return unseen and disk is not None and not context.records.nodes[disk.node].unseen
 
 
-def _replace(
+def replace_leg(
     context: PlanningContext,
     volume: Volume,
     segment: Segment,
     lost: ExtentId,
     rebuilds: Counter[DiskId],
+    spaces: Sequence[FreeSpace],
 ) -> None:
     if len(segment.legs) > volume.copies_of(segment):
         remove_leg(context, volume, segment.index, lost)
         return
-    placed = place_replacement(context, volume, segment, lost, context.free_spaces(), rebuilds)
+    placed, old = None, context.records.disk_of(lost)
+    if old is not None and old.slow:  # QEMU adds no export while another one waits for its disk
+        elsewhere = [space for space in spaces if space.node != old.node]
+        placed = place_replacement(context, volume, segment, lost, elsewhere, rebuilds)
+    placed = placed or place_replacement(context, volume, segment, lost, spaces, rebuilds)
     if placed is None:
         return
     context.started.add(lost)
@@ -455,6 +465,7 @@ def _can_be_rebuilt(context: PlanningContext, leg: Leg) -> bool:
         and not is_condemned(context.records, leg.extent)
         and node is not None
         and context.node_status[node].online
+        and extent.disk not in context.records.indexes.hung
     )
 
 

@@ -9,7 +9,7 @@ import msgspec
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.manager.state.space.placement import FreeSpace, Location, PlacementPolicy
-from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.disks import Disk
 from vastskyd.model.cluster.records import Node
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import EXTENTS_MAX
@@ -98,15 +98,19 @@ class SpaceContext(msgspec.Struct, frozen=True):
 
         Callers must not modify it.
         """
-        online = self.records.indexes.online
+        online = self._working_disks()
         if online not in self.usable_disks:
             self.spaces.forget_others(self.records.disks)
             self.usable_disks[online] = [
                 disk.id
                 for disk in self.records.disks.values()
-                if disk.state is DiskState.ONLINE and self.takes_extents(disk.node)
+                if disk.id in online and self.takes_extents(disk.node)
             ]
         return UsableSpaces(self.space_on, self.records, self.usable_disks[online])
+
+    def _working_disks(self) -> frozenset[DiskId]:
+        indexes = self.records.indexes
+        return indexes.online - indexes.hung if indexes.hung else indexes.online
 
     def space_on(self, disk: Disk) -> FreeSpace:
         """Returns the disk's free space. Callers must not modify it."""
@@ -137,9 +141,10 @@ class SpaceContext(msgspec.Struct, frozen=True):
         near, disks = policy.near, list(self.records.disks.values())
         if policy.disk_class:
             disks = [disk for disk in disks if disk.disk_class == policy.disk_class]
+        working = self._working_disks()
         by_size: dict[int, dict[NodeId, int]] = {}
         for disk in disks:
-            if disk.state is DiskState.ONLINE and not disk.slow:
+            if disk.id in working and not disk.slow:
                 by_node = by_size.setdefault(disk.sector_bytes, {})
                 by_node[disk.node] = by_node.get(disk.node, 0) + self.free_bytes(disk)
         chosen = {near} if near and self.takes_extents(near) else set()
@@ -155,7 +160,7 @@ class SpaceContext(msgspec.Struct, frozen=True):
             self.space_on(disk)
             for node in sorted(chosen)
             for disk in self.records.disks_of(node)
-            if disk.state is DiskState.ONLINE
+            if disk.id in working
         )
 
     def location(self, disk: Disk) -> Location:
