@@ -20,7 +20,7 @@ from tests.free_port import free_port
 from tests.requirements import require_loop_devices, require_program
 from tests.transports.authority import Authority
 from tests.transports.nbd_client import NbdClient, RefusedError
-from tests.transports.systemd import UNIT, ChildSystemd
+from tests.transports.systemd import THREADS_MAX, UNIT, ChildSystemd
 from vastskyd.kernel.subprocesses import run
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.ids import NodeId
@@ -107,7 +107,9 @@ class QemuWorld:
         return client
 
     def restarted(self) -> Target:
-        self.exports = QemuExports(self._run / "vastsky", self._run / "credentials", self.systemd)
+        self.exports = QemuExports(
+            self._run / "vastsky", self._run / "credentials", self.systemd, THREADS_MAX
+        )
         return self.exports
 
     async def crash(self, head: NodeId) -> None:

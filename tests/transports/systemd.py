@@ -4,11 +4,15 @@ import asyncio
 import os
 import shlex
 import shutil
+import sys
 from pathlib import Path
 
 from vastskyd.model.errors import DeviceError
 
 UNIT = Path(__file__).parents[2] / "units" / "vastsky-export@.service"
+DENY_SYSCALLS = (sys.executable, "-I", "-S", str(Path(__file__).with_name("deny_syscalls.py")))
+# Unlike the unit, tests leave fs.aio-max-nr alone. Its default suffices for this many threads.
+THREADS_MAX = 32
 
 
 class ChildSystemd:
@@ -47,8 +51,9 @@ class ChildSystemd:
             a.replace("%t", str(self.run_directory)).replace("%i", instance) for a in arguments
         ]
         given = dict(line.split("=", 1) for line in _settings("Environment"))
+        denied = [line[1:] for line in _settings("SystemCallFilter") if "@" not in line]
         self.processes[unit] = await asyncio.create_subprocess_exec(
-            *self._binary, *arguments, env=os.environ | given
+            *DENY_SYSCALLS, " ".join(denied), *self._binary, *arguments, env=os.environ | given
         )
 
     async def stop(self, unit: str, *, kill: bool = False) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 from concurrent.futures import ThreadPoolExecutor
+from itertools import product
 from pathlib import Path
 
 import msgspec
@@ -13,7 +14,7 @@ from tests.contract.exports_world import QemuWorld
 from tests.transports.authority import Authority
 from tests.transports.nbd_client import NbdClient, RefusedError
 from tests.transports.qemu_versions import major_version, world
-from tests.transports.thread_activity import serving_thread
+from tests.transports.thread_activity import largest_epoll_set, serving_thread
 from tests.waiting import until
 from vastskyd.kernel import sysfs
 from vastskyd.model.cluster.records import Encryption
@@ -86,13 +87,65 @@ async def test_disks_beyond_a_servers_limit_share_threads(
     assert thread_of(world, FIRST) == thread_of(world, SECOND)
 
 
-async def test_server_beyond_the_hosts_limit_uses_its_main_thread(world: QemuWorld) -> None:
+async def test_server_beyond_the_hosts_limit_gets_one_thread(world: QemuWorld) -> None:
     limit_host(world, 1)
     other = msgspec.structs.replace(SECOND, head=OTHER_HEAD)
     await add(world, FIRST, 0)
     await add(world, other, 1)
     assert (thread_of(world, FIRST) != MAIN) == await has_threads()
-    assert thread_of(world, other) == MAIN
+    assert (thread_of(world, other) != MAIN) == await has_threads()
+
+
+@pytest.mark.parametrize("rotates", [False, True])
+async def test_only_an_ssd_has_several_threads(world, monkeypatch, rotates) -> None:
+    monkeypatch.setattr(sysfs, "is_rotational", lambda _: rotates)
+    exports = [Export(HEAD, ExtentId(f"{n:016x}"), 3, f"export{n}") for n in range(8)]
+    for export in exports:
+        await add(world, export, 0)
+    expected = 4 if await has_threads() and not rotates else 1
+    assert len({thread_of(world, export) for export in exports}) == expected
+
+
+@pytest.mark.lab
+@pytest.mark.parametrize("world", ["debian-13"], indirect=True)
+async def test_many_idle_connections_are_left_to_epoll(world: QemuWorld) -> None:
+    await add(world, FIRST, 0)
+    pid = world.systemd.processes[export_unit(HEAD)].pid
+    with contextlib.ExitStack() as stack:
+        for _ in range(70):
+            client = NbdClient(world.server(HEAD).port, FIRST.name)
+            stack.enter_context(contextlib.closing(client)).read(0, 4096)
+        assert largest_epoll_set(pid) >= 64
+        await world.exports.remove(HEAD, FIRST.extent)
+        with pytest.raises(RefusedError):
+            client.write(0, b"y" * 512)
+
+
+def threads_of_servers(heads: int, disks: int) -> list[list[str]]:
+    """Each head in turn asks for all threads of each SSD, which is the worst order for the last."""
+    servers = [[] for _ in range(heads)]
+    for own, disk, number in product(servers, range(disks), ("", 1, 2, 3)):
+        wanted = f"io{number}-nvme{disk}"
+        if io_threads.may_create(wanted, own, sum(map(len, servers)), io_threads.HOST_MAX):
+            own.append(wanted)
+    return servers
+
+
+def test_further_threads_leave_one_for_each_of_eight_disks_of_twelve_heads() -> None:
+    for own in threads_of_servers(12, 8):
+        for disk, number in product(range(8), ("", 1, 2, 3)):
+            _, chosen = io_threads.in_thread(("", {}), f"io{number}-nvme{disk}", own)
+            assert chosen["iothread"].endswith(f"-nvme{disk}")
+
+
+def test_aio_requests_must_cover_every_thread_of_a_crowded_host(monkeypatch, tmp_path) -> None:
+    servers = threads_of_servers(40, 24)
+    assert all(1 <= len(own) <= io_threads.SERVER_MAX for own in servers)
+    monkeypatch.setattr(io_threads, "_AIO_COUNTERS", tmp_path)
+    needed = sum(len(own) + 1 for own in servers) * 1024
+    for free, suffices in ((needed - 1, False), (524288 - needed, True)):
+        (tmp_path / "aio-max-nr").write_text(str(free))
+        assert io_threads.has_aio_requests(io_threads.HOST_MAX, len(servers)) is suffices
 
 
 class Writer:
@@ -161,5 +214,8 @@ def test_extents_on_partitions_of_one_disk_share_its_thread(
         slaves = tmp_path / f"dm-{extent}" / "slaves"
         slaves.mkdir(parents=True)
         (slaves / Path(below).name).symlink_to(tmp_path / below)
-    found = [io_threads.thread_id(f"/dev/dm-{extent}") for extent in range(3)]
+    for disk in ("cciss!c0d0", "sdb"):
+        (tmp_path / disk / "queue").mkdir()
+        (tmp_path / disk / "queue" / "rotational").write_text("1\n")
+    found = [io_threads.thread_id(f"/dev/dm-{extent}", str(extent)) for extent in range(3)]
     assert found == ["io-cciss_c0d0", "io-cciss_c0d0", "io-sdb"]

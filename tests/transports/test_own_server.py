@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from tests.contract.exports_world import qemu_world
+from tests.transports.systemd import THREADS_MAX
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.errors import NotFoundError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
@@ -28,7 +29,9 @@ async def world():
 
 def as_own_host(world):
     run = world._run
-    exports = QemuExports(run / "vastsky", run / "credentials", world.systemd, node=OWN)
+    exports = QemuExports(
+        run / "vastsky", run / "credentials", world.systemd, THREADS_MAX, node=OWN
+    )
     return exports, own_socket(run / "vastsky", OWN)
 
 

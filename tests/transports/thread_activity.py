@@ -20,6 +20,11 @@ def serving_thread(pid: int, port: int, export: str) -> int:
     return thread
 
 
+def largest_epoll_set(pid: int) -> int:
+    """Returns the most file descriptors that one epoll instance of the process watches."""
+    return max(file.read_text().count("tfd:") for file in Path(f"/proc/{pid}/fdinfo").iterdir())
+
+
 def _context_switches(pid: int) -> Counter[int]:
     found: Counter[int] = Counter()
     for thread in Path(f"/proc/{pid}/task").iterdir():

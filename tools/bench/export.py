@@ -26,8 +26,8 @@ from typing import NamedTuple
 from tests.free_port import free_port
 from tests.kernel.loops import loop_device
 from tests.transports.authority import Authority
-from tests.transports.systemd import ChildSystemd
-from tools.bench.nbd_load import STORE, TIMEOUT_S, Address, Workload, run_load
+from tests.transports.systemd import THREADS_MAX, ChildSystemd
+from tools.bench.nbd_load import STORE, TIMEOUT_S, Address, Workload, connect, run_load
 from tools.bench.rounds import interleave, ratios, spread
 from tools.lab.emulator import ensure_emulator
 from tools.lab.host import run_host
@@ -36,7 +36,6 @@ from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.units import KIB, MIB
 from vastskyd.ports.transport import Export, ExportServer
-from vastskyd.transports.nbd.io_threads import HOST_MAX
 from vastskyd.transports.nbd.queue_limits import REQUEST_KIB, REQUESTS
 from vastskyd.transports.nbd.target import QemuExports
 
@@ -165,7 +164,7 @@ def contenders(
 ) -> Iterator[dict[str, Contender]]:
     found: dict[str, Contender] = {"raw device": partial(measure_raw, devices)}
     servers = {
-        "export server": partial(export_server, program, HOST_MAX),
+        "export server": partial(export_server, program, THREADS_MAX),
         "export server, 1 thread": partial(export_server, program, 0),
         "nbdkit": nbdkit,
     }
@@ -175,6 +174,31 @@ def contenders(
                 server = stack.enter_context(start(devices, encryption))
                 found[name + suffix] = partial(measure_server, clients, server)
         yield found
+
+
+def idle_costs(
+    program: tuple[str, ...], clients: Executor, idle: int, seconds: float, rounds: int
+) -> Iterator[str]:
+    """Compares the CPU time of one extent's writes beside idle extents of its disk and alone."""
+    workload = Workload("randwrite", 4 * KIB, REQUESTS)
+    for kind, rotational in (("rotating disk", "1"), ("SSD", "0")):
+        with ExitStack() as stack:
+            (device,) = stack.enter_context(disks(1))
+            setting = Path("/sys/block", Path(device).name, "queue/rotational")
+            stack.callback(setting.write_text, setting.read_text())
+            setting.write_text(rotational)
+            runs = {}
+            for name, extents in (("alone", 1), ("beside", 1 + idle)):
+                started = export_server(program, THREADS_MAX, [device] * extents, Encryption.TLS)
+                pids, (busy, *others) = stack.enter_context(started)
+                for address in others:
+                    stack.enter_context(connect(address))
+                runs[name] = partial(
+                    measure_server, clients, Server(pids, [busy]), workload, seconds
+                )
+            samples = interleave(runs, rounds)
+        alone, beside = ([each.cpu_us_per_request for each in samples[name]] for name in runs)
+        yield f"{kind:32}{spread(ratios(beside, alone))} of {spread(alone, 1)} µs"
 
 
 def table(samples: Mapping[str, Sequence[Sample]]) -> list[str]:
@@ -198,7 +222,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="./run bench --export", description=__doc__)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=2, help="the duration of each run")
-    parser.add_argument("--disks", type=int, nargs="+", default=[1, 4], help="numbers of disks")
+    parser.add_argument("--disks", type=int, nargs="*", default=[1, 4], help="numbers of disks")
+    parser.add_argument("--idle", type=int, default=200, help="the number of idle extents")
     parser.add_argument(
         "--installed", action="store_true", help="this machine's QEMU instead of Debian 13's"
     )
@@ -210,6 +235,10 @@ def main() -> None:
     version = run_host([*program, "--version"]).decode().splitlines()[0]
     print(f"{version}; {os.cpu_count()} CPUs; median (range) of {options.rounds} rounds")
     spawn = multiprocessing.get_context("spawn")
+    with ProcessPoolExecutor(1, spawn) as clients:
+        costs = idle_costs(program, clients, options.idle, options.seconds, options.rounds)
+        title = f"CPU time per 4 KiB write with TLS beside {options.idle} idle extents, of none"
+        print(title, *costs, sep="\n    ", flush=True)
     for count in options.disks:
         all_started = spawn.Barrier(count, timeout=TIMEOUT_S)
         with (

@@ -6,6 +6,7 @@ import random
 import socket
 import struct
 import time
+from collections.abc import Iterator
 from functools import partial
 from itertools import cycle
 from pathlib import Path
@@ -44,6 +45,13 @@ class Done(NamedTuple):
 
 
 def run_load(workload: Workload, seconds: float, address: Address) -> Done:
+    with connect(address) as (connection, size_bytes):
+        return _transmit(connection, size_bytes, workload, seconds)
+
+
+@contextlib.contextmanager
+def connect(address: Address) -> Iterator[tuple[socket.socket, int]]:
+    """Yields a negotiated connection, and the export's size."""
     start_tls = None
     if address.certificates is not None:
         start_tls = partial(tls.start, tls.client_context(address.certificates), server=STORE)
@@ -51,11 +59,10 @@ def run_load(workload: Workload, seconds: float, address: Address) -> Done:
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection, export = handshake.negotiate(plain, address.name, start_tls)
         with connection:
-            done = _transmit(connection, export.size_bytes, workload, seconds)
+            yield connection, export.size_bytes
             connection.sendall(_REQUEST.pack(_REQUEST_MAGIC, 0, _DISCONNECT, 0, 0, 0))
             with contextlib.suppress(OSError):
                 connection.recv(1)  # QEMU logs errors if the client closes first
-            return done
 
 
 def _transmit(connection: socket.socket, size: int, workload: Workload, seconds: float) -> Done:

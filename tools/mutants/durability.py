@@ -91,7 +91,7 @@ MUTANTS = (
         "aio-without-requests",
         "an export falls back to the thread pool, where QEMU 10.0 skips flushes",
         "vastskyd/transports/nbd/target.py",
-        (" or not io_threads.has_aio_requests()", ""),
+        (" or not has_aio", ""),
         "tests/transports/test_durability.py::test_write_is_durable_on_a_host_without_aio_requests",
     ),
     # --- iSCSI and NVMe ---------------------------------------------------------------------

@@ -226,10 +226,11 @@ class QemuExports:
                         f"extent {export.extent} is served to {other.head} at epoch {other.epoch}",
                         hint="remove that export first",
                     )
-            threaded = unaligned or _is_clone_source(device) or not io_threads.has_aio_requests()
+            has_aio = io_threads.has_aio_requests(self._threads_max, len(self._running()))
+            threaded = unaligned or _is_clone_source(device) or not has_aio
             add_node = qmp_commands.add_node if threaded else qmp_commands.add_aio_node
             try:
-                await self._ensure_thread(export.head, device)
+                await self._ensure_thread(export.head, io_threads.thread_id(device, export.extent))
                 async with self._server(export.head) as qmp:
                     await _require_no_hung_disk(qmp, export)
                     self._tidy.discard(export.head)
@@ -239,9 +240,8 @@ class QemuExports:
             except NotFoundError as error:
                 raise DeviceError(f"no export server runs for {export.head}") from error
 
-    async def _ensure_thread(self, head: NodeId, device: str) -> None:
-        """Creates the I/O thread for the device's disk, if the server and the limits allow it."""
-        wanted = io_threads.thread_id(device)
+    async def _ensure_thread(self, head: NodeId, wanted: str) -> None:
+        """Creates the I/O thread, if the server and the limits allow it."""
         async with self._server(head) as qmp:
             is_safe = io_threads.are_safe(await qmp.execute("query-version", QMP_TIMEOUT_S))
             existing = await _threads(qmp)
@@ -252,7 +252,7 @@ class QemuExports:
             with contextlib.suppress(NotFoundError):
                 async with self._server(other) as qmp:
                     total += len(await _threads(qmp))
-        if total < self._threads_max:
+        if io_threads.may_create(wanted, existing, total, self._threads_max):
             async with self._server(head) as qmp:
                 await _execute(qmp, io_threads.add_thread(wanted))
 
@@ -352,7 +352,7 @@ async def _add_export(qmp: Qmp, export: Export, device: str, *, write_back: bool
     objects = await qmp.execute("qom-list", QMP_TIMEOUT_S, path="/objects")
     command = qmp_commands.add_export(export, write_back=write_back)
     command = qmp_commands.with_promise(command, objects)
-    wanted = io_threads.thread_id(device)
+    wanted = io_threads.thread_id(device, export.extent)
     await _execute(qmp, io_threads.in_thread(command, wanted, io_threads.read_threads(objects)))
 
 
