@@ -66,6 +66,16 @@ async def test_a_path_from_another_host_is_not_wiped(cluster: SimCluster) -> Non
         assert "--wipe" not in refused.value.hint
 
 
+@pytest.mark.parametrize("host", ["n1", "n2"])
+@simulated(pair)
+async def test_a_path_whose_probe_fails_is_not_wiped(cluster: SimCluster, host: str) -> None:
+    media = disk_of(cluster, "n2")
+    media.unseen = True
+    await connect(cluster, host, media)
+    assert "may be another path" in await wipe(cluster, host)
+    assert len(cluster.state().disks) == 2
+
+
 @simulated(pair)
 async def test_a_disk_that_another_host_has_just_enrolled_is_not_wiped(cluster: SimCluster) -> None:
     (old,), media = cluster.state().disks_of("n2"), disk_of(cluster, "n2")

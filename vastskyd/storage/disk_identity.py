@@ -66,8 +66,9 @@ class DiskIdentity:
         ]
 
     async def disk_on(self, block: BlockDevice) -> DiskId | None:
-        """Reads the id that the device has in this cluster, if any."""
-        found = choose((await self._disks.read_slots(block.path)).slots) if block.member else None
+        """Reads the id that the device has in this cluster, if any. `block.member` is also false
+        if the scan could not read it."""
+        found = choose((await self._disks.read_slots(block.path)).slots)
         if isinstance(found, Current) and found.description.cluster == self._cluster:
             return found.description.disk
         return None
