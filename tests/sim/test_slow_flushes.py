@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from tests.sim.fixtures.disks import says
 from tests.sim.fixtures.slow_flushes import (
     GRAINS,
     HEAD,
@@ -25,6 +26,7 @@ from vastskyd.model.cluster.flushes import classify
 from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.errors import DeviceError
 from vastskyd.simulator.kernel.disks import FakeDisks
+from vastskyd.simulator.kernel.exports import FakeExports
 
 
 async def advice(cluster):
@@ -178,6 +180,21 @@ async def test_cache_stays_off_while_a_kernel_target_exports_the_disk(cluster):
     (media,) = cluster.world.hosts[PEER].media
     assert media.cache is None
     await cluster.ask(requests.SetVolumeTransport(volume="v", transport=Transport.NBD))
+    await cluster.until("the cache is enabled", SCAN_S, lambda: media.cache is not None)
+
+
+@simulated()
+async def test_cache_stays_off_until_a_stale_export_is_removed(cluster, monkeypatch):
+    async def refuse(*_):
+        raise DeviceError("the export is busy")
+
+    await attached(cluster, transport=Transport.NVME)
+    (media,) = cluster.world.hosts[PEER].media
+    with monkeypatch.context() as patch:
+        patch.setattr(FakeExports, "remove", refuse)
+        await cluster.ask(requests.SetVolumeTransport(volume="v", transport=Transport.NBD))
+        await cluster.until("it has failed", SCAN_S, lambda: says(cluster, "the export is busy"))
+        assert media.cache is None
     await cluster.until("the cache is enabled", SCAN_S, lambda: media.cache is not None)
 
 

@@ -392,7 +392,7 @@ class StorageRole:
         mapped = await self._mapped()
         devices = {device.name: device.device for device in mapped}
         in_use = local_legs(mapped)
-        await self._caches.converge(desired.extents, in_use)
+        await self._caches.converge(desired.extents, in_use, self._blocked)
         self._swap_problem = swap_problem(desired.extents, self._enrolled.all().values())
         for spec in desired.extents:
             device = devices.get(dm_name(spec))

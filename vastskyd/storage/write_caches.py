@@ -23,8 +23,11 @@ class WriteCaches:
         self._disks = disks
         self._restored: set[DiskId] = set()
 
-    async def converge(self, extents: tuple[ExtentSpec, ...], local: Container[ExtentId]) -> None:
-        """Must follow the removal of stale exports. `local` are the directly mapped legs."""
+    async def converge(
+        self, extents: tuple[ExtentSpec, ...], local: Container[ExtentId], blocked: set[DiskId]
+    ) -> None:
+        """Must follow the removal of stale exports, which `blocked` disks may still have. `local`
+        are the directly mapped legs."""
         served = {spec.disk for spec in extents if not spec.transport.flushes_writes}
         direct = {spec.disk for spec in extents if spec.id in local and is_uncached(spec)}
         # A head may map these before the next pass disables the cache.
@@ -39,7 +42,7 @@ class WriteCaches:
                     self._restored.discard(disk)
                     # In every pass, since a reset can enable the cache again.
                     await self._disks.turn_off_write_cache(enrolled.path)
-                elif enrolled.flush.keeps_cache and disk not in parity | self._restored:
+                elif enrolled.flush.keeps_cache and disk not in parity | self._restored | blocked:
                     self._restored.add(disk)
                     await self._disks.restore_write_cache(enrolled.path)
             except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
