@@ -7,7 +7,8 @@ import pytest
 from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster, data_grain
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.parity import fill
-from tests.sim.shapes import converged, simulated
+from tests.sim.shapes import LARGE_POLICY, converged, simulated
+from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.records import Layout
@@ -185,3 +186,31 @@ async def test_a_leg_is_freed_although_another_cannot_be_replaced(cluster: SimCl
     old.media.bad.clear()
     await assert_freed(cluster, old)
     assert len(cluster.state_of("v").segments[0].in_sync()) == 2
+
+
+@LONG
+@simulated(lambda: SimCluster(1, APART, disk_bytes=64 * MIB, policy=LARGE_POLICY))
+async def test_a_rebuild_that_needs_the_kept_space_says_so(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=32 * MIB, copies=2))
+    await cluster.attach("v", "h1")
+    await fill(cluster)
+    hosts = {cluster.state().disks[each.disk].node for each in cluster.state().extents.values()}
+    old, (new,) = min(hosts), {"s1", "s2", "s3"} - hosts
+
+    async def lacks_space() -> bool:
+        return "has space for a rebuild" in (await cluster.volume("v")).message
+
+    with monkeypatch.context() as patch:
+        patch.setattr(CopyBudget, "take", lambda *_: False)
+        cluster.world.power_cut(old)
+        assert await cluster.checker.write("h1", "v", 0)
+        await cluster.until("it is kept", 200, lambda: cluster.state().indexes.kept)
+        cluster.power_on(old)
+        cluster.world.power_cut(new)
+        await cluster.until("the new leg is lost too", 200, lacks_space)
+    assert "volume discard-kept v" in (await cluster.volume("v")).message
+    await cluster.ask(requests.DiscardKeptLegs(volume="v"))
+    await cluster.until("it is redundant", 120, cluster.redundant)
+    await cluster.checker.read_all("h1", "v")

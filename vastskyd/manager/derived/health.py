@@ -12,6 +12,7 @@ from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state.absences import absent_nodes, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs
 from vastskyd.manager.state.leg_status import (
     leg_statuses,
     reachable,
@@ -215,7 +216,10 @@ def _rebuild_obstacle(context: PlanningContext, volume: Volume, segment: Segment
     if shortage := replacement_shortage(context, volume, kept):
         return f"{shortage} for a rebuild"
     other = "disk of another node" if context.failure_domain is FailureDomain.HOST else "other disk"
-    return f"no {other} has space for a rebuild{sector_sizes.sector_size_note(context, volume)}"
+    note = sector_sizes.sector_size_note(context, volume)
+    if has_kept_legs(context, volume.id):
+        note += f"; enrol a disk, or wipe its kept legs with {discard_command(volume.name)}"
+    return f"no {other} has space for a rebuild{note}"
 
 
 def _complete_health(
