@@ -15,13 +15,15 @@ from vastskyd.kernel import call_worker
 from vastskyd.kernel.call_client import CallClient
 from vastskyd.kernel.leftover_processes import end_leftovers
 from vastskyd.kernel.memory import hold_memory
+from vastskyd.kernel.systemd_notify import notify
 from vastskyd.model.api.views import LocalView
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.daemon import Host
 from vastskyd.node.deactivation import let_go
-from vastskyd.node.systemd import journal_handler, notify, watchdog_interval_s
+from vastskyd.node.systemd import journal_handler, watchdog_interval_s
 from vastskyd.ports.unexpected_errors import ErrorLog, as_vastsky_error
+from vastskyd.transports.nbd.sockets import SOCKETS
 from vastskyd.xmlrpc.service import xmlrpc_listener
 
 log = logging.getLogger("vastskyd")
@@ -43,7 +45,8 @@ def run(loaded: Config, read: Callable[[], Config]) -> None:
         log.warning("under memory pressure, volume I/O may wait for vastskyd: %s", refused)
     if left := end_leftovers():
         log.warning("killed processes left by an earlier vastskyd: %s", ", ".join(left))
-    calls = CallClient(call_worker.start())
+    with SOCKETS.inherited():
+        calls = CallClient(call_worker.start())
     try:
         asyncio.run(_main(loaded, read, calls))
     except* VastskyError as group:

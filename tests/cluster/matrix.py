@@ -27,10 +27,10 @@ from tools.cluster.cluster import (
 from tools.cluster.copies import compare_all_copies
 from tools.cluster.hosts import MANAGER
 from tools.cluster.pauses import LIMIT_S, Missing, Outage, Parts, divide
+from vastskyd.head.planning.backlogs import STALL_S
 from vastskyd.model.api import views
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.units import parse_size
-from vastskyd.ports.transport import REQUEST_TIMEOUT_S
 
 MEASURED = Path("build/matrix.jsonl")
 VOLUMES = {"two": (32, 2), "three": (24, 3)}
@@ -44,7 +44,7 @@ STILL_S = 5.0
 MENDED_LIMIT_S = 150
 
 # The limits of a write in emulated hosts. A longer one during a restart could cost a connection.
-RESTART_S = REQUEST_TIMEOUT_S
+RESTART_S = STALL_S
 REBOOT_S = 2.0
 CRASH_S = 8.0
 LIMITS_S: dict[str, float] = {

@@ -88,7 +88,7 @@ class Served:
         )
         path = PathName(extent, self.export.epoch, 0, turn)
         return await self.world.kernel.initiator.connect(
-            path, endpoint, name or f"{extent}-{'a' * 32}", encryption, STORE, "127.0.0.1"
+            path, endpoint, name or f"{extent}-{'a' * 32}", encryption, STORE, "127.0.0.1", 3
         )
 
 

@@ -20,7 +20,7 @@ from vastskyd.model.errors import BusyError, NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, Export, ExportServer
-from vastskyd.transports.nbd import initiator, qmp_commands, queue_limits
+from vastskyd.transports.nbd import qmp_commands, sockets
 
 HEAD = NodeId("head1")
 EXPORT = Export(HEAD, ExtentId("1" * 16), 3, "1" * 16 + "-" + "a" * 32)
@@ -33,9 +33,7 @@ def nodes_over_sockets(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(qmp_commands, "add_aio_node", over_socket(qmp_commands.add_aio_node))
 
 
-async def connect(
-    world: World, server: ExportServer, turn: int, timeout_s: int = REQUEST_TIMEOUT_S
-) -> str:
+async def connect(world: World, server: ExportServer, turn: int, timeout_s: int = 3) -> str:
     return await world.kernel.initiator.connect(
         PathName(EXPORT.extent, EXPORT.epoch, 0, turn),
         Endpoint(network=0, address="127.0.0.1", port=server.port),
@@ -115,17 +113,14 @@ async def test_requests_of_a_dead_connection_end_when_it_is_disconnected(world: 
 
 
 @pytest.mark.usefixtures("nodes_over_sockets")
-@pytest.mark.parametrize("is_bounded", [True, False])
-async def test_connection_outlasts_held_writes_only_with_a_short_queue(world, is_bounded):
+@pytest.mark.parametrize("is_cut", [False, True])
+async def test_connection_with_a_full_socket_lasts_until_it_is_cut(world, is_cut):
     async with qemu_world() as exporting:
         disk = HoldingDisk(exporting.systemd.run_directory / "disk", holds=32)
         server = exporting.server(HEAD)
         await exporting.exports.ensure_server(server)
         await exporting.exports.add(EXPORT, str(disk.path))
-        device = await connect(world, server, 1, timeout_s=0)
-        if not is_bounded:
-            queue = sysfs.BLOCK / sysfs.kernel_name(device) / "queue"
-            sysfs.write_attribute(queue / "nr_requests", str(queue_limits.REQUESTS))
+        device = await connect(world, server, 1, REQUEST_TIMEOUT_S)
         with (
             direct_io.opened(device, os.O_WRONLY | os.O_DIRECT) as fd,
             mmap.mmap(-1, 512 << 10) as data,
@@ -133,12 +128,15 @@ async def test_connection_outlasts_held_writes_only_with_a_short_queue(world, is
         ):
             writes = [threads.submit(os.pwrite, fd, data, 0) for _ in range(32)]
             waiting = [asyncio.wrap_future(each) for each in writes]
-            await asyncio.wait(waiting, timeout=8 * initiator.TCP_USER_TIMEOUT_MS / 1000)
-            disk.go_on()
-            if not await alive(world, device):  # nothing else ends requests without a timeout
-                await world.kernel.initiator.disconnect(device)
+            await asyncio.wait(waiting, timeout=8 * sockets.SILENT_S)
+            try:
+                assert await alive(world, device)
+                if is_cut:
+                    await asyncio.wait_for(world.kernel.initiator.disconnect(device), 10)
+            finally:
+                disk.go_on()
             results = await asyncio.gather(*waiting, return_exceptions=True)
-        assert any(isinstance(each, OSError) for each in results) != is_bounded
+        assert any(isinstance(each, OSError) for each in results) == is_cut
         await world.kernel.initiator.disconnect(device)
         disk.close()
 

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from vastskyd.node.systemd import journal_handler, notify
+from vastskyd.kernel.systemd_notify import notify
+from vastskyd.node.systemd import journal_handler
 
 
 @pytest.fixture(autouse=True)

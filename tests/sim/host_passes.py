@@ -125,8 +125,10 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
     monitor, waits = copy.copy(role._monitor), copy.copy(role._waits)
     monitor._history = {uuid: copy.copy(each) for uuid, each in monitor._history.items()}
     waits._progress, waits.expiry_s = copy.deepcopy(waits._progress), {}
-    lost, made = frozenset(connections._lost), connections.made
-    failures = monitor.look(observed, role._desired, now_s, lost, made, connections.silent).failures
+    lost, stalls = frozenset(connections._lost), role._stalls.backlogs.stalls
+    failures = monitor.look(
+        observed, role._desired, now_s, lost, stalls, connections.silent
+    ).failures
     held = {volume for volume, _ in refused_writes.waiting(role._desired, observed)}
     for volume in specs.keys() - keys:
         spec, connecting = specs[volume], connections.first_attempts()

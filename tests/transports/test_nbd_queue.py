@@ -108,9 +108,8 @@ def test_in_flight_requests_are_bounded(driver: Driver, tmp_path: Path) -> None:
     assert requests <= 3 * 11
 
 
-@pytest.mark.parametrize("timeout_s", [0, 6, 48])
-def test_server_that_holds_requests_gets_only_as_many_as_it_reads(driver, tmp_path, timeout_s):
+def test_server_that_holds_requests_gets_only_as_many_as_it_reads(driver, tmp_path):
     """Further writes would close its receive window, and TCP_USER_TIMEOUT the connection."""
-    connection = netlink.Connection(7, 1 << 20, 512, 0x15, timeout_s, 1, "x")
+    connection = netlink.Connection(7, 1 << 20, 512, 0x15, 0, 1, "x")
     netlink.connect(netlink.Family(30, {}), connection)
     assert int((tmp_path / "nbd0/queue/nr_requests").read_text()) == 16

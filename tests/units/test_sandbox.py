@@ -109,6 +109,8 @@ OPEN = {
         "CapabilityBoundingSet_CAP_SYS_PTRACE",
         "IPAddressDeny",
         "NotifyAccess",
+        "FileDescriptorStoreMax",
+        "FileDescriptorStorePreserve",
         "RestrictNamespaces_uts",
         "RestrictSUIDSGID",
     },

@@ -15,7 +15,6 @@ from dataclasses import dataclass
 
 from vastskyd.head.planning.actions import Connect
 from vastskyd.head.planning.observed import ObservedDevices
-from vastskyd.head.request_timeouts import Connection
 from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
@@ -85,7 +84,6 @@ class Connections:
         self._clock = clock
         self._changed = changed
         self._attempts: dict[_LegKey, _Attempt] = {}
-        self.made: dict[_LegKey, Connection] = {}
         self.silent: set[NodeId] = set()
         self._probes: dict[NodeId, asyncio.Task[None]] = {}
         self._latest: dict[NodeId, Connect] = {}
@@ -111,7 +109,6 @@ class Connections:
 
     def forget(self, keys: Iterable[_LegKey]) -> None:
         for key in keys:
-            self.made.pop(key, None)
             if key in self._attempts:
                 self._attempts.pop(key).task.cancel()
 
@@ -226,7 +223,7 @@ class Connections:
     async def _connect_by(
         self, endpoint: Endpoint, action: Connect, cache: str, timeout_s: int
     ) -> None:
-        key, network = (action.extent, action.epoch), endpoint.network
+        network = endpoint.network
         source = self._addresses[network] if network < len(self._addresses) else ""
         path = PathName(action.extent, action.epoch, network, action.turn, cache)
         await self._initiator.connect(
@@ -238,4 +235,3 @@ class Connections:
             source,
             timeout_s,
         )
-        self.made[key] = Connection(action.server, self._clock.monotonic_s(), timeout_s)

@@ -1,28 +1,18 @@
 """Decides when a leg without a working path counts as failed."""
 
-import math
 from collections.abc import Callable, Collection, Container, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
 import msgspec
 
-from vastskyd.head.planning.actions import Connect
+from vastskyd.head.planning.backlogs import Stall, other_legs
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
     ObservedLeg,
     kernel_name,
     member_state,
-)
-from vastskyd.head.request_timeouts import (
-    TIMEOUT_MAX_S,
-    Connection,
-    Loss,
-    longest_by_host,
-    other_legs,
-    timeout_of_others_s,
-    tolerated_s,
 )
 from vastskyd.model.changes import without
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -31,7 +21,7 @@ from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.ports.md import MemberState
-from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
+from vastskyd.ports.transport import LegPath
 
 # A second I/O error within this time, over a new connection, is blamed on the disk.
 _STRIKE_MEMORY_S = 60.0
@@ -45,10 +35,8 @@ _ASSEMBLY_S = 30.0
 _MAINTENANCE_TIMEOUT_S = 0.5
 # For legs on a host that answers on no network, in leg timeouts.
 _SILENT_FACTOR = 0.4
-# A path counts as recovered this long after a resubmitted request would have timed out.
-_STEADY_S = 2.0
-# A slow disk must complete its old requests before it gets a new connection.
-_DRAIN_FACTOR = 3
+# A new path counts as stable after this time.
+_STEADY_S = 5.0
 # A parity leg that returns after it was dropped is rebuilt whole, so it gets more leg timeouts.
 _PARITY_FACTOR = 2
 _PARITY_MAX_S = 30.0
@@ -61,7 +49,7 @@ class _Watched:
     `since_s` is when the leg lost its last stable path, `lost_s` when it lost its latest one, and
     `steady_s` when its current one becomes stable. `expires_s` is when it fails without a path.
     `flaps`: it has failed although it got new paths. `dead` holds the connections whose requests
-    were aborted.
+    were aborted. `stall` is the last one that has set `since_s`.
 
     `refused`: md has just failed the leg although it has a path, so its disk returned
     an error. That error is remembered from `refused_s` until the leg has been in sync again for a
@@ -85,6 +73,7 @@ class _Watched:
     write_back: bool = False
     has_failed: bool = False
     aborted: bool = False
+    stall: Stall | None = None
 
     def settle(self) -> None:
         self.since_s, self.steady_s, self.expires_s, self.flaps = None, None, 0.0, False
@@ -116,9 +105,6 @@ class LegMonitor:
         self._watched: dict[tuple[ExtentId, int], _Watched] = {}
         self._in_maintenance: frozenset[ExtentId] = frozenset()
         self._with_parity: frozenset[ExtentId] = frozenset()
-        self._made: Mapping[tuple[ExtentId, int], Connection] = {}
-        self._others_s: dict[ExtentId, float] = {}
-        self._lost: dict[ExtentId, Loss] = {}
         self._history: dict[str, _Watched] = {}  # by UUID, also of the legs that a pass skips
         self.restless: dict[ExtentId, _Watched] = {}
         """The legs that the next pass must examine, because a timer runs or I/O may wait."""
@@ -132,14 +118,6 @@ class LegMonitor:
             longer_s = 0.0 if is_silent else min(_PARITY_FACTOR * self.leg_timeout_s, _PARITY_MAX_S)
             return max(self.leg_timeout_s, self.parity_timeout_s or longer_s)
         return self.leg_timeout_s * (_SILENT_FACTOR if is_silent else 1)
-
-    def request_timeout_s(self, action: Connect, now_s: float) -> int | None:
-        """Returns the request timeout of a leg's next connection, or None while a leg that is too
-        slow must stay out. Call it after `look`."""
-        last, lost = self._made.get((action.extent, action.epoch)), self._lost.get(action.extent)
-        if last is None or lost is None:
-            return REQUEST_TIMEOUT_S if last is None else last.timeout_s
-        return last.next_timeout_s(lost, now_s, 2 * self.leg_timeout_s)
 
     def next_s(self, now_s: float) -> float:
         """Returns the next time at which a leg's timeout expires."""
@@ -157,13 +135,12 @@ class LegMonitor:
         desired: HeadDesiredState,
         now_s: float,
         lost_caches: frozenset[PathName],
-        made: Mapping[tuple[ExtentId, int], Connection],
+        stalls: Mapping[ExtentId, Stall],
         silent: Collection[NodeId],
     ) -> Watching:
         """Updates the history from the current observation, and returns the resulting decisions.
-        `lost_caches` are the connections whose unflushed writes may be lost, `made` has the
-        latest connection of each extent and epoch, and `silent` hosts answer on no network."""
-        self._made = made
+        `lost_caches` are the connections whose unflushed writes may be lost, and `silent` hosts
+        answer on no network."""
         alone, last = _legs(desired, _is_only_copy), _last_of_their_set(desired, observed)
         unassembled = _legs(desired, partial(_is_unassembled, observed))
         self._with_parity = _legs(desired, _has_parity)
@@ -174,10 +151,9 @@ class LegMonitor:
         self._silent = {leg.extent for leg in dispensable if leg.node in silent}
         for wanted in (leg for leg in dispensable if leg.departing):
             failures.setdefault(wanted.extent, LegFailure(False, "its host is shutting down"))
-        self._compare(desired, observed, unassembled, now_s)
-        for key, watched in self._watched.items():
-            if why := self._overdue(key, watched, silent, now_s):
-                failures.setdefault(key[0], LegFailure(False, why))
+        for (extent, _), watched in self._watched.items():
+            if why := self._overdue(extent, watched, stalls.get(extent), now_s):
+                failures.setdefault(extent, LegFailure(False, why))
         segments = (segment for spec in desired.volumes for segment in spec.active_segments())
         for extent in (leg.extent for each in segments for leg in each.all_legs() if leg.condemned):
             was_lost = extent in failures and failures[extent].cache_lost
@@ -232,44 +208,22 @@ class LegMonitor:
             if is_timed or is_proving or waits or (watched.broken and extent in needed):
                 self.restless[extent] = watched
 
-    def _compare(
-        self,
-        desired: HeadDesiredState,
-        observed: ObservedDevices,
-        unassembled: frozenset[ExtentId],
-        now_s: float,
-    ) -> None:
-        """Notes when legs have lost their connections, and how well the other legs do."""
-        before, self._lost, self._others_s = self._lost, without(self._lost, observed.scope), {}
-        steady = {key[0] for key, watched in self._watched.items() if watched.since_s is None}
-        hosts = longest_by_host(self._made.values())
-        for spec in desired.volumes:
-            for segment in spec.active_segments():
-                for leg in (leg for leg in segment.all_legs() if leg.extent not in steady):
-                    extent, limit_s = leg.extent, math.inf
-                    others_s = timeout_of_others_s(segment, extent, steady, hosts)
-                    if others_s is not None and extent not in unassembled:
-                        self._others_s[extent] = others_s
-                        limit_s = max(others_s, tolerated_s(segment, self._timeout_s(extent)))
-                    if not observed.live_paths(extent, spec.epoch):
-                        at_s = before[extent].at_s if extent in before else now_s
-                        self._lost[extent] = Loss(at_s, limit_s, leg.state is LegState.IN_SYNC)
-
     def _overdue(
-        self, key: tuple[ExtentId, int], watched: _Watched, silent: Collection[NodeId], now_s: float
+        self, extent: ExtentId, watched: _Watched, stall: Stall | None, now_s: float
     ) -> str:
-        """Returns why the leg has had no stable path for too long, or an empty string. If the other
-        legs are slow too, each new path with a longer request timeout restarts the timer."""
+        """Returns why the leg has had no stable path for too long, or an empty string."""
         if watched.since_s is None:
             return ""
-        made, patience_s = self._made.get(key), self._timeout_s(key[0])
-        others_s = self._others_s.get(key[0], 0)
-        timed_out = made and made.server not in silent and made.may_have_timed_out(watched.lost_s)
-        if made and timed_out and made.timeout_s < min(TIMEOUT_MAX_S, others_s):
-            drain_s = min(others_s, _DRAIN_FACTOR * patience_s)
-            watched.expires_s = watched.lost_s + max(patience_s, drain_s)
-        elif made is None or made.began_s <= watched.lost_s or not watched.expires_s:
-            watched.expires_s = watched.since_s + patience_s  # else it has just been connected
+        if stall is not None and stall is not watched.stall and watched.lost_s >= stall.at_s:
+            watched.stall = stall
+            if watched.lost_s < stall.at_s + _STEADY_S:
+                watched.since_s = stall.since_s
+                if not stall.is_repeated:
+                    watched.lost_s = min(stall.at_s, stall.since_s)
+        if extent in self._silent:  # there is nothing to drain
+            watched.since_s = min(watched.since_s, watched.lost_s)
+        patience_s = self._timeout_s(extent)
+        watched.expires_s = watched.since_s + patience_s
         has_expired = watched.steady_s is None and now_s >= watched.expires_s
         watched.flaps |= has_expired and watched.lost_s > watched.since_s
         if watched.flaps:
@@ -309,21 +263,16 @@ class LegMonitor:
         dead = frozenset(name for name in leg.paths if name in paths and name not in live)
         ended, watched.dead = watched.dead, dead
         cut = [paths[name].device for name in sorted(dead - ended)]
-        made = self._made.get((leg.name.extent, leg.name.epoch))
         if any(name not in leg.failed for name in live):
             write_back = any(paths[name].name.cache for name in live)
             if write_back is not watched.write_back:  # the old path was ended on purpose
                 watched.write_back = write_back
                 watched.settle()
             if watched.since_s is not None and watched.steady_s is None:
-                timeout_s = REQUEST_TIMEOUT_S if made is None else made.timeout_s
-                watched.steady_s = now_s + timeout_s + _STEADY_S
+                watched.steady_s = now_s + _STEADY_S
             if watched.steady_s is not None and now_s >= watched.steady_s:
                 watched.settle()
             return cut
-        lasted_s = now_s - made.began_s if made and watched.steady_s else 0.0
-        if made and REQUEST_TIMEOUT_S + _STEADY_S <= lasted_s < made.timeout_s:
-            watched.settle()  # it was stable, and no request can have timed out
         if watched.since_s is None:
             watched.since_s = watched.lost_s = now_s
         if watched.steady_s is not None:

@@ -43,6 +43,7 @@ from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.scrubber import Scrubber
 from vastskyd.head.snapshot_groups import SnapshotGroups
+from vastskyd.head.stalls import Stalls
 from vastskyd.head.sync_settings import SyncSettings
 from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
@@ -122,6 +123,7 @@ class HeadRole:
         self._changes = Changes(kernel.pools)
         self._groups = SnapshotGroups(kernel.pools, clock)
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, self._wake)
+        self._stalls = Stalls(port, kernel.statistics, peers, clock, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
         self._uses = Uses(node, addresses, kernel, peers, clock, changed)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
@@ -160,7 +162,7 @@ class HeadRole:
             task.cancel()
         ended = (
             self._connections.stop(), self._scrubber.stop(), self._server.stop(),
-            self._changes.stop(), self._uses.stop(), self._exports.stop(),
+            self._changes.stop(), self._uses.stop(), self._exports.stop(), self._stalls.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -244,10 +246,11 @@ class HeadRole:
         self, desired: HeadDesiredState, observed: ObservedDevices
     ) -> Mapping[ExtentId, LegFailure]:
         lost = self._connections.lost_caches(observed)
-        made, silent = self._connections.made, self._connections.silent
-        seen = self._monitor.look(observed, desired, self._clock.monotonic_s(), lost, made, silent)
-        self.pauses.look(desired, observed, seen.failures, self._clock.monotonic_s())
-        for device in seen.cut:
+        stalled = self._stalls.look(desired, observed, self._monitor.leg_timeout_s)
+        stalls, now_s = self._stalls.backlogs.stalls, self._clock.monotonic_s()
+        seen = self._monitor.look(observed, desired, now_s, lost, stalls, self._connections.silent)
+        self.pauses.look(desired, observed, seen.failures, now_s)
+        for device in (*stalled, *seen.cut):
             self._cut(Disconnect(device))
         for leg in seen.revive:
             self._start(leg.dm_name(), partial(self._kernel.dm.retry_leg, leg))
@@ -399,7 +402,7 @@ class HeadRole:
         batch: list[DeviceAction] = []
         for action in actions:
             if isinstance(action, Connect):
-                if timeout_s := self._monitor.request_timeout_s(action, self._clock.monotonic_s()):
+                if timeout_s := self._stalls.request_timeout_s(action):
                     self._connections.begin(action, timeout_s)
             elif isinstance(action, Disconnect):
                 self._cut(action)

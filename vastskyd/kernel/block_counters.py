@@ -1,6 +1,8 @@
 """Reads the kernel's I/O counters of block devices. Implements ports.block_counters."""
 
-from collections.abc import Mapping, Sequence
+import asyncio
+import os
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -12,15 +14,45 @@ from vastskyd.ports.block_counters import BlockCounters
 
 _BY_NUMBER = Path("/sys/dev/block")
 _TIMEOUT_S = 5.0
+_STAT_BYTES = 512
 
 
 class LinuxBlockStatistics:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
+        self._open: dict[str, int] = {}
+        self._idle: dict[str, bytes] = {}
 
     async def counters(self, devices: Sequence[str]) -> Mapping[str, BlockCounters]:
         read = partial(read_counters, tuple(devices))
         return await self._calls.call(read, _TIMEOUT_S, "read the I/O counters of devices")
+
+    def progress(self, devices: Collection[str]) -> Mapping[str, tuple[int, int]]:
+        for device in self._open.keys() - devices:
+            self._close(device)
+        found = {}
+        for device in devices:
+            try:
+                if device not in self._open:
+                    path = sysfs.BLOCK / os.path.basename(device) / "stat"
+                    self._open[device] = os.open(path, os.O_RDONLY)
+                text = os.pread(self._open[device], _STAT_BYTES, 0)
+            except OSError:  # it was removed, and another device may get its name
+                self._close(device)
+                continue
+            if text != self._idle.get(device):
+                counters = parse_stat(text.decode())
+                found[device] = counters.reads + counters.writes, counters.in_flight
+                self._idle[device] = b"" if counters.in_flight else text
+        return found
+
+    def _close(self, device: str) -> None:
+        self._idle.pop(device, None)
+        if device in self._open:
+            os.close(self._open.pop(device))
+
+    async def wait_for_backlog(self, least_s: float) -> None:
+        await asyncio.sleep(least_s)
 
 
 def read_counters(devices: Sequence[str]) -> dict[str, BlockCounters]:

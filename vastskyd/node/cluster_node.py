@@ -398,6 +398,8 @@ class ClusterNode:
             return self._histories.answer(peer, request)
         if isinstance(request, _StorageRequest):
             return await self._route_to_storage(peer, request)
+        if isinstance(request, peer_requests.CheckProgress) and self._storage is not None:
+            return await self._storage.progress(peer)
         if isinstance(request, peer_requests.OpenUse) and self._head is not None:
             return await self._head.open_use(peer, request)
         if isinstance(request, peer_requests.ReadBackups):

@@ -1,4 +1,4 @@
-"""Reports vastskyd's state to systemd, and writes its log to the journal.
+"""Reads systemd's watchdog interval, and writes vastskyd's log to the journal.
 
 Structured journal fields need systemd-python, the `journal` extra. Without it the journal receives
 each message and its priority through stderr.
@@ -6,29 +6,11 @@ each message and its priority through stderr.
 
 import logging
 import os
-import socket
 import sys
 
-log = logging.getLogger(__name__)
-
 _WATCHDOG_DEFAULT_S = 10.0
-_NOTIFY_TIMEOUT_S = 30.0
 _SYSLOG_PRIORITIES = {logging.CRITICAL: 2, logging.ERROR: 3, logging.WARNING: 4, logging.INFO: 6}
 _SYSLOG_DEBUG = 7
-
-
-def notify(state: str) -> None:
-    """Sends a message of the sd_notify(3) protocol. A failure is only logged."""
-    address = os.environ.get("NOTIFY_SOCKET")
-    if not address:
-        return
-    try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
-            channel.settimeout(_NOTIFY_TIMEOUT_S)
-            channel.connect(f"\0{address[1:]}" if address.startswith("@") else address)
-            channel.send(state.encode(errors="replace"))
-    except OSError as error:
-        log.warning("cannot notify systemd at %s: %s", address, error)
 
 
 def watchdog_interval_s() -> float:

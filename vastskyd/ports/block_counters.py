@@ -1,6 +1,6 @@
 """Defines the port for the I/O statistics of block devices."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 import msgspec
@@ -25,3 +25,11 @@ class BlockStatistics(Protocol):
     async def counters(self, devices: Sequence[str]) -> Mapping[str, BlockCounters]:
         """Returns the counters of these devices, keyed by the given paths, without issuing I/O.
         Missing devices are omitted."""
+
+    def progress(self, devices: Collection[str]) -> Mapping[str, tuple[int, int]]:
+        """Returns the completed and the in-flight requests of these whole devices. Never blocks,
+        and is cheap if the devices are the same as in the last call. May omit a device that has
+        been idle since then."""
+
+    async def wait_for_backlog(self, least_s: float) -> None:
+        """Waits for `least_s`, or longer if it is certain that no request waits meanwhile."""

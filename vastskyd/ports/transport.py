@@ -14,8 +14,8 @@ from vastskyd.model.device_names import PathName
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.desired_state import Endpoint
 
-REQUEST_TIMEOUT_S = 3
-"""A request takes longer only if its server hangs or its disk has a problem."""
+REQUEST_TIMEOUT_S = 60
+"""The last resort of the kernel. A head ends a stalled connection sooner (head/stalls.py)."""
 
 
 class LegPath(msgspec.Struct, frozen=True):

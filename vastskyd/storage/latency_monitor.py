@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from vastskyd.model.cluster.disks import BUSY_REQUESTS_S
 from vastskyd.ports.disks import Activity
 
 # Long enough for an average, short enough to report a slow disk within seconds.
@@ -86,6 +87,8 @@ def request_s(before: Activity, after: Activity, elapsed_s: float) -> float | No
     """Returns the average duration of a request between two samples; None without requests. If
     requests are waiting and none was completed, they have taken at least `elapsed_s`."""
     done = after.done - before.done
+    if done >= BUSY_REQUESTS_S * elapsed_s:  # the time in the queue says nothing about the disk
+        return min(elapsed_s, after.took_s - before.took_s) / done
     if done > 0:
         return max(0.0, (after.took_s - before.took_s) / done)
     return elapsed_s if before.waiting and after.waiting else None

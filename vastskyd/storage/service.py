@@ -23,7 +23,10 @@ from vastskyd.model.ondisk.disk_metadata import (
     ExtentRecord,
     ExtentRecordState,
 )
-from vastskyd.model.protocol.host_inventory import HostInventory
+from vastskyd.model.protocol.host_inventory import (
+    HostInventory,
+)
+from vastskyd.model.protocol.peer_requests import Progress
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus, StorageReportedState
 from vastskyd.model.units import SECTOR_BYTES
@@ -49,6 +52,7 @@ from vastskyd.storage.extents import (
 )
 from vastskyd.storage.inventory import with_storage
 from vastskyd.storage.latency_monitor import LatencyMonitor
+from vastskyd.storage.progress import measure_progress
 from vastskyd.storage.smart_monitor import SmartMonitor
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES, Wiper
 from vastskyd.storage.write_caches import WriteCaches
@@ -340,6 +344,13 @@ class StorageRole:
         if write_back:
             await self.end_paths(head, extent, epoch)
         return ""
+
+    async def progress(self, head: NodeId) -> Progress:
+        specs = (spec for spec in self._specs.values() if spec.head == head)
+        mapped = {s.id: found for s in specs if (found := self._devices.get(extent_dm_uuid(s.id)))}
+        if not mapped:
+            raise NotFoundError(f"no extent is known to be served to {head}")
+        return await measure_progress(mapped, self._disks, self._kernel.statistics, self._clock)
 
     async def _stop_stuck_servers(self) -> None:
         servers = await self._exports.servers()

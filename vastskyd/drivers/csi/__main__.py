@@ -11,8 +11,8 @@ import click
 
 from vastskyd import __version__
 from vastskyd.drivers.local_host import ThreadedHost
+from vastskyd.kernel.systemd_notify import notify
 from vastskyd.model.errors import VastskyError
-from vastskyd.node.systemd import notify
 
 try:
     from vastskyd.drivers.csi.controller import Controller

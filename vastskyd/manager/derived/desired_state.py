@@ -479,6 +479,7 @@ def _leg_spec(
         write_back=write_back and not volume.shared,
         shared_write_back=write_back and volume.shared,
         reads_directly=reads_directly,
+        disk=extent.disk,
     )
 
 

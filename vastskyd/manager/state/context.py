@@ -75,8 +75,8 @@ class Policy(msgspec.Struct, frozen=True):
 # A node that answered at most this long ago counts as alive without another ping.
 _JUST_S = 1.0
 # After this time without an answer the head's report decides. If the storage host itself were dead,
-# the head would have lost its connection by now (TCP_USER_TIMEOUT_MS of
-# transports/nbd/initiator.py); if it has not, only the node's vastskyd is down.
+# the head would have lost its connection by now (SILENT_S of
+# transports/nbd/sockets.py); if it has not, only the node's vastskyd is down.
 SILENT_S = 5.0
 
 # A node that no host has reached for this long counts as dead when its disks are retired or it is

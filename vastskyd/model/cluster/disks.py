@@ -115,3 +115,7 @@ class Extent(SparseRecord):
     kept_at: int = 0
     """If it is released but must not be wiped yet (manager/state/kept_legs.py): the first revision
     of its segment without it."""
+
+
+BUSY_REQUESTS_S = 10
+"""A disk that completes this many requests per second is busy, however long they have waited."""

@@ -93,6 +93,18 @@ class Flushed(Record):
     cache: str
 
 
+class CheckProgress(Record):
+    """Head to storage host, while its requests wait. Answer: Progress."""
+
+
+class Progress(Record):
+    """`busy`: some of the head's requests are queued at a disk that works at a healthy rate.
+    `stalled` are its extents on the disks that do not."""
+
+    busy: bool
+    stalled: tuple[ExtentId, ...]
+
+
 class OpenUse(Record):
     """User to the head of a shared volume, before each connection: close the earlier ones, wait for
     their requests, and export the volume again. Answer: UseOpened. BusyError: the volume is not
@@ -305,6 +317,7 @@ _NODE_METHODS: Methods = {
     "compare_history": (CompareHistory, CompareHistory),
     "end_paths": (EndPaths, Done),
     "flush_paths": (FlushPaths, Flushed),
+    "check_progress": (CheckProgress, Progress),
     "open_use": (OpenUse, UseOpened),
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),

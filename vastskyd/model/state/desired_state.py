@@ -245,6 +245,7 @@ class LegSpec(SparseRecord):
         "omitted": 4,
         "departing": 4,
         "reads_directly": 4,
+        "disk": 5,
     }
 
     extent: ExtentId
@@ -287,6 +288,7 @@ class LegSpec(SparseRecord):
     """Its host is shutting down: drop the leg while it still works, if the others suffice."""
     reads_directly: bool = False
     """Only writes need the head's export server."""
+    disk: DiskId | None = None
 
     @property
     def wants_write_back(self) -> bool:

@@ -21,6 +21,7 @@ from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.simulator.kernel.contents import Contents
 from vastskyd.simulator.loop import Signal, context_of, delay
+from vastskyd.simulator.queues import RateQueue
 
 T = TypeVar("T")
 
@@ -131,6 +132,7 @@ class IoTotals:
     in_flight: int = 0
     busy_s: float = 0.0
     busy_since_s: float = 0.0
+    done: int = 0
 
     def begin(self, now_s: float) -> None:
         if not self.in_flight:
@@ -139,6 +141,7 @@ class IoTotals:
 
     def end(self, op: Op, began_s: float, now_s: float) -> None:
         self.in_flight -= 1
+        self.done += 1
         if not self.in_flight:
             self.busy_s += now_s - self.busy_since_s
         self.count(op, now_s - began_s)
@@ -249,6 +252,11 @@ class KernelState:
         self.changes = 0
         self.disk_changes = 0
         self.changed = Signal()
+        # The requests that wait for a slow or busy server.
+        self.slow_requests = 0
+        self.request_waits = Signal()
+        # All connections to this host's exports share its network interface.
+        self.interface = RateQueue()
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._late: dict[asyncio.Task[Any], tuple[str, str]] = {}
         self._context = context_of(host)

@@ -32,6 +32,7 @@ from vastskyd.simulator.kernel.blocks import (
 )
 from vastskyd.simulator.kernel.write_cache import WriteCache
 from vastskyd.simulator.loop import delay
+from vastskyd.simulator.queues import RateQueue
 
 SLOT_WRITE_S = 0.004
 FAST_ZERO_BYTES_S = 1000.0 * GRAIN_BYTES
@@ -73,7 +74,7 @@ class FakeMedia:
 
     Faults: with `failed`, every access fails. `bad` grains always fail, `unreadable` ones until
     they are written, and `unwritable` ones on writes. `slow_s` is the latency of each access. With
-    `unseen`, probing the disk fails.
+    `unseen`, probing the disk fails. `queue` limits its accesses per second.
 
     `found` is a foreign signature. `done` counts accesses. `cache` is None if every write is
     durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file`,
@@ -94,6 +95,7 @@ class FakeMedia:
     unreadable: dict[int, None] = field(default_factory=dict)
     unwritable: dict[int, None] = field(default_factory=dict)
     slow_s: float = 0.0
+    queue: RateQueue = field(default_factory=RateQueue)
     done: int = 0
     cache: WriteCache | None = None
     smart: SmartReading = WELL
@@ -111,6 +113,10 @@ class FakeMedia:
     fua: bool = False
     below_swap: frozenset[str] = frozenset()
     disabled_cache: WriteCache | None = None
+
+    @property
+    def takes_time(self) -> bool:
+        return bool(self.slow_s or self.queue.rate)
 
     def _used(self) -> set[int]:
         """Returns the grains that have content or a defect."""
@@ -208,7 +214,7 @@ class DiskBlock(Block):
         return f"/dev/disk/by-id/{self.media.serial}"
 
     async def submit(self, bio: Bio) -> object:
-        if not self.media.slow_s:
+        if not self.media.takes_time:
             return self._access(bio)
         # The disk owns the request now, even if the submitter dies or hangs.
         task = self.kernel.spawn(self._slowly(bio))
@@ -221,7 +227,7 @@ class DiskBlock(Block):
 
     async def _slowly(self, bio: Bio) -> object:
         begun_s = asyncio.get_running_loop().time()
-        await asyncio.sleep(self.media.slow_s)
+        await asyncio.sleep(self.media.slow_s + self.media.queue.enter(begun_s))
         self.took_s += asyncio.get_running_loop().time() - begun_s
         return self._access(bio)
 

@@ -67,7 +67,8 @@ class Served:
 
     def takes_time(self) -> bool:
         """Returns whether a request may outlast its connection."""
-        return self.host.late is not None or self._is_slow(self.block)
+        is_limited = self.host.kernel.interface.rate > 0
+        return is_limited or self.host.late is not None or self._is_slow(self.block)
 
     def take(self, bio: Bio) -> "asyncio.Task[object]":
         """Executes a request that the server has read, even if its connection closes.
@@ -80,6 +81,8 @@ class Served:
         return task
 
     async def _do(self, bio: Bio) -> object:
+        if wait_s := self.host.kernel.interface.enter(self.host.kernel.loop.time()):
+            await asyncio.sleep(wait_s)
         if self.host.late is not None:
             await asyncio.sleep(self.host.late())
         return await self.submit(bio)

@@ -31,7 +31,7 @@ END_PATHS_S = 3.0
 def _is_slow(block: Block) -> bool:
     """Returns whether I/O may wait: on a slow disk, or in a clone's source, whose legs queue it."""
     if isinstance(block, DiskBlock):
-        return block.media.slow_s > 0
+        return block.media.takes_time
     if isinstance(block, DmBlock):
         return isinstance(block.table, ThinTable) or any(map(_is_slow, block.below()))
     return False

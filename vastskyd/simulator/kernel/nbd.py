@@ -24,6 +24,7 @@ from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError
 from vastskyd.simulator.kernel.export_server import Machine, Served
 from vastskyd.simulator.loop import Signal
+from vastskyd.transports.nbd.queue_limits import REQUESTS
 
 CONNECT_TIMEOUT_S = 3.0
 LINK_DEAD_S = 1.6
@@ -57,6 +58,7 @@ class NbdBlock(Block):
         self._network = path_name.network
         self._timeout_s = timeout_s or math.inf
         self._changed = Signal()
+        self._slots = asyncio.Semaphore(REQUESTS)
         self._transport = served.export.transport
         size_bytes = self.size_bytes if UseName.of_path(path_name) else 0
         self._shown = LegPath(self.path, path_name, True, self._transport, size_bytes)
@@ -77,6 +79,14 @@ class NbdBlock(Block):
         return server.powered and net.data_ok(self._host.name, server.name, self._network)
 
     async def submit(self, bio: Bio) -> object:
+        async with self._slots:
+            self.io.begin(began_s := self.kernel.loop.time())
+            try:
+                return await self._submit(bio)
+            finally:
+                self.io.end(bio.op, began_s, self.kernel.loop.time())
+
+    async def _submit(self, bio: Bio) -> object:
         if not self.alive:
             raise IoError(f"{self.name}: not connected")
         deadline_s = self.kernel.loop.time() + self._timeout_s
@@ -118,7 +128,12 @@ class NbdBlock(Block):
         return taken.result()
 
     async def _wait(self, most_s: float) -> None:
-        await (self._changed.wait() if most_s == math.inf else self._changed.wait_for(most_s))
+        self.kernel.slow_requests += 1
+        self.kernel.request_waits.fire()
+        try:
+            await (self._changed.wait() if most_s == math.inf else self._changed.wait_for(most_s))
+        finally:
+            self.kernel.slow_requests -= 1
 
     def _lose(self) -> None:
         self.alive = False

@@ -1,6 +1,7 @@
 """Simulates the port for the I/O counters of block devices."""
 
-from collections.abc import Mapping, Sequence
+import asyncio
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
@@ -20,3 +21,15 @@ class FakeBlockStatistics:
                 each: msgspec.convert(vars(self._kernel.find(each).io), BlockCounters)
                 for each in filter(self._kernel.has, devices)
             }
+
+    def progress(self, devices: Collection[str]) -> Mapping[str, tuple[int, int]]:
+        self._door.check()
+        found = {each: self._kernel.find(each).io for each in filter(self._kernel.has, devices)}
+        return {each: (io.done, io.in_flight) for each, io in found.items()}
+
+    async def wait_for_backlog(self, least_s: float) -> None:
+        """Skips the polls that would find nothing, to save CPU time."""
+        began_s = self._kernel.loop.time()
+        if not self._kernel.slow_requests:
+            await self._kernel.request_waits.wait()
+        await asyncio.sleep(least_s - (self._kernel.loop.time() - began_s) % least_s)

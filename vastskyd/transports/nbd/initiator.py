@@ -35,6 +35,7 @@ from vastskyd.transports.nbd import netlink, tls
 from vastskyd.transports.nbd.backend_identifier import format_path, parse_path
 from vastskyd.transports.nbd.handshake import Negotiated, negotiate
 from vastskyd.transports.nbd.netlink import Family
+from vastskyd.transports.nbd.sockets import SOCKETS
 
 T = TypeVar("T")
 
@@ -42,20 +43,18 @@ T = TypeVar("T")
 # device never gets another socket (drivers/block/nbd.c, wait_for_reconnect).
 DEAD_TIMEOUT_S = 0
 
-# LINK_DEAD then comes after 1.4-1.7 s, on an idle connection too (measured).
-TCP_USER_TIMEOUT_MS = 1500
+# The probes let sockets.py detect a silent server on an idle connection too.
 _KEEPALIVE = (
     (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1),
-    (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, TCP_USER_TIMEOUT_MS),
+    (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, REQUEST_TIMEOUT_S * 1000),
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
     (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1),
     (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1),
-    (socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3),
 )
 
 STEP_TIMEOUT_S = 5.0  # of each wait within the handshake
 CALL_TIMEOUT_S = 20.0
-PROBE_WAIT_S = REQUEST_TIMEOUT_S + 2.0
+PROBE_WAIT_S = 5.0
 _GONE_TRIES = 40
 _GONE_RETRY_S = 0.05
 
@@ -150,6 +149,7 @@ class LinuxNbd:
             return
         what = f"disconnect {device}"
         act = partial(_translate_errors, what, partial(_disconnect, self._ready(), index))
+        self._dead.add(index)  # or its failing requests would look like errors of the disk
         await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=f"nbd{index}")
         # The kernel shows the device as long as it is open, as by a leg's multipath device.
         self._dead.add(index)
@@ -221,6 +221,7 @@ class LinuxNbd:
 
 
 def _is_readable(index: int) -> bool:
+    SOCKETS.watch()  # its socket may be inherited
     try:
         direct_io.read(f"/dev/nbd{index}", 0, direct_io.BLOCK_BYTES)
     except DeviceError:
@@ -244,6 +245,7 @@ def _connect(family: Family, path: PathName, to: _To) -> int:
     connection, negotiated = _handshake(to)
     with connection:
         index = _hand_over(family, connection, negotiated, path, to)
+        SOCKETS.keep(f"nbd{index}", connection.fileno())
     # A path that asked for write-back may replace a local disk, whose cache is still unflushed.
     if negotiated.write_through and not path.cache:
         flushes.omit(f"nbd{index}")
@@ -252,7 +254,8 @@ def _connect(family: Family, path: PathName, to: _To) -> int:
 
 def _disconnect(family: Family, index: int) -> None:
     try:
-        netlink.disconnect(family, index)
+        with SOCKETS.disconnecting(f"nbd{index}"):
+            netlink.disconnect(family, index)
     except OSError as error:
         if error.errno != errno.EINVAL:  # nothing is connected there any more
             raise

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from vastskyd.kernel.process_timeout import process_timeout
+from vastskyd.model.cluster.disks import BUSY_REQUESTS_S
 from vastskyd.model.errors import DeviceError, NotFoundError, UnreachableError
 
 # An answer names every block node of a server: some hundred bytes for each of thousands.
@@ -23,6 +24,9 @@ LINE_MAX_BYTES = 16 * 1024 * 1024
 
 # Events that may come before an answer: far more than one command causes.
 _EVENTS_MAX = 10_000
+
+# To change an export, QEMU drains all. Each completion wakes its main thread (aio_wait_kick).
+_DRAINING_WAKEUPS_S = BUSY_REQUESTS_S
 
 _REDIAL_S = 0.01
 _CREDENTIALS = struct.Struct("iII")  # pid, uid, gid
@@ -71,7 +75,7 @@ class Qmp:
         if arguments:
             request["arguments"] = {key.replace("_", "-"): arguments[key] for key in arguments}
         try:
-            async with process_timeout(timeout_s, self.running_pid):
+            async with process_timeout(timeout_s, self.running_pid, _DRAINING_WAKEUPS_S):
                 self._writer.write(json.dumps(request).encode() + b"\n")
                 await self._writer.drain()
                 answer = await self._answer(self._number)
@@ -161,7 +165,9 @@ async def connect(path: Path, timeout_s: float) -> AsyncIterator[Qmp]:
     qmp: Qmp | None = None
     try:
         try:
-            async with process_timeout(timeout_s, lambda: qmp.running_pid() if qmp else None):
+            async with process_timeout(
+                timeout_s, lambda: qmp.running_pid() if qmp else None, _DRAINING_WAKEUPS_S
+            ):
                 connection = await _dial(path)
                 reader, writer = await asyncio.open_unix_connection(
                     sock=connection, limit=LINE_MAX_BYTES

@@ -1,22 +1,17 @@
-"""Limits an NBD device's requests in flight, so that a healthy disk completes them in time.
-
-A connection counts as dead when a request times out. The timeout starts when the driver begins to
-send the request, so it includes the time for earlier requests that wait for the disk.
-"""
+"""Limits an NBD device's requests in flight, so that one leg cannot monopolize its disk."""
 
 import contextlib
 from collections.abc import Iterator
 from itertools import count, islice
 
 from vastskyd.kernel import sysfs
-from vastskyd.ports.transport import REQUEST_TIMEOUT_S
 
 # QEMU processes 16 requests per connection at a time (MAX_NBD_REQUESTS, nbd/server.c); another 16
 # are in transit. The driver's own limits are 128 requests of 1.25 MiB.
 REQUESTS = 32
 REQUEST_KIB = 512
 # For a server that may hold its requests. Writes in transit would close its receive window, and
-# TCP_USER_TIMEOUT would then end the connection long before the request timeout (tcp(7)).
+# TCP_USER_TIMEOUT would then end the connection after a minute (tcp(7)).
 HELD_REQUESTS_MAX = 16
 
 # The server flags that the driver may use (NBD_FLAG_..., include/uapi/linux/nbd.h). vastskyd's
@@ -37,7 +32,7 @@ _NEW_MAX = 64
 
 def bound(index: int, timeout_s: int) -> None:
     """Sets the limits of a newly connected device with this request timeout, or 0 for none."""
-    requests = REQUESTS if 0 < timeout_s <= REQUEST_TIMEOUT_S else HELD_REQUESTS_MAX
+    requests = REQUESTS if timeout_s else HELD_REQUESTS_MAX
     queue = sysfs.BLOCK / f"nbd{index}" / "queue"
     # The device may already be gone. Without the limits it still works if its disk is fast enough.
     with contextlib.suppress(OSError):

@@ -1,0 +1,86 @@
+"""A saturated disk or network slows its volumes down, and costs no connection or leg."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.fixtures.pauses import SHAPE, Writers, measure
+from tests.sim.fixtures.saturation import keep_busy
+from tests.tiers import long_except
+from vastskyd.model.cluster.records import Encryption, Role, Transport
+from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.nbd import NbdBlock
+
+
+def connections(writers: Writers) -> set[NbdBlock]:
+    blocks = writers.cluster.world.hosts[writers.head].kernel.blocks.values()
+    return {block for block in blocks if isinstance(block, NbdBlock) and block.alive}
+
+
+async def burst(writers: Writers, name: str, grains: int) -> None:
+    writes = (writers.cluster.checker.write(writers.head, name, each) for each in range(grains))
+    assert all(await asyncio.gather(*writes))
+
+
+@pytest.mark.parametrize("limit", long_except(["disk", "network", "network, no daemon"], "disk"))
+def test_own_load(limit: str) -> None:
+    async def body(writers: Writers) -> None:
+        name, world = await writers.add("three", size_bytes=128 * MIB), writers.cluster.world
+        before, host = connections(writers), world.hosts["s1"]
+        if limit != "disk":
+            host.kernel.interface.rate = 12
+        else:
+            host.media[0].queue.rate = 24
+        if limit == "network, no daemon":
+            world.kill_daemon("s1", down_s=60)
+        await burst(writers, name, 128)
+        assert writers.longest_s() > 10
+        assert connections(writers) == before
+
+    measure(body, [])
+
+
+@pytest.mark.parametrize("kind", long_except(["two", "thin", "raid5", "cached", "mirror"], "two"))
+def test_load_of_other_hosts(kind: str) -> None:
+    """The head sees no progress at all."""
+
+    async def body(writers: Writers) -> None:
+        await writers.start()
+        before, host = connections(writers), writers.hosts_of(f"{kind}-0")[0]
+        await keep_busy(writers.cluster.world.hosts[host], wait_s=8, for_s=30)
+        assert writers.longest_s() > 8
+        assert connections(writers) == before
+        assert not {"leg-lost", "disk-slow"} & set(await writers.cluster.events())
+        await writers.verify()
+
+    measure(body, [kind])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("transport", [Transport.ISCSI, Transport.NVME])
+def test_other_transports_reconnect_and_keep_their_legs(transport: Transport) -> None:
+    async def body(writers: Writers) -> None:
+        name = await writers.add("two", transport=transport)
+        await writers.start()
+        await keep_busy(writers.cluster.world.hosts[writers.hosts_of(name)[0]], wait_s=4, for_s=90)
+        assert not await writers.lost_legs()
+        await writers.verify()
+
+    measure(body, [], encryption=Encryption.NONE)
+
+
+@pytest.mark.parametrize("hung", long_except(["disk", "server"], "disk"))
+def test_load_does_not_hide_a_hang(hung: str) -> None:
+    async def body(writers: Writers) -> None:
+        cluster, host = writers.cluster, writers.cluster.world.hosts["s1"]
+        await writers.start()
+        cluster.spawn(keep_busy(host, wait_s=0.5, for_s=20))
+        if hung == "disk":
+            host.media[1].slow_s = 600
+        else:
+            host.late = lambda: 600
+        await asyncio.sleep(12)
+        assert await writers.lost_legs()
+        assert writers.longest_s() < 9
+
+    measure(body, ["three", "three"], shape={**SHAPE, "s1": ((Role.STORAGE,), 2)})

@@ -1,0 +1,163 @@
+"""Decides from I/O counters whether a leg's requests wait for a busy disk or for a stalled one.
+
+How long a request waits depends on the queue before it, so time counts only while the disk does not
+keep up a healthy rate. A leg is then compared with the others of its segment: a single slow disk
+is dropped, and uniformly slow disks stay usable.
+"""
+
+import math
+from collections import Counter, deque
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+import msgspec
+
+from vastskyd.model.cluster.disks import BUSY_REQUESTS_S
+from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.records import LegState
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.state.desired_state import LegSpec, SegmentSpec
+from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
+
+SAMPLE_S = 0.5
+STALL_S = 3
+"""A leg counts as disconnected after this long without progress."""
+_RATE_SAMPLES = 4
+_DRAIN_S = 10.0
+_LAG_MEMORY_S = 30.0
+_REPEAT_MEMORY_S = 180.0
+# Each attempt to resync a leg that is too slow pauses the writes again.
+_STAY_OUT_S = 60.0
+
+
+class Stall(msgspec.Struct, frozen=True):
+    """A connection that ended at `at_s` with overdue requests. The leg's timeout runs from
+    `since_s`. `timeout_s` is for its next connection, if only the kernel can end that."""
+
+    at_s: float
+    since_s: float
+    timeout_s: int
+    is_repeated: bool
+
+    def is_recent(self, now_s: float) -> bool:
+        return now_s < self.at_s + _REPEAT_MEMORY_S
+
+    def keeps_out(self, now_s: float) -> bool:
+        return self.is_repeated and now_s < self.at_s + _STAY_OUT_S
+
+
+@dataclass(eq=False)
+class Backlog:
+    """The requests of a leg's path. Those that were in flight at `since_s` have completed when
+    `done` reaches `target`. `excused_s` is when load last explained the wait. `leg` and `segment`
+    are None if the leg is no longer wanted."""
+
+    path: LegPath
+    leg: LegSpec | None = None
+    segment: SegmentSpec | None = None
+    done: int | None = None
+    target: int = 0
+    since_s: float = math.inf
+    excused_s: float = -math.inf
+
+    @property
+    def disk(self) -> str:
+        """An older manager does not name the disk."""
+        return (self.leg.disk if self.leg else None) or self.path.name.extent
+
+    def sample(self, done: int, in_flight: int, now_s: float) -> int:
+        """Returns how many requests have completed since the last sample."""
+        before, self.done = self.done, done
+        if not in_flight:
+            self.target, self.since_s = 0, math.inf
+        elif done >= self.target:
+            self.target, self.since_s = done + in_flight, now_s
+        return 0 if before is None else max(0, done - before)
+
+    def stalled_s(self, now_s: float) -> float:
+        return now_s - max(self.since_s, self.excused_s)
+
+    def tolerated_s(self, leg_timeout_s: float) -> float:
+        """Returns how long the leg alone may stall. With parity, a write consists of several
+        requests in a row. An administrator who lets legs wait longer accepts slower requests."""
+        if self.segment is None:
+            return STALL_S
+        has_parity = self.segment.parity is not None or is_journal(self.segment.index)
+        return max(STALL_S + (0 if has_parity else min(STALL_S, leg_timeout_s)), leg_timeout_s / 3)
+
+
+class Backlogs:
+    """`paths` has the legs with a live path, and `stalls` their last stalls. `busy` are the disks
+    and hosts that complete this head's requests at a healthy rate."""
+
+    def __init__(self) -> None:
+        self.paths: dict[ExtentId, Backlog] = {}
+        self.stalls: dict[ExtentId, Stall] = {}
+        self.busy: set[str] = set()
+        self._completed: deque[tuple[float, Counter[str]]] = deque(maxlen=_RATE_SAMPLES + 1)
+        self._lags: dict[str, tuple[float, float]] = {}  # the longest recent wait, and its time
+
+    def sample(self, counts: Iterable[tuple[Backlog, int, int]], now_s: float) -> list[Backlog]:
+        """Takes the completed and in-flight requests of paths. Returns those that wait."""
+        completed, waiting = Counter[str](), []
+        for each, done, in_flight in counts:
+            if count := each.sample(done, in_flight, now_s):
+                completed[each.disk] += count
+                completed[each.leg.node if each.leg else ""] += count
+            if in_flight:
+                waiting.append(each)
+        self._completed.append((now_s, completed))
+        if not waiting:
+            return []
+        (first_s, _), *later = self._completed
+        totals = sum((counted for _, counted in later), Counter[str]())
+        least = BUSY_REQUESTS_S * (now_s - first_s)
+        self.busy = {key for key in completed if later and totals[key] >= least}
+        self._lags = {d: lag for d, lag in self._lags.items() if now_s < lag[1] + _LAG_MEMORY_S}
+        for each in waiting:
+            lag = now_s - each.since_s, now_s
+            self._lags[each.disk] = max(lag, self._lags.get(each.disk, lag))
+            if each.disk in self.busy:
+                each.excused_s = now_s
+        return waiting
+
+    def _lag_of_others_s(self, each: Backlog) -> float:
+        """Returns how long enough other legs take for a request; infinity if too few work."""
+        if each.segment is None:
+            return 0.0
+        others, needed = other_legs(each.segment, each.path.name.extent)
+        disks = (self.paths[leg.extent].disk for leg in others if leg.extent in self.paths)
+        lags = sorted(self._lags.get(disk, (0.0, 0.0))[0] for disk in disks)
+        return lags[needed - 1] if len(lags) >= needed else math.inf
+
+    def limit_s(self, each: Backlog, leg_timeout_s: float, now_s: float) -> float:
+        """Returns how long the leg may stall. An indispensable one is disconnected once, because
+        its export server may hang."""
+        tolerated_s, others_s = each.tolerated_s(leg_timeout_s), self._lag_of_others_s(each)
+        last = self.stalls.get(each.path.name.extent)
+        if others_s == math.inf and not (last and last.is_recent(now_s)):
+            return tolerated_s
+        return max(tolerated_s, others_s + min(others_s, tolerated_s))
+
+    def end(self, each: Backlog, leg_timeout_s: float, now_s: float) -> None:
+        """Notes that the path has died or is being cut, and starts the leg's timeout."""
+        extent, waited_s = each.path.name.extent, now_s - each.since_s + SAMPLE_S
+        if waited_s < STALL_S - SAMPLE_S:
+            return
+        last, stalled_s = self.stalls.get(extent), each.stalled_s(now_s) + SAMPLE_S
+        timeout_s = min(REQUEST_TIMEOUT_S, round(2 * waited_s))
+        if 2 * max(self._lag_of_others_s(each), waited_s - stalled_s) >= waited_s:
+            # It is merely as slow as the others, or busy, and needs time to drain.
+            self.stalls[extent] = Stall(now_s, now_s + _DRAIN_S, timeout_s, False)
+            return
+        since_s = now_s - max(0.0, stalled_s - STALL_S)
+        if last and each.since_s < last.at_s + 2 * leg_timeout_s:
+            since_s = min(since_s, last.since_s)
+        timeout_s = min(timeout_s, int(each.tolerated_s(leg_timeout_s)))
+        self.stalls[extent] = Stall(now_s, since_s, timeout_s, bool(last and last.is_recent(now_s)))
+
+
+def other_legs(segment: SegmentSpec, extent: ExtentId) -> tuple[list[LegSpec], int]:
+    """Returns the other in-sync legs, and how many of them the segment needs."""
+    others = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC and leg.extent != extent]
+    return others, segment.parity.data_legs if segment.parity else 1

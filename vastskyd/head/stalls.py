@@ -1,0 +1,171 @@
+"""Samples the I/O counters of the legs' paths, and finds the connections that have stalled.
+
+A disk may be busy with the requests of other hosts, so its own host is asked before one is cut.
+"""
+
+import asyncio
+import logging
+import math
+from collections.abc import Callable, Iterator
+
+from vastskyd.head.planning.actions import Connect
+from vastskyd.head.planning.backlogs import SAMPLE_S, STALL_S, Backlog, Backlogs
+from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.model.changes import without
+from vastskyd.model.cluster.records import LegState, Transport
+from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.protocol.peer_requests import CheckProgress, Progress
+from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec
+from vastskyd.ports.block_counters import BlockStatistics
+from vastskyd.ports.host import Clock
+from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
+from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
+from vastskyd.ports.unexpected_errors import as_vastsky_error
+
+log = logging.getLogger(__name__)
+
+_ASK_AFTER_S = 1.0
+_ASK_TIMEOUT_S = 5.0
+# A request was sent up to one sample before it was seen, and the next sample would be too late.
+_MARGIN_S = 1.5 * SAMPLE_S
+
+
+class Stalls:
+    """`port` is that of this host's vastskyd. `changed` is called with an extent whose connection
+    should be cut."""
+
+    def __init__(
+        self,
+        port: int,
+        statistics: BlockStatistics,
+        peers: Peers,
+        clock: Clock,
+        changed: Callable[[str], None],
+    ) -> None:
+        self._port = port
+        self._statistics = statistics
+        self._peers = peers
+        self._clock = clock
+        self._changed = changed
+        self.backlogs = Backlogs()
+        self._leg_timeout_s = 0.0
+        self._overdue: set[Backlog] = set()
+        # The driver ends no request of a dead connection until it is disconnected.
+        self._dead: dict[str, ExtentId] = {}
+        self._stuck: set[str] = set()
+        self._behind: set[ExtentId] = set()
+        self._sampling: asyncio.Task[None] | None = None
+        self._questions: dict[NodeId, asyncio.Task[None]] = {}
+        self._asked_s: dict[NodeId, float] = {}
+
+    async def stop(self) -> None:
+        await cancel_all(self._sampling, *self._questions.values())
+
+    def look(
+        self, desired: HeadDesiredState, observed: ObservedDevices, leg_timeout_s: float
+    ) -> list[str]:
+        """Follows the observed paths. Returns the devices to disconnect."""
+        self._leg_timeout_s, backlogs = leg_timeout_s, self.backlogs
+        segments = (segment for spec in desired.volumes for segment in spec.active_segments())
+        wanted = {leg.extent: (leg, segment) for segment in segments for leg in segment.all_legs()}
+        self._behind = {e for e, (leg, _) in wanted.items() if leg.state is not LegState.IN_SYNC}
+        live = {path.name.extent: path for path in _live_paths(observed)}
+        before, now_s = backlogs.paths, self._clock.monotonic_s()
+        paths = without(before, observed.scope)
+        for extent in before.keys() - paths.keys():
+            if before[extent].path == live.get(extent):
+                paths[extent] = before[extent]
+            elif before[extent].path.transport is not Transport.NBD:
+                backlogs.end(before[extent], leg_timeout_s, now_s)
+        cut = self._follow_dead(observed)
+        for extent, path in live.items():
+            each = paths.setdefault(extent, Backlog(path))
+            each.leg, each.segment = wanted.get(extent, (None, None))
+            if each in self._overdue:
+                log.warning("leg %s: no progress for %.0f s", extent, each.stalled_s(now_s))
+                backlogs.end(each, leg_timeout_s, now_s)
+                cut.append(paths.pop(extent).path.device)
+        backlogs.paths = paths
+        backlogs.stalls = {e: last for e, last in backlogs.stalls.items() if last.is_recent(now_s)}
+        if self._sampling is None or self._sampling.done():
+            has_remote = any(path.name.network >= 0 for path in observed.paths)
+            self._sampling = asyncio.create_task(self._run(), name="stalls") if has_remote else None
+        return cut
+
+    def _follow_dead(self, observed: ObservedDevices) -> list[str]:
+        """Returns the dead connections that still have requests, as after a failed disconnect."""
+        paths = (path for path in observed.paths if path.transport is Transport.NBD)
+        dead = {path.device: path.name.extent for path in paths if not path.alive}
+        self._dead = {d: e for d, e in self._dead.items() if not observed.covers(e)} | dead
+        stuck, self._stuck = self._stuck, set()
+        return [device for device in dead if device in stuck]
+
+    def request_timeout_s(self, action: Connect) -> int | None:
+        """Returns the kernel's timeout for a leg's next connection, or None while a leg that is too
+        slow must stay out. Only that timeout ends the requests of iSCSI and NVMe."""
+        last = self.backlogs.stalls.get(action.extent)
+        if last and action.extent in self._behind and last.keeps_out(self._clock.monotonic_s()):
+            return None
+        if action.endpoints[0].transport is Transport.NBD:
+            return REQUEST_TIMEOUT_S
+        return last.timeout_s if last else STALL_S
+
+    async def _run(self) -> None:
+        while True:
+            is_idle = not self._sample()
+            if not (self.backlogs.paths or self._dead):
+                return
+            await (self._statistics.wait_for_backlog if is_idle else self._clock.sleep)(SAMPLE_S)
+
+    def _sample(self) -> bool:
+        """Returns whether any request is in flight."""
+        now_s = self._clock.monotonic_s()
+        paths = {each.path.device: each for each in self.backlogs.paths.values()}
+        counts = self._statistics.progress([*paths, *self._dead])
+        waiting = self.backlogs.sample(
+            ((paths[d], *counts[d]) for d in counts if d in paths), now_s
+        )
+        self._stuck = {device for device in self._dead.keys() & counts.keys() if counts[device][1]}
+        for device in self._stuck:
+            self._changed(self._dead[device])
+        self._overdue = set()
+        for each in waiting:
+            stalled_s, leg = each.stalled_s(now_s), each.leg
+            if stalled_s < _ASK_AFTER_S or each.path.name.network < 0:
+                continue
+            if leg is not None and leg.endpoints:
+                if leg.node not in self._questions:
+                    self._questions[leg.node] = asyncio.create_task(self._ask(leg))
+                if self._asked_s.get(leg.node, -math.inf) <= now_s - stalled_s:
+                    continue
+            limit_s = self.backlogs.limit_s(each, self._leg_timeout_s, now_s)
+            if each.path.transport is Transport.NBD and stalled_s + _MARGIN_S >= limit_s:
+                self._overdue.add(each)
+                self._changed(each.path.name.extent)
+        return bool(waiting or self._stuck)
+
+    async def _ask(self, leg: LegSpec) -> None:
+        """Excuses the host's legs on healthy disks if it is busy. They may share its network or a
+        thread of its export server with the legs that are being served."""
+        node, addresses = leg.node, tuple(endpoint.address for endpoint in leg.endpoints)
+        answer = None
+        try:
+            answer, _ = await self._peers.reach(
+                node, addresses, leg.port or self._port, CheckProgress(), _ASK_TIMEOUT_S
+            )
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            log.debug("%s", as_vastsky_error(f"progress of {node}", raised).message)
+        del self._questions[node]
+        now_s = self._asked_s[node] = self._clock.monotonic_s()
+        if isinstance(answer, Progress) and (answer.busy or node in self.backlogs.busy):
+            for each in without(self.backlogs.paths, answer.stalled).values():
+                if each.leg is not None and each.leg.node == node:
+                    each.excused_s = now_s
+
+
+def _live_paths(observed: ObservedDevices) -> Iterator[LegPath]:
+    """Yields the paths that legs use last, so that they take precedence."""
+    yield from (path for path in observed.paths if path.alive and path.name.network >= 0)
+    for leg in observed.legs.values():
+        yield from (path for path in observed.paths_of(leg) if path.alive)

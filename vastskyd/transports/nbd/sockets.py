@@ -1,0 +1,149 @@
+"""Keeps a copy of each socket that the NBD driver has, and shuts it down if its peer is silent.
+
+TCP_USER_TIMEOUT cannot do that: it also expires while a busy server keeps its receive window closed
+(tcp_probe_timer in net/ipv4/tcp_timer.c). The driver cannot even disconnect then, because it waits
+for the blocked sender (send_disconnects in drivers/block/nbd.c).
+
+This runs in the call worker. systemd's file descriptor store passes the copies on to the next
+vastskyd, and drops each one when it is shut down.
+"""
+
+import os
+import select
+import socket
+import struct
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+
+from vastskyd.kernel.systemd_notify import notify, stored_descriptors
+
+SILENT_S = 1.5
+# While the server answers on other connections, the network is more likely congested than down.
+CONGESTED_S = 10.0
+POLL_S = 0.25
+_DISCONNECT_S = 0.2
+
+# Of struct tcp_info: probes, unacked, last_data_sent, last_data_recv, last_ack_recv and snd_wnd.
+_TCP_INFO = struct.Struct("=3xB20xI16xI4xII168xI")
+
+
+@dataclass(eq=False)
+class _Kept:
+    """`server` is None for a Unix socket. `unanswered` counts polls instead of seconds, so that a
+    stall of this host does not count."""
+
+    connection: socket.socket
+    server: object
+    unanswered: int = 0
+
+    def poll(self) -> float:
+        """Updates `unanswered`, and returns the seconds since the server's last packet."""
+        info = self.connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+        probes, unacked, sent_ms, data_ms, ack_ms, window = _TCP_INFO.unpack(info)
+        quiet_s: float = min(data_ms, ack_ms) / 1000
+        # A receiver without memory answers a segment with a closed window, and drops it.
+        waits = probes or (unacked and (window or sent_ms < ack_ms))
+        self.unanswered = min(self.unanswered, int(quiet_s / POLL_S)) + 1 if waits else 0
+        return quiet_s
+
+    def cut(self) -> None:
+        with suppress(OSError):
+            if self.server is not None:  # or TCP would keep retransmitting the queued writes
+                self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1)
+            self.connection.shutdown(socket.SHUT_RDWR)
+
+
+class Sockets:
+    """The sockets by the kernel names of their devices."""
+
+    def __init__(self) -> None:
+        self._kept: dict[str, _Kept] = {}
+        self._lock = threading.Lock()
+        self._is_watched = False
+
+    @contextmanager
+    def inherited(self) -> Iterator[None]:
+        """Passes the sockets of earlier daemons to the worker that is forked in this context."""
+        for descriptor, device in stored_descriptors():
+            self._add(device, socket.socket(fileno=descriptor))
+        yield
+        while self._kept:
+            self._kept.popitem()[1].connection.close()
+
+    def keep(self, device: str, descriptor: int) -> None:
+        with self._lock:
+            self._add(device, socket.socket(fileno=os.dup(descriptor)))
+        self.watch()
+        notify(f"FDSTORE=1\nFDNAME={device}", [descriptor])
+
+    def _add(self, device: str, connection: socket.socket) -> None:
+        with suppress(OSError):
+            server = None if connection.family == socket.AF_UNIX else connection.getpeername()
+            if not _ended([connection]):
+                if device in self._kept:
+                    self._kept[device].connection.close()
+                self._kept[device] = _Kept(connection, server)
+                return
+        connection.close()
+
+    @contextmanager
+    def disconnecting(self, device: str) -> Iterator[None]:
+        """Shuts the device's socket down if the context does not end promptly."""
+        kept = self._kept.get(device)
+
+        def cut() -> None:
+            with self._lock:
+                if kept is not None:
+                    kept.cut()
+
+        timer = threading.Timer(_DISCONNECT_S, cut)
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+            cut()
+
+    def watch(self) -> None:
+        """Starts a thread that polls the sockets until none is left."""
+        with self._lock:
+            if self._kept and not self._is_watched:
+                threading.Thread(target=self._run, daemon=True).start()
+                self._is_watched = True
+
+    def _run(self) -> None:
+        while True:
+            time.sleep(POLL_S)
+            with self._lock:
+                self._poll()
+                if not self._kept:
+                    self._is_watched = False
+                    return
+
+    def _poll(self) -> None:
+        if ended := _ended([kept.connection for kept in self._kept.values()]):
+            for device in [
+                d for d, kept in self._kept.items() if kept.connection.fileno() in ended
+            ]:
+                self._kept.pop(device).connection.close()
+        remote = [kept for kept in self._kept.values() if kept.server is not None]
+        answering = {kept.server for kept in remote if kept.poll() < SILENT_S}
+        overdue = [kept for kept in remote if kept.unanswered * POLL_S >= SILENT_S]
+        silent = {kept.server for kept in overdue} - answering
+        for kept in remote if overdue else ():
+            if kept.server in silent or kept.unanswered * POLL_S >= CONGESTED_S:
+                kept.cut()
+
+
+def _ended(connections: list[socket.socket]) -> set[int]:
+    """Returns the descriptors of those that were shut down or reset."""
+    poll = select.poll()
+    for connection in connections:
+        poll.register(connection, 0)
+    return {descriptor for descriptor, events in poll.poll(0) if events & select.POLLHUP}
+
+
+SOCKETS = Sockets()
