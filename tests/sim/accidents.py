@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.saturation import saturate
 from tests.sim.invariants import Faults
 from tests.sim.odd_accidents import (
     disk_cannot_be_looked_at,
@@ -99,12 +100,13 @@ class Accidents:
             self.world.thaw(name)
             host.skew_s = 0.0
             host.late = None
+            host.kernel.interface.rate = 0
             self.cluster.power_on(name)
             for media in host.media:
                 media.bad.clear()
                 media.unreadable.clear()
                 media.unwritable.clear()
-                media.slow_s = 0.0
+                media.slow_s = media.queue.rate = 0.0
                 media.smart = WELL
                 media.unseen = False
         self.world.heal()
@@ -357,6 +359,9 @@ class Accidents:
             await self._lasts(900)
             media.slow_s = 0.0
 
+    async def saturation(self) -> None:
+        await saturate(self.rng.choice(self._keepers()), self.rng)
+
     async def late_answers(self) -> None:
         """A host's disks hold some requests while they do others: longer than connections last."""
         host = self.rng.choice(self._keepers())
@@ -436,6 +441,7 @@ KINDS: dict[str, Callable[[Accidents], Awaitable[None]]] = {
     "foreign disk": Accidents.foreign_disk,
     "bad grains": Accidents.bad_grains,
     "slow disk": Accidents.slow_disk,
+    "saturation": Accidents.saturation,
     "answers come late": Accidents.late_answers,
     "disk says that it is failing": Accidents.disk_says_it_is_failing,
     "disk dies": Accidents.disk_dies,

@@ -19,6 +19,7 @@ from tests.sim.cluster import (
     with_managers,
 )
 from tests.sim.fixtures.fault_plans import RandomFaults
+from tests.sim.fixtures.saturation import saturate
 from tests.sim.invariants import Invariants
 from tests.sim.shapes import mix_flush_speeds, varied, varied_for_parity, varied_tuning
 from tests.sim.survey import Watch
@@ -144,6 +145,7 @@ class Storm:
             cluster.spawn(self._program(name, number)) for name in NAMES for number in range(3)
         ]
         weather = [cluster.spawn(self._network()), cluster.spawn(self._hands()), *self._more()]
+        weather.append(cluster.spawn(self._load()))
         await asyncio.wait((*users, *weather))
         self.world.heal()
         for name in self.world.hosts:
@@ -172,6 +174,15 @@ class Storm:
                     self.world.network.cut_control(one, two)
             await asyncio.sleep(rng.uniform(1, 20))
             self.world.heal()
+
+    async def _load(self) -> None:
+        rng = self.world.rng("load")
+        if rng.random() < 0.3:
+            hosts = [host for host in self.world.hosts.values() if host.media]
+            await asyncio.sleep(rng.uniform(0, self.storm_s / 2))
+            host = rng.choice(hosts)
+            self.world.log(f"{host.name} is saturated")
+            await saturate(host, rng)
 
     async def _hands(self) -> None:
         """Somebody in the machine room: pulls disks and plugs them in, here or there, and ends

@@ -22,6 +22,7 @@ from tools.bench import (
     shared,
     shares,
     snapshots,
+    stress,
 )
 from tools.bench.comparison import Disks
 from tools.bench.jobs import RUN_S, all_jobs, batched_writes, writing
@@ -116,6 +117,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--warm", action="store_true", help="with --partners: steady state on throttled disks"
     )
+    parser.add_argument(
+        "--stress", action="store_true", help="with --partners: only saturation and a power cut"
+    )
     parser.add_argument("--pgbench", action="store_true", help="with --partners: PostgreSQL too")
     parser.add_argument("--rebuild", action="store_true", help="rebuild rate after a disk loss")
     parser.add_argument("--parity", action="store_true", help="raid5, raid1 and md built by hand")
@@ -170,7 +174,10 @@ def main() -> int:
     elif options.shares:
         shares.run(options.deb, options.rounds)
     elif options.partners:
-        partners.run(options.deb, Path("build"), partners_plan(options))
+        if not options.stress:
+            partners.run(options.deb, Path("build"), partners_plan(options))
+        if options.stress or options.disks == list(Disks):
+            stress.run(options.deb, Path("build"), options.rounds, options.encryption)
     else:
         writes_during_rebuild(options)
     return 0

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
+from tools.cluster import load
 from tools.cluster.cluster import Cluster
 from tools.lab.uml.guest import UmlGuest
 
@@ -49,6 +50,8 @@ class Faults:
     def keeping_all_legs(self) -> Fault:
         if self.rng.random() < 0.25:
             return self._power_cut(self.rng.choice(self.cluster.hosts.heads))
+        if self.rng.random() < 0.25:
+            return self._saturate_disk(self.rng.choice(self.cluster.hosts.stores))
         kind = self.rng.choice([self._kill_daemon, self._kill_daemon, self._cut_networks])
         return kind(self.rng.choice(self.cluster.all))
 
@@ -80,6 +83,17 @@ class Faults:
         disk, rate = self.rng.choice(guest.disks), self.rng.choice((2048, 8192, 65536))
         throttle, release = partial(guest.slow_disk, disk, rate), partial(guest.slow_disk, disk, 0)
         return Fault(host, "throttled disk", throttle, release, f"{disk} at {rate} B/s")
+
+    def _saturate_disk(self, host: str) -> Fault:
+        """The readers stop automatically."""
+        guest = self.cluster[host]
+        disk = self.rng.choice(guest.disks)
+
+        def begin() -> None:
+            load.make_hard_disk(guest, disk)
+            load.begin_reading(guest, disk, seconds=15, jobs=16)
+
+        return Fault(host, "saturated disk", begin, partial(guest.slow_disk, disk, 0), disk)
 
     def _partition(self, host: str) -> Fault:
         """Separates the host from one other host only."""

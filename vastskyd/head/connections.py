@@ -34,6 +34,7 @@ _DOUBLINGS_MAX = 8
 _ROUND_S = 0.5
 # Longer than a storage host waits for its disk before it answers that it is busy.
 _END_PATHS_TIMEOUT_S = 8.0
+_BUSY_S = 3 * _END_PATHS_TIMEOUT_S
 # The limit of concurrent requests per storage host, so that a slow host does not delay others.
 _ASKED_AT_ONCE = 4
 # A host is probed when a connection has taken this long. TCP repeats its request after a second.
@@ -54,6 +55,7 @@ class _Attempt:
     server: NodeId
     failures: int = 0
     message: str = ""
+    is_busy: bool = False
 
 
 # An extent and its epoch.
@@ -87,14 +89,20 @@ class Connections:
         self.silent: set[NodeId] = set()
         self._probes: dict[NodeId, asyncio.Task[None]] = {}
         self._latest: dict[NodeId, Connect] = {}
+        self._connected_s: dict[NodeId, float] = {}
         self._lost: set[PathName] = set()
         self._asking: defaultdict[NodeId, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(_ASKED_AT_ONCE)
         )
 
     def first_attempts(self) -> frozenset[_LegKey]:
-        """Returns the legs that are being connected, and have had no failure so far."""
-        return frozenset(key for key, attempt in self._attempts.items() if not attempt.failures)
+        """Returns the legs that are being connected, and have had no failure so far, except a
+        timeout at a host that answers for other legs."""
+        return frozenset(
+            key
+            for key, each in self._attempts.items()
+            if not each.failures or (each.is_busy and each.server not in self.silent)
+        )
 
     def lost_caches(self, observed: ObservedDevices) -> frozenset[PathName]:
         """Returns those of the host's connections whose unflushed writes may be lost. After a
@@ -123,6 +131,7 @@ class Connections:
         attempt = self._attempts[key] = _Attempt(task, server)
         if before is not None:
             attempt.failures, attempt.message = before.failures, before.message
+            attempt.is_busy = before.is_busy
         if server not in self._probes or self._probes[server].done():
             self._probes[server] = asyncio.create_task(self._probe(server))
 
@@ -164,16 +173,23 @@ class Connections:
             attempt = self._attempts.get(key)
             if attempt is not None:
                 attempt.failures += 1
+                attempt.is_busy = self._is_busy(action.server, error)
                 if attempt.message != error.message:
                     log.warning("leg %s: %s", action.extent, error.message)
                 attempt.message = error.message
                 await self._clock.sleep(self._until_retry_s(attempt.failures))
         else:
+            self._connected_s[action.server] = self._clock.monotonic_s()
             attempt = self._attempts.pop(key, None)
             if attempt is not None and attempt.failures:
                 log.info("leg %s: connected after %d tries", action.extent, attempt.failures + 1)
         finally:
             self._changed(action.extent)
+
+    def _is_busy(self, server: NodeId, error: Exception) -> bool:
+        since_s = self._clock.monotonic_s() - self._connected_s.get(server, -math.inf)
+        timed_out = isinstance(error.__cause__ or error.__context__, TimeoutError)
+        return timed_out and since_s < _BUSY_S
 
     async def _is_connected(self, action: Connect) -> bool:
         """Returns whether the leg has been connected since the action was planned."""

@@ -68,9 +68,11 @@ class LegWaits:
         connecting: Collection[tuple[ExtentId, int]],
         now_s: float,
         leg_timeout_s: float,
+        passed_s: float = -math.inf,
     ) -> frozenset[ExtentId]:
         """Returns the legs that are still worth waiting for. `connecting` has the extents and
-        epochs with a connection attempt that has not failed."""
+        epochs with a connection attempt that has not failed. A slow leg's time restarts at
+        `passed_s`, when another volume had its turn."""
         key = (spec.id, spec.epoch)
         legs = [leg for segment in spec.active_segments() for leg in segment.all_legs()]
         stages = {leg.extent: _stage(leg, spec, observed) for leg in legs}
@@ -88,7 +90,8 @@ class LegWaits:
             is_slow = (
                 leg.expected or (extent, spec.epoch) in connecting or stages[extent] == _CONNECTED
             )
-            expiry_s = hosts[leg.node].at_s + (slow_s if is_slow else leg_timeout_s)
+            since_s = max(hosts[leg.node].at_s, passed_s if is_slow else -math.inf)
+            expiry_s = since_s + (slow_s if is_slow else leg_timeout_s)
             if expiry_s > now_s:
                 expiries[extent] = expiry_s
         if expiries:

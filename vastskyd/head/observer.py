@@ -71,6 +71,8 @@ _POOL_PARTS = 128
 # While a connection is dead, a pool's commit may be waiting for this very pass.
 _URGENT_STATUS_WAIT_S = 0.1
 _POLL_S = 5.0
+# Few enough for the time limit of a kernel call on a busy host.
+_LEGS_PER_CALL = 32
 
 
 class _Shown(msgspec.Struct, frozen=True):
@@ -172,22 +174,22 @@ async def _read(
     kernel: Kernel, devices: tuple[DmDevice, ...], scope: Collection[str] | None
 ) -> _Shown:
     legs: dict[str, MultipathStatus] = {}
+    names = [n for each in devices if (n := LegName.parse(each.uuid) or LinkName.parse(each.uuid))]
+    for first in range(0, len(names), _LEGS_PER_CALL):
+        legs |= await kernel.dm.leg_statuses(names[first : first + _LEGS_PER_CALL])
     mirrors: dict[MirrorName, MirrorStatus] = {}
     copies: dict[ChangeName, CopyStatus] = {}
     parts: dict[PoolName, list[DmDevice]] = {}
     for device in devices:
-        leg = LegName.parse(device.uuid) or LinkName.parse(device.uuid)
         mirror = MirrorName.parse(device.uuid)
         with suppress(NotFoundError):
-            if leg is not None:
-                legs[device.uuid] = await kernel.dm.leg_status(leg)
-            elif mirror is not None and mirror not in mirrors:
+            if mirror is not None and mirror not in mirrors:
                 mirrors[mirror] = await kernel.dm.mirror_status(mirror)
             elif (change := ChangeName.parse(device.uuid)) is not None:
                 copies[change] = await kernel.dm.copy_status(change)
             elif (pool := PoolName.parse(device.uuid)) is not None:
                 parts.setdefault(pool, []).append(device)
-    volumes = {leg.volume for each in devices if (leg := LegName.parse(each.uuid))}
+    volumes = {name.volume for name in names if isinstance(name, LegName)}
     arrays = await kernel.md.arrays(None if scope is None else volumes)
     # After the legs: a path that failed because its connection died must not appear alive, or its
     # server would seem to return I/O errors.

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Container, Mapping
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
@@ -27,6 +27,7 @@ from vastskyd.head.planning.actions import (
     FillMirror,
     MapThinVolume,
     MapVolume,
+    StopQueueing,
     UnmapSnapshot,
     UnmapVolume,
 )
@@ -45,6 +46,7 @@ from vastskyd.head.scrubber import Scrubber
 from vastskyd.head.snapshot_groups import SnapshotGroups
 from vastskyd.head.stalls import Stalls
 from vastskyd.head.sync_settings import SyncSettings
+from vastskyd.head.turns import Assemblies, Releases
 from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
 from vastskyd.head.volume_server import VolumeServer
@@ -125,6 +127,7 @@ class HeadRole:
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, self._wake)
         self._stalls = Stalls(port, kernel.statistics, peers, clock, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
+        self._releases, self._assemblies = Releases(kernel), Assemblies()
         self._uses = Uses(node, addresses, kernel, peers, clock, changed)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
@@ -163,6 +166,7 @@ class HeadRole:
         ended = (
             self._connections.stop(), self._scrubber.stop(), self._server.stop(),
             self._changes.stop(), self._uses.stop(), self._exports.stop(), self._stalls.stop(),
+            self._releases.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -195,6 +199,7 @@ class HeadRole:
         Returns the report and the oldest revision from which a running action was planned, or
         `revision` if none is running. The manager relies on that revision.
         """
+        await self._releases.wait()
         await self._observer.test_kernel()
         changes = self._observer.changes
         if desired is None:
@@ -278,8 +283,10 @@ class HeadRole:
         self._follow_uses(desired, observed, busy)
         plans = self._plans(desired, observed, failures)
         self._server.look(desired, observed, plans)
+        now_s = self._clock.monotonic_s()
+        plans = plans | self._assemblies.in_turn(observed, plans, self._acts, self._problems, now_s)
         for volume, plan in plans.items():
-            self._begin(volume, plan.actions, revision)
+            self._begin(volume, plan.actions, revision, plan.releases)
             if volume in busy:
                 self._unblock(volume, plan, observed)
         self._clear_orphans(desired, observed, failures, revision)
@@ -346,6 +353,7 @@ class HeadRole:
         """Drops the state of an attachment that has ended, and of legs that have left it."""
         if new is None or new.epoch != old.epoch:
             self._waits.forget(old)
+            self._assemblies.turns.pop(old.id, None)
         self._connections.forget(sorted(leg_keys([old]) - leg_keys([new] if new else [])))
 
     def _plans(
@@ -362,7 +370,8 @@ class HeadRole:
             if spec.attached:
                 self._users.pop(spec.id, None)
             users = self._users.get(spec.id, ())
-            awaited = self._waits.awaited(spec, observed, connecting, now_s, timeout_s)
+            passed_s = self._assemblies.passed_s(spec.id)
+            awaited = self._waits.awaited(spec, observed, connecting, now_s, timeout_s, passed_s)
             plan_spec = self._plan[spec.id] = known.get(spec.id) or Memo(plan_volume)
             if not spec.attached and self._is_draining(spec.id):
                 attached = msgspec.structs.replace(spec, attached=True)
@@ -397,7 +406,13 @@ class HeadRole:
             return plan
         return plan.explained(problem)
 
-    def _begin(self, volume: VolumeId, actions: tuple[Action, ...], revision: int) -> None:
+    def _begin(
+        self,
+        volume: VolumeId,
+        actions: tuple[Action, ...],
+        revision: int,
+        releases: Sequence[StopQueueing] = (),
+    ) -> None:
         """Starts a volume's actions in order, unless its last batch is still running."""
         batch: list[DeviceAction] = []
         for action in actions:
@@ -409,7 +424,7 @@ class HeadRole:
             else:
                 batch.append(action)
         if batch and volume not in self._acts:
-            task = asyncio.create_task(self._act(volume, batch), name=f"volume {volume}")
+            task = self._run(volume, batch, releases)
             exposes, snapshots = any(map(_exposes, batch)), frozenset(map(_snapshot_of, batch))
             self._acts[volume] = _Act(task, revision, legs_changed(batch), exposes, snapshots)
 
@@ -418,18 +433,29 @@ class HeadRole:
         running, because that may be waiting for I/O that the legs have queued."""
         act = self._acts[volume]
         paths = new_paths(plan.actions, observed, act.legs)
-        if batch := [*free_releases(plan.releases, act.legs), *paths]:
-            task = asyncio.create_task(self._act_beside(act, volume, batch), name=f"paths {volume}")
+        releases = free_releases(plan.releases, act.legs)
+        if batch := [*releases, *paths]:
+            both = asyncio.gather(act.task, self._run(volume, batch, releases))
+            task = asyncio.create_task(self._act_beside(both), name=f"paths {volume}")
             legs = act.legs | legs_changed(batch)
             self._acts[volume] = msgspec.structs.replace(act, task=task, legs=legs)
 
-    async def _act_beside(self, act: _Act, volume: VolumeId, batch: list[DeviceAction]) -> None:
-        await asyncio.gather(act.task, self._act(volume, batch))
+    async def _act_beside(self, both: Awaitable[object]) -> None:
+        await both
         self._changed()
 
-    async def _act(self, volume: VolumeId, actions: list[DeviceAction]) -> None:
-        acted = False
+    def _run(
+        self, volume: VolumeId, batch: list[DeviceAction], releases: Sequence[StopQueueing]
+    ) -> asyncio.Task[None]:
+        act = self._act(volume, self._releases.begin(releases), batch[len(releases) :])
+        return asyncio.create_task(act, name=f"volume {volume}")
+
+    async def _act(
+        self, volume: VolumeId, releases: list[asyncio.Task[None]], actions: list[DeviceAction]
+    ) -> None:
+        acted = bool(releases)
         try:
+            await self._releases.wait(*releases)
             for action in actions:
                 if isinstance(action, UnmapVolume):
                     acted |= await self._unmap_volume(volume, action)
@@ -462,8 +488,9 @@ class HeadRole:
         self._start(action.device, lambda: action.run(self._kernel))
 
     async def _suspend(self, leg: LegName) -> None:
-        with suppress(NotFoundError):
-            await self._kernel.dm.suspend_leg(leg)
+        if leg not in self._releases.running:
+            with suppress(NotFoundError):
+                await self._kernel.dm.suspend_leg(leg)
 
     def _start(self, what: str, act: Callable[[], Awaitable[None]]) -> None:
         running = self._background.get(what)

@@ -55,6 +55,7 @@ class HeadShutdown:
         self._clock = clock
         self._busy: dict[VolumeId | UseName, asyncio.Task[None]] = {}
         self._stops: dict[VolumeId, asyncio.Task[bool]] = {}
+        self._cut: set[str] = set()
         self._servers: tuple[str, ...] = ()
         self._devices, self._gently_s = 0, GENTLY_S
 
@@ -97,7 +98,7 @@ class HeadShutdown:
             self._gently_s = min(after_s + GENTLY_S, AT_MOST_S - GENTLY_S)
         self._devices, forced = devices, after_s > self._gently_s
         self._busy = {volume: task for volume, task in self._busy.items() if not task.done()}
-        waiting = bool(self._busy or stopping)
+        waiting = await self._cut_dead_paths(observed) or bool(self._busy or stopping)
         waiting |= await self._stop_sharing(observed, forced=forced)
         for volume in observed.volume_ids():
             if volume in stopping and not forced:
@@ -114,6 +115,15 @@ class HeadShutdown:
             waiting = True
             await self._tried(action.device, action.run(self._kernel))
         return waiting
+
+    async def _cut_dead_paths(self, observed: ObservedDevices) -> bool:
+        """Ends the requests of dead connections. Returns whether there were new ones."""
+        dead = (p.device for p in observed.paths if p.transport is Transport.NBD and not p.alive)
+        new = [device for device in dead if device not in self._cut]
+        for device in new:
+            if await self._tried(device, self._kernel.initiator.disconnect(device)):
+                self._cut.add(device)
+        return bool(new)
 
     async def _stop_sharing(self, observed: ObservedDevices, *, forced: bool) -> bool:
         """Starts the next actions of each use, and ends the export servers. Returns whether

@@ -64,6 +64,7 @@ from vastskyd.peers.limits import WireLimits
 from vastskyd.ports.host import Addresses
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.store import identity_file as identities
+from vastskyd.transports.nbd.initiator import shorten_timeouts
 from vastskyd.udev.discovery import LinuxDisks
 from vastskyd.udev.smartctl import LinuxSmart
 
@@ -126,7 +127,7 @@ class Host:
     async def prepare_stop(self) -> None:
         """Notifies the manager if the whole host is shutting down, not just vastskyd."""
         if self._member is not None and await is_shutting_down():
-            await self._member.announce_shutdown()
+            await asyncio.gather(self._member.announce_shutdown(), shorten_timeouts(self._calls))
 
     async def _run_services(self) -> None:
         if self._identity is None and (token := self._credentials.join_token()):

@@ -9,6 +9,7 @@ from vastskyd.kernel.clock import SystemClock
 from vastskyd.node.kernel import HostKernel
 from vastskyd.node.shutdown_notice import is_shutting_down
 from vastskyd.node.transports import end_kernel_targets
+from vastskyd.transports.nbd.initiator import shorten_timeouts
 
 
 async def let_go(calls: Calls) -> None:
@@ -17,6 +18,7 @@ async def let_go(calls: Calls) -> None:
     kernel = HostKernel(calls, Path("/nonexistent"))
     try:
         if await is_shutting_down():
+            await shorten_timeouts(calls)
             await end_kernel_targets(calls, subprocesses.run)
         await HeadShutdown(kernel, SystemClock()).run()
     finally:

@@ -124,6 +124,9 @@ class DeviceMapper(Protocol):
         """Returns the state of the leg's paths, without waiting for queued I/O. Raises
         NotFoundError if there is no such device."""
 
+    async def leg_statuses(self, names: Collection[MultipathName]) -> dict[str, MultipathStatus]:
+        """Returns the `leg_status` of those that exist, by UUID, in one kernel call."""
+
     async def stop_queueing(self, name: MultipathName) -> None:
         """Fails queued I/O now, and new I/O while no path works (fail_if_no_path). ensure_leg turns
         queueing on again."""

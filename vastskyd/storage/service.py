@@ -66,6 +66,8 @@ _SCAN_S = 30.0
 _SCAN_PAUSE_S = 0.5
 # After a scan that failed, which may have taken long.
 _SCAN_FAILED_S = 5.0
+# A pass then leaves the remaining exports to the next, so that fences and reports do not wait.
+_EXPORTING_S = 5.0
 # Clocks are rounded, so a short wait could otherwise become 0 and the loop would spin.
 _REST_MIN_S = 0.01
 
@@ -405,7 +407,8 @@ class StorageRole:
         in_use = local_legs(mapped)
         await self._caches.converge(desired.extents, in_use, self._blocked)
         self._swap_problem = swap_problem(desired.extents, self._enrolled.all().values())
-        for spec in desired.extents:
+        end_s = self._clock.monotonic_s() + _EXPORTING_S
+        for spec in sorted(desired.extents, key=attrgetter("volume")):  # like the other hosts
             device = devices.get(dm_name(spec))
             if spec.head is None or (spec.head, spec.id) in exported or device is None:
                 continue
@@ -421,6 +424,9 @@ class StorageRole:
             export = wanted_export(spec, spec.head)
             with self._retried(f"export of {spec.id} to {spec.head}"):
                 await self._exports.add(export, device, unaligned=self._is_unaligned(spec))
+                if self._clock.monotonic_s() >= end_s:
+                    self._changed()
+                    return
 
     def _is_unaligned(self, spec: ExtentSpec) -> bool:
         """Returns whether the volume has smaller sectors than the disk, as 0.2.0 allowed."""

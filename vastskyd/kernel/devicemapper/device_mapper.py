@@ -85,6 +85,9 @@ class LinuxDeviceMapper:
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
         return await self.ask(f"status of {name.dm_name()}", partial(legs.status, name))
 
+    async def leg_statuses(self, names: Collection[MultipathName]) -> dict[str, MultipathStatus]:
+        return await self.ask("status of legs", partial(_leg_statuses, names))
+
     async def stop_queueing(self, name: MultipathName) -> None:
         await self.change(name.dm_name(), "release", partial(legs.stop_queueing, name))
 
@@ -221,6 +224,15 @@ def _translate_errors(what: str, act: Callable[[], T]) -> T:
         raise DeviceError(
             f"device-mapper: {what}: {error.strerror}", hint="see `journalctl -k`"
         ) from error
+
+
+def _leg_statuses(names: Collection[MultipathName]) -> dict[str, MultipathStatus]:
+    found = {}
+    for name in names:
+        with suppress(NotFoundError):
+            what = f"status of {name.dm_name()}"
+            found[name.dm_uuid()] = _translate_errors(what, partial(legs.status, name))
+    return found
 
 
 def _ensure_linear(name: str, uuid: str, targets: tuple[LinearTarget, ...], *, public: bool) -> str:

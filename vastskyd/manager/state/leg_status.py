@@ -55,12 +55,13 @@ def volume_status(context: PlanningContext, volume: Volume) -> VolumeStatus | No
     return status if status is not None and status.epoch == attachment.epoch else None
 
 
-def assembly_progress(status: VolumeStatus | None) -> tuple[int, int]:
+def assembly_progress(status: VolumeStatus | None) -> tuple[int, int, int]:
     """Returns a value that changes while a head makes progress with assembling a volume: it starts
-    further segments, or resyncs a mirror before the first write."""
+    further segments, resyncs a mirror before the first write, or assembles other volumes first."""
     segments = () if status is None else status.segments
     in_sync = (leg for s in segments for leg in s.legs if leg.condition is LegCondition.ACTIVE)
-    return sum(each.created for each in segments), sum(leg.done_bytes for leg in in_sync)
+    passed = 0 if status is None else status.passed
+    return sum(each.created for each in segments), sum(leg.done_bytes for leg in in_sync), passed
 
 
 def reachable(context: PlanningContext, extent: ExtentId) -> bool:

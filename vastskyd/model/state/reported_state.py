@@ -322,7 +322,13 @@ class ServiceReport(SparseRecord):
 class VolumeStatus(SparseRecord):
     """A volume's devices on its head. Volumes without devices are not reported."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"size_bytes": 1, "pool": 1, "service": 2, "revoked": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "size_bytes": 1,
+        "pool": 1,
+        "service": 2,
+        "revoked": 2,
+        "passed": 5,
+    }
 
     id: VolumeId
     epoch: int
@@ -342,6 +348,8 @@ class VolumeStatus(SparseRecord):
     service: ServiceReport | None = None
     revoked: tuple[int, ...] = ()
     """The numbers of the revoked uses whose requests can no longer reach the volume."""
+    passed: int = 0
+    """While it is being assembled, this grows as long as the head advances with other volumes."""
 
 
 class HeadReportedState(SparseRecord):

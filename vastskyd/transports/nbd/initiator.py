@@ -13,6 +13,7 @@ import re
 import socket
 import ssl
 from collections.abc import Callable, Container, Iterable, Mapping
+from contextlib import suppress
 from functools import partial
 from itertools import compress
 from pathlib import Path
@@ -35,7 +36,7 @@ from vastskyd.transports.nbd import netlink, tls
 from vastskyd.transports.nbd.backend_identifier import format_path, parse_path
 from vastskyd.transports.nbd.handshake import Negotiated, negotiate
 from vastskyd.transports.nbd.netlink import Family
-from vastskyd.transports.nbd.sockets import SOCKETS
+from vastskyd.transports.nbd.sockets import SOCKETS, UNWATCHED_TIMEOUT_S
 
 T = TypeVar("T")
 
@@ -218,6 +219,20 @@ class LinuxNbd:
         else:
             self._dead.add(index)
             self._died(f"/dev/nbd{index}")
+
+
+async def shorten_timeouts(calls: Calls) -> None:
+    """Makes the kernel detect failures for the rest of the host's shutdown."""
+    with suppress(DeviceError):
+        await calls.call(_shorten_timeouts, UNWATCHED_TIMEOUT_S, "shorten the NBD timeouts")
+
+
+def _shorten_timeouts() -> None:
+    SOCKETS.leave_to_kernel()
+    for index, _, _ in _connected(()):
+        with suppress(OSError):
+            timeout = sysfs.BLOCK / f"nbd{index}" / "queue" / "io_timeout"
+            sysfs.write_attribute(timeout, str(1000 * UNWATCHED_TIMEOUT_S))
 
 
 def _is_readable(index: int) -> bool:

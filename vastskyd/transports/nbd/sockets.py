@@ -25,6 +25,8 @@ SILENT_S = 1.5
 CONGESTED_S = 10.0
 POLL_S = 0.25
 _DISCONNECT_S = 0.2
+UNWATCHED_TIMEOUT_S = 3
+_SEND_TIMEOUT = struct.pack("ll", UNWATCHED_TIMEOUT_S, 0)
 
 # Of struct tcp_info: probes, unacked, last_data_sent, last_data_recv, last_ack_recv and snd_wnd.
 _TCP_INFO = struct.Struct("=3xB20xI16xI4xII168xI")
@@ -106,6 +108,14 @@ class Sockets:
         finally:
             timer.cancel()
             cut()
+
+    def leave_to_kernel(self) -> None:
+        """Lets the sockets time out quickly without vastskyd."""
+        with self._lock:
+            for each in (kept.connection for kept in self._kept.values()):
+                each.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, _SEND_TIMEOUT)
+                if each.family != socket.AF_UNIX:
+                    each.setsockopt(socket.SOL_TCP, socket.TCP_USER_TIMEOUT, int(SILENT_S * 1000))
 
     def watch(self) -> None:
         """Starts a thread that polls the sockets until none is left."""

@@ -6,6 +6,7 @@ from vastskyd.manager.rules.attachment.services import attach_new_service
 from vastskyd.manager.rules.deletion import check_deletable, delete_detached, must_wait
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType, Phase, Progress
+from vastskyd.manager.state.leg_status import assembly_progress, volume_status
 from vastskyd.manager.state.services import is_stopped, service_report, service_state
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Volume
@@ -59,7 +60,12 @@ def _follow_start(context: PlanningContext, job: Job) -> None:
         )
     elif state is ServiceState.STARTING and report is not None:
         return  # the head limits the time of its steps; checking a file system can take long
-    elif context.job_waited_s(job, f"{on.epoch} {state}") >= context.policy.attach_timeout_s:
+    elif (
+        context.job_waited_s(
+            job, f"{on.epoch} {state} {assembly_progress(volume_status(context, volume))}"
+        )
+        >= context.policy.attach_timeout_s
+    ):
         raise UnreachableError(
             f"volume {volume.name} is not available on {on.head}",
             hint="the settings are stored, and take effect when it is;"

@@ -6,6 +6,7 @@ in the device until its table or its queueing changes.
 
 import asyncio
 from collections.abc import Callable, Collection
+from contextlib import suppress
 
 from vastskyd.model.device_names import (
     UUID_PREFIX,
@@ -402,8 +403,19 @@ class FakeDm:
 
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
         async with self._door.step("dm.leg_status"):
-            table = self._leg(name).table
-            return table.status() if isinstance(table, MultipathTable) else _NO_LEG
+            return self._leg_status(name)
+
+    def _leg_status(self, name: MultipathName) -> MultipathStatus:
+        table = self._leg(name).table
+        return table.status() if isinstance(table, MultipathTable) else _NO_LEG
+
+    async def leg_statuses(self, names: Collection[MultipathName]) -> dict[str, MultipathStatus]:
+        found = {}
+        async with self._door.step("dm.leg_status"):
+            for name in names:
+                with suppress(NotFoundError):
+                    found[name.dm_uuid()] = self._leg_status(name)
+        return found
 
     async def stop_queueing(self, name: MultipathName) -> None:
         async with self._door.step("dm.release_leg"):

@@ -1,0 +1,75 @@
+"""Hosts that are short of CPU time take longer, but fail no job and drop no leg."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from tests.sim.cluster import POLICY
+from tests.sim.fixtures.pauses import Writers, measure
+from tests.sim.fixtures.saturation import BusyCpus
+from tests.sim.shapes import all_roles
+from tests.tiers import long_except
+from vastskyd.manager.state.context import Policy
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.ids import NodeId
+from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_new", [True, False])
+def test_many_attachments_at_once(is_new: bool) -> None:
+    async def body(writers: Writers) -> None:
+        cluster, names = writers.cluster, [f"v{number}" for number in range(36)]
+        for name in names:
+            await cluster.do(requests.CreateVolume(name=name, size_bytes=8 * MIB, copies=3))
+            if not is_new:
+                await cluster.attach(name, "n2")
+                await cluster.detach(name)
+        cluster.world.plan = BusyCpus(3)
+        attach = (requests.AttachVolume(volume=name, head=NodeId("n2")) for name in names)
+        jobs = [await cluster.start_job(each) for each in attach]
+
+        def states() -> list[JobState]:
+            return [cluster.state().jobs[job.id].state for job in jobs]
+
+        await cluster.until("the jobs end", 3000, lambda: JobState.RUNNING not in states())
+        cluster.world.plan = NoFaults()
+        assert (states().count(JobState.DONE), await writers.lost_legs()) == (36, 0)
+
+    policy = replace(POLICY, attach_timeout_s=Policy().attach_timeout_s)
+    measure(body, [], shape=all_roles(3, disks=1), head="n2", compared=False, policy=policy)
+
+
+@pytest.mark.parametrize("volumes", long_except([8, 36], 8))
+def test_power_cut_with_a_busy_head(volumes: int) -> None:
+    async def body(writers: Writers) -> None:
+        await writers.start()
+        writers.cluster.world.plan = BusyCpus(volumes)
+        writers.cluster.world.power_cut("s1")
+        await asyncio.sleep(15)
+        assert writers.longest_s() < 10
+
+    measure(body, ["three"] * volumes)
+
+
+def test_failed_disconnect_is_repeated() -> None:
+    class FailsOnce:
+        has_failed = False
+
+        def at(self, host: str, point: str, now_s: float) -> Fault | None:
+            if point != "nbd.disconnect" or self.has_failed:
+                return None
+            self.has_failed = True
+            return Fault(FaultKind.FAIL)
+
+    async def body(writers: Writers) -> None:
+        await writers.start()
+        writers.cluster.world.plan = FailsOnce()
+        writers.cluster.world.power_cut("s1")
+        await asyncio.sleep(8)
+        assert writers.longest_s() < 4
+
+    measure(body, ["three"])
