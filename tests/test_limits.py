@@ -12,6 +12,7 @@ from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES, MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
 from vastskyd.drivers.libvirt.domain import XML_MAX_BYTES
 from vastskyd.head import leg_monitor
+from vastskyd.head.planning.backlogs import STALL_S
 from vastskyd.manager.commands import dispatch, join, snapshots
 from vastskyd.manager.commands.serving import INITIATORS_MAX
 from vastskyd.manager.features.backups.commands import TARGETS_MAX
@@ -124,6 +125,7 @@ EXPECTED = {
     ),
     "join token lifetime": format_duration(3600),
     "a disconnected leg is given up": format_duration(TIMES.leg_timeout_s),
+    "a stalled leg counts as disconnected": format_duration(STALL_S),
     "NBD request timeout": format_duration(REQUEST_TIMEOUT_S),
     "a silent host is unreachable": format_duration(TIMES.dead_after_s),
     "its replicas are rebuilt": format_duration(TIMES.rebuild_delay_s),

@@ -59,7 +59,7 @@ def test_saturated_disk(lab_template, debs, kind):
         cluster.ctl(f"volume attach v {MANAGER}", 300)
         before = load.connections(head)
         assert len(before) >= (load.WRITERS if kind == "thick" else 1)
-        writer = Writer(head, "/dev/vastsky/v", "v", slots=64).begin()
+        writer = Writer(head, "/dev/vastsky/v", "v", slots=load.WRITERS).begin()
         load.make_hard_disk(lab[STORE], DISK)
         reader = load.begin_reading(lab[STORE], DISK, 40, jobs=1 if kind == "thick" else 8)
         print(load.saturate(head, "/dev/vastsky/v", 40))

@@ -146,7 +146,7 @@ class Backlogs:
             return
         last, stalled_s = self.stalls.get(extent), each.stalled_s(now_s) + SAMPLE_S
         timeout_s = min(REQUEST_TIMEOUT_S, round(2 * waited_s))
-        if 2 * max(self._lag_of_others_s(each), waited_s - stalled_s) >= waited_s:
+        if 2 * self._lag_of_others_s(each) >= waited_s or stalled_s < STALL_S - SAMPLE_S:
             # It is merely as slow as the others, or busy, and needs time to drain.
             self.stalls[extent] = Stall(now_s, now_s + _DRAIN_S, timeout_s, False)
             return
