@@ -130,7 +130,8 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
         observed, role._desired, now_s, lost, stalls, connections.silent
     ).failures
     held = {volume for volume, _ in refused_writes.waiting(role._desired, observed)}
-    for volume in specs.keys() - keys:
+    postponed = {volume for volume, turn in role._assemblies.turns.items() if turn.is_postponed}
+    for volume in specs.keys() - keys - postponed:
         spec, connecting = specs[volume], connections.first_attempts()
         if not spec.attached and volume not in observed.volume_ids():
             continue

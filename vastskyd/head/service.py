@@ -299,8 +299,9 @@ class HeadRole:
                 status = self._exports.with_revoked(spec, status)
                 self._statuses[spec.id] = self._server.with_report(spec, status)
         marked = self._observer.changes.marked
-        marked.update(not_at_rest(desired, observed, plans, self._connections.silent), self._acts)
-        marked.update(self._monitor.restless, self._waits.expiry_s)
+        restless = not_at_rest(desired, observed, plans, self._connections.silent)
+        marked.update(self._assemblies.to_examine((*restless, *self._waits.expiry_s)))
+        marked.update(self._monitor.restless, self._acts)
         marked.update(self._scrubber.ending, self._server.stalls)
 
     def _follow_uses(

@@ -21,7 +21,7 @@ ASSEMBLED_AT_ONCE = 4
 _BATCH_S = 5.0
 # Volumes that are requested this much later do not extend an earlier one's time limits.
 _TOGETHER_S = 60.0
-_REPORT_S = 5.0
+_REPORT_S = 15.0
 _RELEASE_S = 1.0
 
 
@@ -57,6 +57,8 @@ class Turn:
     since_s: float
     batch_s: float = -math.inf
     stage: int = 0
+    is_postponed: bool = False
+    reported: int = 0
     passed: int = 0
     passed_s: float = -math.inf
 
@@ -94,11 +96,20 @@ class Assemblies:
         postponed, changed = self._postponed(ready, running, now_s), {}
         for volume, status in statuses.items():
             actions, message = plans[volume].actions, status.message
-            if volume in postponed:
+            turn = self.turns[volume]
+            turn.is_postponed, turn.reported = volume in postponed, turn.passed
+            if turn.is_postponed:
                 actions, message = _connections(plans[volume]), "other volumes are assembled first"
-            after = replace(status, passed=self.turns[volume].passed, message=message)
+            after = replace(status, passed=turn.passed, message=message)
             changed[volume] = replace(plans[volume], actions=actions, status=after)
         return changed
+
+    def to_examine(self, restless: Iterable[str]) -> set[str]:
+        """Returns what the next pass must cover. Of the postponed volumes, these are the next in
+        turn and those with progress to report; otherwise the work would grow quadratically."""
+        queue = [volume for volume, turn in self.turns.items() if turn.is_postponed]
+        outdated = (volume for volume, turn in self.turns.items() if turn.passed != turn.reported)
+        return set(restless).difference(queue).union(queue[:ASSEMBLED_AT_ONCE], outdated)
 
     def _advance(self, advanced: Turn, stage: int, now_s: float) -> None:
         """Only a volume's new stages count, so that every wait ends."""
