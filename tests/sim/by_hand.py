@@ -72,6 +72,7 @@ class Stack:
                 Encryption.TLS,
                 store.node,
                 self.head.addresses[network],
+                timeout_s=3,  # no head ends its requests
             )
             paths.append(path)
         return await self.head.kernel.dm.ensure_leg(self.leg(number), tuple(paths), EXTENT)

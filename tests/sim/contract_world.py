@@ -287,7 +287,7 @@ class SimExportsWorld:
         path = PathName(EXPORT.extent, self._connections, 0)
         try:
             device = await initiator.connect(
-                path, endpoint, name, server.encryption, self._store.node, server.addresses[0]
+                path, endpoint, name, server.encryption, self._store.node, server.addresses[0], 3
             )
         except (UnreachableError, NotFoundError):
             return None

@@ -126,17 +126,17 @@ def test_connection_that_dies_during_observation_is_not_shown_alive() -> None:
 
     async def body(head: Head) -> None:
         stack, dm = head.stack, head.stack.head.kernel.dm
-        status = dm.leg_status
+        status = dm.leg_statuses
 
-        async def late_status(name: LegName) -> MultipathStatus:
+        async def late_status(names: list[LegName]) -> dict[str, MultipathStatus]:
             if not cut:
                 for number in stack.numbers():
                     stack.world.network.cut_data("head", f"store{number}", 0)
                 cut.append(await stack.write(1, 11))
-            return await status(name)
+            return await status(names)
 
         cut: list[None] = []
-        dm.leg_status = late_status
+        dm.leg_statuses = late_status
         observed = await observe(stack.head.kernel)
         alive = {kernel_name(path.device) for path in observed.paths if path.alive}
         failed = {name for leg in observed.legs.values() for name in leg.failed}
