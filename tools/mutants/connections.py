@@ -5,7 +5,23 @@ from tools.mutants.mutant import mutant
 _QUEUE = "vastskyd/transports/nbd/queue_limits.py"
 _QUEUE_TESTS = "tests/transports/test_nbd_queue.py"
 
+_SATURATION = "tests/sim/test_saturation.py"
+
 MUTANTS = (
+    mutant(
+        "connection-ignores-other-load",
+        "a disk that other hosts keep busy loses its legs",
+        "vastskyd/storage/progress.py",
+        ("busy |= name in used", "busy = False"),
+        f"{_SATURATION}::test_load_of_other_hosts",
+    ),
+    mutant(
+        "connection-excuses-a-hung-disk",
+        "writes wait for a hung disk while another disk of its host is busy",
+        "vastskyd/storage/progress.py",
+        ("stalled=tuple(on_stalled)", "stalled=()"),
+        f"{_SATURATION}::test_load_does_not_hide_a_hang",
+    ),
     mutant(
         "connection-dead-without-a-read",
         "a restart cuts the healthy connections that it cannot probe",

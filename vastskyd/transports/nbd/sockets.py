@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from vastskyd.kernel.systemd_notify import notify, stored_descriptors
+from vastskyd.kernel.systemd_notify import store_descriptor, stored_descriptors
 
 SILENT_S = 1.5
 # While the server answers on other connections, the network is more likely congested than down.
@@ -79,7 +79,7 @@ class Sockets:
         with self._lock:
             self._add(device, socket.socket(fileno=os.dup(descriptor)))
         self.watch()
-        notify(f"FDSTORE=1\nFDNAME={device}", [descriptor])
+        store_descriptor(descriptor, device)
 
     def _add(self, device: str, connection: socket.socket) -> None:
         with suppress(OSError):
