@@ -201,7 +201,7 @@ class DiskBlock(Block):
         self.pulled = False
         self.sequence = next(_SEQUENCE)
         self.took_s = 0.0
-        self._taken: dict[asyncio.Task[object], None] = {}
+        self._taken: dict[asyncio.Task[object], Bio] = {}
         # Slot writes in flight: a power cut loses, completes or tears them.
         self.writing: dict[int, bytes] = {}
         # As in kernel/direct_io.py: writes and slot reads wait for earlier ones.
@@ -218,7 +218,7 @@ class DiskBlock(Block):
             return self._access(bio)
         # The disk owns the request now, even if the submitter dies or hangs.
         task = self.kernel.spawn(self._slowly(bio))
-        self._taken[task] = None
+        self._taken[task] = bio
         task.add_done_callback(lambda _: self._taken.pop(task))
         await asyncio.wait((task,))
         if task.cancelled():
@@ -262,7 +262,8 @@ class DiskBlock(Block):
         return Activity(self.media.done, self.took_s, len(self._taken) + has_slot_access)
 
     def in_flight(self) -> set[asyncio.Task[object]]:
-        return set(self._taken)
+        """Omits the reads before the first extent, for which no export waits."""
+        return {task for task, bio in self._taken.items() if bio != Bio(Op.READ, 0)}
 
     def power_cut(self, rng: random.Random) -> None:
         for slot, content in self.writing.items():
