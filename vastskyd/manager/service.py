@@ -50,7 +50,7 @@ from vastskyd.manager.statistics import Statistics
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.statistics import ShowStatistics
-from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.errors import (
     DeniedError,
     InvalidError,
@@ -277,9 +277,11 @@ class Manager:
         return bool(self._state.cluster and self._sender.revision and self._knows_all)
 
     def _begin_pass(self) -> None:
-        running = {
-            job.subject for job in self._state.jobs.values() if job.state is JobState.RUNNING
-        }
+        jobs = [job for job in self._state.jobs.values() if job.state is JobState.RUNNING]
+        # A repeated attach changes no volume, and may wait only for its head's first report.
+        if not self._pending.waiting:
+            self._pending.add(VolumeId(job.subject) for job in jobs if job.kind is JobKind.ATTACH)
+        running = {job.subject for job in jobs}
         in_work = {*map(VolumeId, running), *(volume for volume, _ in self._condition_timers)}
         self._pending.begin_pass(self._state, RestJudge(self._context()).rest_of, in_work)
 
