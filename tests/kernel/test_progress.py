@@ -14,7 +14,7 @@ def test_only_unchanged_idle_devices_are_omitted(tmp_path, monkeypatch):
     (tmp_path / "nbd0").mkdir()
     statistics, found = LinuxBlockStatistics(None), []
     for in_flight in (0, 0, 3, 3, 0):
-        (tmp_path / "nbd0/stat").write_text(f"2 0 16 500 1 0 8 250 {in_flight} 700 750")
+        (tmp_path / "nbd0/stat").write_text(f"1 0 16 500 1 0 8 250 {in_flight} 700 750 1 0 8 9")
         found.append(statistics.progress(["/dev/nbd0", "/dev/nbd1"]).get("/dev/nbd0"))
     assert found == [(3, 0), None, (3, 3), (3, 3), (3, 0)]
     assert statistics.progress([]) == statistics._open == {}

@@ -84,3 +84,15 @@ def test_load_does_not_hide_a_hang(hung: str) -> None:
         assert writers.longest_s() < 9
 
     measure(body, ["three", "three"], shape={**SHAPE, "s1": ((Role.STORAGE,), 2)})
+
+
+@pytest.mark.long
+def test_busy_disk_does_not_excuse_a_lost_request_for_long() -> None:
+    async def body(writers: Writers) -> None:
+        await writers.start(pause_s=0.05)
+        delays = iter([600.0])
+        writers.cluster.world.hosts["s1"].late = lambda: next(delays, 0.0)
+        await asyncio.sleep(32)
+        assert 20 < writers.longest_s() < 30
+
+    measure(body, ["three", "three"], compared=False)

@@ -448,7 +448,8 @@ class HeadRole:
     def _run(
         self, volume: VolumeId, batch: list[DeviceAction], releases: Sequence[StopQueueing]
     ) -> asyncio.Task[None]:
-        act = self._act(volume, self._releases.begin(releases), batch[len(releases) :])
+        others = [action for action in batch if action not in releases]
+        act = self._act(volume, self._releases.begin(releases), others)
         return asyncio.create_task(act, name=f"volume {volume}")
 
     async def _act(

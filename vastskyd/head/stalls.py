@@ -156,12 +156,14 @@ class Stalls:
             )
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.debug("%s", as_vastsky_error(f"progress of {node}", raised).message)
-        del self._questions[node]
         now_s = self._asked_s[node] = self._clock.monotonic_s()
         if isinstance(answer, Progress) and (answer.busy or node in self.backlogs.busy):
             for each in without(self.backlogs.paths, answer.stalled).values():
                 if each.leg is not None and each.leg.node == node:
-                    each.excused_s = now_s
+                    each.excuse(now_s)
+        if answer is None:
+            await self._clock.sleep(_ASK_AFTER_S)
+        del self._questions[node]
 
 
 def _live_paths(observed: ObservedDevices) -> Iterator[LegPath]:

@@ -15,6 +15,7 @@ from vastskyd.ports.block_counters import BlockCounters
 _BY_NUMBER = Path("/sys/dev/block")
 _TIMEOUT_S = 5.0
 _STAT_BYTES = 512
+_DISCARDS = 11
 
 
 class LinuxBlockStatistics:
@@ -42,7 +43,8 @@ class LinuxBlockStatistics:
                 continue
             if text != self._idle.get(device):
                 counters = parse_stat(text.decode())
-                found[device] = counters.reads + counters.writes, counters.in_flight
+                discards = int(text.split()[_DISCARDS])
+                found[device] = counters.reads + counters.writes + discards, counters.in_flight
                 self._idle[device] = b"" if counters.in_flight else text
         return found
 

@@ -24,6 +24,8 @@ STALL_S = 3
 """A leg counts as disconnected after this long without progress."""
 _RATE_SAMPLES = 4
 _DRAIN_S = 10.0
+# Load does not explain that a path completes nothing for this long: a request or thread is stuck.
+_STARVED_S = 20.0
 _LAG_MEMORY_S = 30.0
 _REPEAT_MEMORY_S = 180.0
 # Each attempt to resync a leg that is too slow pauses the writes again.
@@ -59,6 +61,7 @@ class Backlog:
     target: int = 0
     since_s: float = math.inf
     excused_s: float = -math.inf
+    completed_s: float = -math.inf
 
     @property
     def disk(self) -> str:
@@ -68,11 +71,17 @@ class Backlog:
     def sample(self, done: int, in_flight: int, now_s: float) -> int:
         """Returns how many requests have completed since the last sample."""
         before, self.done = self.done, done
+        if done != before:
+            self.completed_s = now_s
         if not in_flight:
             self.target, self.since_s = 0, math.inf
         elif done >= self.target:
             self.target, self.since_s = done + in_flight, now_s
         return 0 if before is None else max(0, done - before)
+
+    def excuse(self, now_s: float) -> None:
+        if now_s < max(self.since_s, self.completed_s) + _STARVED_S:
+            self.excused_s = now_s
 
     def stalled_s(self, now_s: float) -> float:
         return now_s - max(self.since_s, self.excused_s)
@@ -118,7 +127,7 @@ class Backlogs:
             lag = now_s - each.since_s, now_s
             self._lags[each.disk] = max(lag, self._lags.get(each.disk, lag))
             if each.disk in self.busy:
-                each.excused_s = now_s
+                each.excuse(now_s)
         return waiting
 
     def _lag_of_others_s(self, each: Backlog) -> float:

@@ -127,7 +127,7 @@ class Sockets:
     def _run(self) -> None:
         while True:
             time.sleep(POLL_S)
-            with self._lock:
+            with self._lock, suppress(OSError, MemoryError):  # the next poll tries again
                 self._poll()
                 if not self._kept:
                     self._is_watched = False
