@@ -80,6 +80,16 @@ class _Situation:
             if isinstance(block, DmBlock) and (name := LegName.parse(block.uuid))
             if isinstance(block.table, MultipathTable) and block.table.queues_io
         }
+        # A leg that has returned I/O errors stays failed, even if its disk is plugged in again.
+        self._failed = {
+            path.path_name.extent
+            for block in blocks
+            if isinstance(block, DmBlock) and isinstance(block.table, MultipathTable)
+            for path in block.table.paths
+            if isinstance(path, NbdBlock) and path.name in block.table.failed
+            if (host := self._world.hosts.get(self._host(path.path_name.extent)))
+            if host.kernel.pulled
+        }
         self._has_full_pool = any(
             isinstance(block, DmBlock)
             and isinstance(block.table, FakePool)
@@ -181,7 +191,9 @@ class _Situation:
             volume.cache is CacheMode.WRITE_BACK
             or not LAYOUTS[volume.layout_of(segment)].drops_legs
         ):
-            return len(self._connected.intersection(used)) == len(in_sync) + len(joining)
+            return len(self._connected.intersection(used) - self._failed) == len(in_sync) + len(
+                joining
+            )
         return may_acknowledge(in_sync, joining, used, segment.parity)
 
     def _has_manager(self, host: str) -> bool:
