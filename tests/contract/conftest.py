@@ -59,6 +59,14 @@ collect_ignore = [] if _IN_GUEST else _REAL_ONLY
 LoopFactory = Callable[[], asyncio.AbstractEventLoop]
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """pytest collects an ignored file if the command line names it. Its tests would then use the
+    simulation's devices and addresses on the real host."""
+    if item.path.name in collect_ignore:
+        pytest.skip("runs only in a guest: set VASTSKY_CONTRACT_ONLY for test_on_real_kernel.py")
+
+
 def pytest_asyncio_loop_factories(item: pytest.Item) -> dict[str, LoopFactory]:
     """Simulates time together with the kernel, so that waiting for something that must not happen
     takes no time."""
