@@ -79,8 +79,9 @@ def _enrolled_already(context: PlanningContext, disk: Disk, *, wipe: bool) -> Jo
         keep = "to keep using it, cancel its job: `vastskyctl job list --running` shows it"
         again = f"to enrol it again, retire it first: `vastskyctl disk retire {disk.id}`"
         if disk.state is DiskState.FAILING:
-            command = "fail {} --undo" if disk.reported else "set {} --ignore-smart"
-            again = f"to keep using it: `vastskyctl disk {command.format(disk.id)}`"
+            undo = f"`vastskyctl disk fail {disk.id} --undo`"
+            ignore = f"`vastskyctl disk set {disk.id} --ignore-smart`"
+            again = f"to keep using it: {undo if disk.reported else ignore}"
         draining = disk.state is DiskState.DRAINING
         raise ExistsError(f"{message}, and is {disk.state}", hint=keep if draining else again)
     outcome = f"{message}; nothing was wiped" if wipe else message

@@ -10,7 +10,7 @@ from typing import ClassVar, Final
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.stores import StorePart
 from vastskyd.model.errors import InvalidError
-from vastskyd.model.record import Record, SparseRecord
+from vastskyd.model.record import PointInTime, Record, SparseRecord
 
 MOUNT_ROOT: Final = "/srv/vastsky"
 """A served volume is mounted below this directory, under its name."""
@@ -83,7 +83,7 @@ class Domain(SparseRecord):
     secret: str
     """The account with its password, as model/join_file.py extracts it."""
     dns: tuple[str, ...]
-    joined_s: float
+    joined_s: PointInTime
     """When `secret` was set."""
     previous: str = ""
     """The secret before that, for which clients may still have tickets."""

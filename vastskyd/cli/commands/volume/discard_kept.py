@@ -18,7 +18,7 @@ def discard_kept(name: str, options: RequestOptions, yes: bool) -> None:
 
     A replaced leg is wiped automatically when its replacement is in sync. Until then it may have
     the only readable copy of a block, so discard it only if you need its space or its disk.
-    `vastskyctl volume show` lists it as `kept`.
+    `vastskyctl volume show NAME` lists it as `kept`.
 
     \b
     Example:

@@ -37,8 +37,8 @@ def changed_domain(
         if request.domain_join or request.dns:
             raise ConflictError(
                 f"share {name} was not created in a domain",
-                hint="use --domain-join with `vastskyctl share create`, and copy the files; or"
-                " with `vastskyctl share adopt` for a copy of a domain share",
+                hint="create a new share with --domain-join, and copy the files; a copy of a"
+                " domain share can be adopted with that option",
             )
         return None
     if request.dns:
