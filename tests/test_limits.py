@@ -140,6 +140,7 @@ EXPECTED = {
 ABOUT = {
     "extents per storage host",
     "attached segments per head",
+    "open SMB files for `share sessions` and `share disconnect`",
 }
 
 

@@ -17,7 +17,8 @@ METHODS = [method for each in INTERFACES for method in each.methods if method.ac
 
 VALUES = """
     add add_labels address addresses asked_by after at at_name cache content copies_apart disk_class
-    dns_names encryption gateway idempotency_key index_url initiators key key_id labels layout
+    dns dns_names domain_join
+    encryption gateway idempotency_key index_url initiators key key_id labels layout
     networks owner password rack reason remove remove_labels remove_nfs roles secret time_zone token
     transport units url
 """

@@ -12,13 +12,17 @@ from vastskyd.kernel.process_timeout import EXTENSIONS_MAX, _is_runnable, proces
 @pytest.mark.parametrize(
     ("script", "checks"), [("while :; do :; done", EXTENSIONS_MAX), ("read line", 1)]
 )
-async def test_only_a_runnable_process_gets_more_time(script: str, checks: int) -> None:
+async def test_only_a_runnable_process_gets_more_time(script, checks, monkeypatch):
     asked = []
+    monkeypatch.setattr(
+        "vastskyd.kernel.process_timeout._is_runnable",
+        lambda pid: asked.append(pid) or _is_runnable(pid),
+    )
     with subprocess.Popen(["sh", "-c", script], stdin=subprocess.PIPE) as process:  # noqa: ASYNC220
         try:
             await until(lambda: _is_runnable(process.pid) is (checks > 1))
             with pytest.raises(TimeoutError):
-                async with process_timeout(0.01, lambda: asked.append(1) or process.pid):
+                async with process_timeout(0.01, lambda: process.pid):
                     await asyncio.Event().wait()
         finally:
             process.kill()
