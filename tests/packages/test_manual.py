@@ -31,7 +31,7 @@ def test_every_page_is_converted(site: Path) -> None:
 
 def test_changelog_has_every_release_and_change(site: Path) -> None:
     source = (ROOT / "packaging/debian/changelog").read_text()
-    page = (site / "reference/changelog.html").read_text().partition("<h1")[2]
+    page = (site / "reference/changes.html").read_text().partition("<h1")[2]
     releases = re.findall(r"^vastskyd \((.+?)\)", source, re.M)
     assert re.findall(r'<h2 id="\d+">([\d.]+)', page) == releases
     changes = re.findall(r"^(?:  \*|    -) (.+(?:\n    (?!- ).+)*)", source, re.M)
