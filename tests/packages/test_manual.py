@@ -25,7 +25,7 @@ def test_every_page_is_converted(site: Path) -> None:
         markdown = source.read_text()
         assert page.count("<h1") == 1, source
         assert page.count("<pre>") >= len(re.findall(r"^ *```", markdown, re.M)) / 2, source
-        assert page.count("<table>") == len(re.findall(r"^\|---", markdown, re.M)), source
+        assert page.count("<table>") == len(re.findall(r"^ *\|---", markdown, re.M)), source
         assert page.count("<ol>") == len(re.findall(r"^1\. ", markdown, re.M)), source
 
 
