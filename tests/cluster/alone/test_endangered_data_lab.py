@@ -44,7 +44,9 @@ def test_replaced_leg_keeps_the_only_good_copy(cluster):
     assert guest.run(read).stdout == before
 
     guest.heal_sectors(source_disk)
-    cluster.healthy("data")
+    cluster.ctl("volume detach data", 60)
+    cluster.ctl("volume attach data", 60)
+    cluster.healthy("data", limit_s=45)
     eventually("the leg is wiped", lambda: guest.run(read).stdout != before, 60)
 
 
