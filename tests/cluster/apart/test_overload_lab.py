@@ -30,7 +30,7 @@ def run(client, asked):
         assert job.state == "done", job
 
 with Client() as client:
-    run(client, [requests.CreateVolume(name=v, size_bytes=4 << 20, copies=3) for v in {NAMES}])
+    run(client, [requests.CreateVolume(name=v, size_bytes=8 << 20, copies=3) for v in {NAMES}])
     run(client, [requests.AttachVolume(volume=v, head="{MANAGER}") for v in {NAMES}])
 """
 
