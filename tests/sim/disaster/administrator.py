@@ -222,6 +222,8 @@ class Administrator:
             await asyncio.sleep(5)
             result = await self._site.run(host, command)
         self._ledger.accept(suggested.line if "--force" in command else result.confirmed, began_s)
+        if "--force" in command:
+            self._ledger.abandon_heads(suggested.line, self._online)
         if (split := _SPLIT.search(command)) and not result.code:
             is_unread = split[0] not in self._inspected and "delete" in command
             if (is_unread and self._site.destroyed) or "--force" in command or "replace" in command:

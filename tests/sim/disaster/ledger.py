@@ -52,11 +52,13 @@ class Ledger:
         self._consents: list[Consent] = []
         self._destroyed_hosts: set[str] = set()
         self._excused: set[int] = set()
+        self._abandoned: set[tuple[str, str]] = set()
         self._programs: dict[tuple[str, str], asyncio.Task[None]] = {}
 
     async def keep_writing(self) -> None:
         rng = self._world.rng("writes")
         while True:
+            self._abandoned = {(h, v) for h, v in self._abandoned if h in self.heads_of(v)}
             for volume in self.volumes:
                 for head in self.heads_of(volume):
                     last = self._programs.get((head, volume))
@@ -76,6 +78,8 @@ class Ledger:
             old = await host.read(volume, grain)
             tag = _FIRST_TAG + len(self.writes)
             write = self.writes[tag] = Write(tag, volume, grain, head, old, self._world.now_s())
+            if (head, volume) in self._abandoned:
+                self._excused.add(tag)
             await host.write(volume, grain, tag)
             await host.flush(volume)
             write.is_acknowledged = True
@@ -94,6 +98,11 @@ class Ledger:
         for line in filter(_LOSS.search, warning.splitlines()):
             for volume in () if " unless " in line else self.named_in(line):
                 self._consents.append(Consent(volume, began_s, self._world.now_s()))
+
+    def abandon_heads(self, warning: str, online: list[str]) -> None:
+        """Excuses the writes of unreachable heads until they lose the device, if so warned."""
+        for volume in self.named_in(warning) if "all further ones" in warning else ():
+            self._abandoned |= {(h, volume) for h in self.heads_of(volume) if h not in online}
 
     def named_in(self, line: str) -> list[str]:
         return [word for word in re.findall(r"[\w-]+", line) if word in self.volumes]

@@ -52,7 +52,7 @@ def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> 
     if not short or (is_fencing and on.forced):
         return ""
     head = on.head if context.node_status[on.head].online and not on.mending else "HEAD"
-    risk = "the possible loss of the last writes"
+    risk = "the possible loss of the last writes, and of all further ones on an unreachable head"
     if any(is_journal(each.index) for each in short):
         risk = "that data which was being written may be damaged"
     return f"{_RESTORE} accept {risk}: `vastskyctl volume attach {volume.name} {head} --force`"
