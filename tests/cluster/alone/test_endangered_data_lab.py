@@ -26,6 +26,7 @@ def cluster(debs):
 
 
 def test_replaced_leg_keeps_the_only_good_copy(cluster):
+    """Fails whenever md skips the bad sector: see docs/reference/known-issues.md."""
     guest, bad_bytes = cluster[MANAGER], 8 * MIB + 16384
     cluster.ctl("volume create data 16M --attach", 120)
     guest.run("dd if=/dev/urandom of=/dev/vastsky/data bs=1M count=16 iflag=fullblock oflag=direct")
