@@ -17,7 +17,7 @@ from vastskyd.simulator import loop
 THREE_HOSTS = 7
 
 
-@pytest.mark.parametrize("seed", [202, 1107])
+@pytest.mark.parametrize("seed", [202, 1107, 1158])
 def test_following_the_advice_repairs_a_disaster(seed: int) -> None:
     DisasterStorm.run_seed(seed)
 

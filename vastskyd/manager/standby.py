@@ -33,7 +33,7 @@ class Standby:
         self._clock = clock
         self.followed_s = -math.inf
         """When another manager was last seen as the leader."""
-        self._leader = ""
+        self.leader = ""
         self._is_overdue = False
         self._why: VastskyError | None = None
 
@@ -45,14 +45,14 @@ class Standby:
         heard_s = self._clock.monotonic_s()
         while True:
             try:
-                self._leader = await self._shared.claim()
-                if self._leader == self._node:
+                self.leader = await self._shared.claim()
+                if self.leader == self._node:
                     self._why = None
                     return await self._shared.open()
                 self._why, self._is_overdue = None, False
                 heard_s = self.followed_s = self._clock.monotonic_s()
             except VastskyError as error:
-                self._leader, self._why = "", error
+                self.leader, self._why = "", error
                 if not self._is_overdue and self._clock.monotonic_s() - heard_s > _SILENT_S:
                     log.warning("no manager can decide: %s", error.message)
                     self._is_overdue = True
@@ -79,8 +79,8 @@ class Standby:
         raise self.refusal()
 
     def refusal(self) -> NotLeadingError:
-        if self._leader and self._leader != self._node:
-            return NotLeadingError(f"{self._leader} leads the cluster, not {self._node}")
+        if self.leader and self.leader != self._node:
+            return NotLeadingError(f"{self.leader} leads the cluster, not {self._node}")
         if self._why is not None:
             hints = filter(None, (self._why.hint, _RECOVER * self._is_overdue))
             return NotLeadingError(f"on {self._node}, {self._why.message}", hint="; ".join(hints))

@@ -486,6 +486,9 @@ class ManagerSupervisor:
         """Returns recovery mode for a remaining manager. Raises NotLeadingError if there is a
         leader, or may be one soon."""
         if not standby.lacks_majority(most_are_connected=self._most_are_connected()):
+            if standby.leader and standby.leader not in self._peers.connected():
+                # Until the first manager has shared its records, its leadership does not expire.
+                old_records.check_ca(await self._last_known(), self._issuer, self._identity.node)
             raise standby.refusal()
         await self.rivals.check_connected()
         why = ConflictError("too few managers are left", hint="start them if they are not lost")

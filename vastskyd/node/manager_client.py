@@ -123,9 +123,14 @@ class ManagerClient:
             return UnreachableError("no manager has answered")
         error = min(found, key=lambda each: isinstance(each, NotLeadingError) and not each.hint)
         error.hint = error.hint or max(each.hint for each in found)
+        leader = self._managers.leader
+        if not error.hint and leader not in self._candidates():
+            error.hint = (
+                f"start {leader}. If it is lost and no other manager takes over, run `vastskyctl"
+                " cluster recover --again` on a remaining manager"
+            )
         if not isinstance(error, NotLeadingError):
             return error
-        leader = self._managers.leader
         lost = "" if leader in self._candidates() else f"{leader} is not connected; "
         return UnreachableError(f"no manager is the leader: {lost}{error.message}", hint=error.hint)
 
