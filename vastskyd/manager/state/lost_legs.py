@@ -112,7 +112,8 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     head = on.head if on and context.node_status[on.head].online else "HEAD"
     return (
         "disks that the recovery did not find may have later writes. Start their hosts, or accept"
-        f" the loss of those writes: `vastskyctl volume attach {volume.name} {head} --force`"
+        " the loss of those writes, and of all further ones on an unreachable head:"
+        f" `vastskyctl volume attach {volume.name} {head} --force`"
     )
 
 
