@@ -22,20 +22,21 @@ def _saturated_disk(cluster: Cluster, devices: dict[str, str], rounds: int) -> N
     for disk in (OURS, SPARE):
         load.make_hard_disk(cluster[STORE], disk)
     jobs = {name: partial(load.saturate, cluster[HEAD], devices[name], _RUN_S) for name in devices}
+    before = load.connections(cluster[HEAD])
     ours, theirs = interleave(jobs, rounds).values()
-    print(
-        f"saturated remote disk: {cluster.ctl('events').stdout.count('fell behind')} legs dropped"
-    )
+    cut, dropped = before - load.connections(cluster[HEAD]), load.dropped_legs(cluster)
+    print(f"saturated disk: {len(dropped)} legs dropped, {len(cut)} of {len(before)} paths cut")
     for index, what in enumerate(("IOPS", "longest write in seconds")):
         one, other = [run[index] for run in ours], [run[index] for run in theirs]
-        print(f"  {what}: {spread(one, 1)}; relative to DRBD {spread(ratios(one, other))}")
+        ratio = spread(ratios(one, other))
+        print(f"  {what}: {spread(one, 1)}; DRBD {spread(other, 1)}; ratio {ratio}")
 
 
 def _power_cut(cluster: Cluster, devices: dict[str, str]) -> None:
     running = [load.begin_writing(cluster[HEAD], [each], _RUN_S, 20) for each in devices.values()]
     cluster[STORE].kill()
     ours, theirs = (load.writes_of(each.result()).longest_s for each in running)
-    print(f"power cut: longest write {ours:.1f} s; relative to DRBD {ours / theirs:.2f}")
+    print(f"power cut: longest write {ours:.1f} s; DRBD {theirs:.1f} s; ratio {ours / theirs:.2f}")
 
 
 def run(debs: Sequence[Path], build: Path, rounds: int, encryption: str) -> None:

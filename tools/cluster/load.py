@@ -4,7 +4,7 @@ import json
 from concurrent.futures import Future
 from typing import NamedTuple
 
-from tools.cluster.cluster import eventually
+from tools.cluster.cluster import Cluster, eventually
 from tools.lab.guest import Guest, Result
 
 WRITERS = 16
@@ -60,6 +60,11 @@ def begin_writing(head: Guest, devices: list[str], seconds: int, rate: int) -> F
 def writes_of(fio: Result) -> Writes:
     (job,) = json.loads(fio.stdout[fio.stdout.index("{") :])["jobs"]
     return Writes(job["write"]["iops"], job["write"]["lat_ns"]["max"] / 1e9)
+
+
+def dropped_legs(cluster: Cluster) -> list[str]:
+    logs = cluster.lab.run("journalctl -u vastskyd -o cat", 60).values()
+    return [line for log in logs for line in log.stdout.splitlines() if "fell behind" in line]
 
 
 def connections(head: Guest) -> set[str]:

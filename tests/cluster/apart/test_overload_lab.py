@@ -43,11 +43,6 @@ def start(lab, debs, *stores):
     return Cluster(lab, hosts)
 
 
-def dropped_legs(cluster):
-    logs = cluster.lab.run("journalctl -u vastskyd -o cat", 60).values()
-    return [line for log in logs for line in log.stdout.splitlines() if "fell behind" in line]
-
-
 @pytest.mark.parametrize("kind", ["thick", "thin"])
 def test_saturated_disk(lab_template, debs, kind):
     with Lab() as lab:
@@ -66,7 +61,7 @@ def test_saturated_disk(lab_template, debs, kind):
         reader.result()
         writer.end()
         writer.verify()
-        assert not dropped_legs(cluster)
+        assert not load.dropped_legs(cluster)
         assert before <= load.connections(head)
 
 
@@ -92,7 +87,7 @@ def test_many_attachments_at_once(lab_template, debs):
         cluster, head = start(lab, debs, STORE, "store2"), lab[MANAGER]
         head.put("/run/at_once.py", AT_ONCE.encode())
         head.run("python3 /run/at_once.py", 1500)
-        assert not dropped_legs(cluster)
+        assert not load.dropped_legs(cluster)
         writing = load.begin_writing(head, [f"/dev/vastsky/{name}" for name in NAMES], 60, 1)
         lab[STORE].kill()
         longest_s = load.writes_of(writing.result()).longest_s
