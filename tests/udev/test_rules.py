@@ -1,5 +1,6 @@
 """Applies rules.d with the real udev: which disks it marks as ours, and which links volumes get."""
 
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -87,6 +88,21 @@ def test_a_disk_with_a_partition_table_is_not_ours(udevd: Udevd, disk: str) -> N
     found = udevd.properties(disk)
     assert found["ID_PART_TABLE_TYPE"] == "dos"
     assert not is_marked(found)
+
+
+@pytest.mark.parametrize("is_enrolled", [False, True])
+def test_enrolled_disk_keeps_its_counters_despite_a_tuning_rule(
+    udevd: Udevd, disk: str, tmp_path: Path, is_enrolled: bool
+) -> None:
+    rules, name = shutil.copytree(OURS, tmp_path / "rules"), Path(disk).name
+    (rules / "99-tuning.rules").write_text(f'KERNEL=="{name}", ATTR{{queue/iostats}}="0"\n')
+    put(disk, SLOT_OFFSETS_BYTES[0], SLOT_MAGIC * is_enrolled)
+    switch = Path("/sys/block", name, "queue/iostats")
+    try:
+        udevd.properties(disk, rules)
+        assert int(switch.read_text()) == is_enrolled
+    finally:
+        switch.write_text("1")
 
 
 VOLUME = VolumeId("0123456789abcdef01234567")
