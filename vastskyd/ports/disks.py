@@ -49,11 +49,12 @@ class BlockDevice(msgspec.Struct, frozen=True):
 
 class Activity(msgspec.Struct, frozen=True):
     """A disk's I/O counters since it appeared: completed requests (`done`), their summed latency
-    (`took_s`), and requests in flight (`waiting`)."""
+    (`took_s`), requests in flight (`waiting`), and the data read or written (`moved_bytes`)."""
 
     done: int
     took_s: float
     waiting: int
+    moved_bytes: int = 0
 
 
 @dataclass(frozen=True)

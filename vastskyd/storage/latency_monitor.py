@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import msgspec
 
 from vastskyd.model.cluster.disks import BUSY_REQUESTS_S
+from vastskyd.model.units import MIB
 from vastskyd.ports.disks import Activity
 
 # Long enough for an average, short enough to report a slow disk within seconds.
@@ -16,6 +17,8 @@ SLOW_S = 1.0
 HEALTHY_S = 0.5
 # Longer than a hard disk needs to spin up.
 HUNG_S = 20.0
+# About half the rate of a slow hard disk, which transfers a MiB in the time of one seek.
+_HEALTHY_SEEKS_S = 25
 
 
 class _Latency(msgspec.Struct, frozen=True):
@@ -27,6 +30,7 @@ class _Latency(msgspec.Struct, frozen=True):
     request_s: float = 0.0
     idle: bool = False
     stalled_s: float = 0.0
+    busy: bool = False
 
 
 class LatencyMonitor:
@@ -76,18 +80,28 @@ class LatencyMonitor:
         if before.sampled_s < self._excused_s.get(name, before.sampled_s):
             return msgspec.structs.replace(before, sampled_s=now_s, activity=activity, stalled_s=0)
         taken_s = request_s(before.activity, activity, elapsed_s)
+        if before.busy and before.activity.waiting and activity.done > before.activity.done:
+            taken_s = before.request_s  # the rest of a long queue may fill only part of an interval
         slow = is_slow(before.slow, taken_s)
         if taken_s is None:
             return _Latency(now_s, activity, slow, before.request_s, idle=True)
         stalled_s = before.stalled_s + elapsed_s if activity.done == before.activity.done else 0.0
-        return _Latency(now_s, activity, slow, taken_s, stalled_s=stalled_s)
+        busy = _is_busy(before.activity, activity, elapsed_s)
+        return _Latency(now_s, activity, slow, taken_s, stalled_s=stalled_s, busy=busy)
+
+
+def _is_busy(before: Activity, after: Activity, elapsed_s: float) -> bool:
+    """A disk without requests at either sample may have been idle for much of the interval."""
+    rate = _HEALTHY_SEEKS_S if before.waiting and after.waiting else BUSY_REQUESTS_S
+    seeks = after.done - before.done + (after.moved_bytes - before.moved_bytes) / MIB
+    return after.done > before.done and seeks >= rate * elapsed_s
 
 
 def request_s(before: Activity, after: Activity, elapsed_s: float) -> float | None:
     """Returns the average duration of a request between two samples; None without requests. If
     requests are waiting and none was completed, they have taken at least `elapsed_s`."""
     done = after.done - before.done
-    if done >= BUSY_REQUESTS_S * elapsed_s:  # the time in the queue says nothing about the disk
+    if _is_busy(before, after, elapsed_s):  # the time in the queue says nothing about the disk
         return min(elapsed_s, after.took_s - before.took_s) / done
     if done > 0:
         return max(0.0, (after.took_s - before.took_s) / done)

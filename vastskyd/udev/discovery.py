@@ -21,7 +21,7 @@ from vastskyd.model.ondisk.disk_metadata import (
     SLOT_MAGIC,
     SLOT_OFFSETS_BYTES,
 )
-from vastskyd.model.units import MIB, format_size
+from vastskyd.model.units import MIB, SECTOR_BYTES, format_size
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 from vastskyd.udev import parent_disk, removable_media, udev_names, write_cache
 from vastskyd.udev.change_detection import WriteCounters, write_counters
@@ -304,9 +304,10 @@ def parse_diskstats(text: str) -> dict[str, Activity]:
         fields = line.split()
         if len(fields) <= _WAITING or not all(map(str.isdigit, fields[3 : _WAITING + 1])):
             continue
-        _, _, name, reads, _, _, read_ms, writes, _, _, write_ms, waiting, *_ = fields
+        _, _, name, reads, _, read, read_ms, writes, _, written, write_ms, waiting, *_ = fields
         took_s = (int(read_ms) + int(write_ms)) / 1000
-        found[name] = Activity(int(reads) + int(writes), took_s, int(waiting))
+        moved_bytes = (int(read) + int(written)) * SECTOR_BYTES
+        found[name] = Activity(int(reads) + int(writes), took_s, int(waiting), moved_bytes)
     return found
 
 
