@@ -47,13 +47,23 @@ def test_load_of_other_hosts(kind: str) -> None:
     async def body(writers: Writers) -> None:
         await writers.start()
         before, host = connections(writers), writers.hosts_of(f"{kind}-0")[0]
-        await keep_busy(writers.cluster.world.hosts[host], wait_s=8, for_s=30)
+        await keep_busy(writers.cluster.world.hosts[host], wait_s=8, for_s=30, rate=28)
         assert writers.longest_s() > 8
         assert connections(writers) == before
         assert not {"leg-lost", "disk-slow"} & set(await writers.cluster.events())
         await writers.verify()
 
     measure(body, [kind])
+
+
+def test_disk_with_a_low_rate_is_reported_and_keeps_its_leg() -> None:
+    async def body(writers: Writers) -> None:
+        await writers.start()
+        host = writers.cluster.world.hosts[writers.hosts_of("two-0")[0]]
+        await keep_busy(host, wait_s=2, for_s=20, rate=14)
+        assert {"leg-lost", "disk-slow"} & set(await writers.cluster.events()) == {"disk-slow"}
+
+    measure(body, ["two"])
 
 
 @pytest.mark.long
@@ -84,6 +94,32 @@ def test_load_does_not_hide_a_hang(hung: str) -> None:
         assert writers.longest_s() < 9
 
     measure(body, ["three", "three"], shape={**SHAPE, "s1": ((Role.STORAGE,), 2)})
+
+
+@pytest.mark.parametrize(
+    ("head", "load_s", "rate"),
+    long_except([("h1", 4, 16), ("h1", 30, 16), ("s1", 30, 16), ("h1", 4, 0)], ("s1", 30, 16)),
+)
+def test_other_leg_does_not_delay_dropping_a_hung_one(head: str, load_s: int, rate: int) -> None:
+    """The other leg's disk is or was busy. Without a rate, both disks were slow."""
+
+    async def body(writers: Writers) -> None:
+        await writers.start()
+        loaded, hung = sorted(writers.hosts_of("two-0"))
+        if rate:
+            writers.cluster.spawn(keep_busy(writers.cluster.world.hosts[loaded], 4, load_s, rate))
+        else:
+            writers.slow_down(4, loaded, hung)
+        await asyncio.sleep(8)
+        writers.slow_down(0, loaded, hung)
+        await asyncio.sleep(7)
+        writers.reset()
+        writers.slow_down(600, hung)
+        await asyncio.sleep(16)
+        assert await writers.lost_legs()
+        assert writers.longest_s() < 14
+
+    measure(body, ["two"], shape={**SHAPE, "s1": ((Role.HEAD, Role.STORAGE), 1)}, head=head)
 
 
 @pytest.mark.long

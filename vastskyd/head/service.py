@@ -125,7 +125,7 @@ class HeadRole:
         self._changes = Changes(kernel.pools)
         self._groups = SnapshotGroups(kernel.pools, clock)
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, self._wake)
-        self._stalls = Stalls(port, kernel.statistics, peers, clock, self._wake)
+        self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
         self._releases, self._assemblies = Releases(kernel), Assemblies()
         self._uses = Uses(node, addresses, kernel, peers, clock, changed)

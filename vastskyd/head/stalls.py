@@ -32,17 +32,19 @@ _MARGIN_S = 1.5 * SAMPLE_S
 
 
 class Stalls:
-    """`port` is that of this host's vastskyd. `changed` is called with an extent whose connection
-    should be cut."""
+    """`addresses` and `port` are those of this host's vastskyd. `changed` is called with an extent
+    whose connection should be cut."""
 
     def __init__(
         self,
+        addresses: tuple[str, ...],
         port: int,
         statistics: BlockStatistics,
         peers: Peers,
         clock: Clock,
         changed: Callable[[str], None],
     ) -> None:
+        self._addresses = addresses
         self._port = port
         self._statistics = statistics
         self._peers = peers
@@ -132,13 +134,15 @@ class Stalls:
         self._overdue = set()
         for each in waiting:
             stalled_s, leg = each.stalled_s(now_s), each.leg
-            if stalled_s < _ASK_AFTER_S or each.path.name.network < 0:
+            if stalled_s < _ASK_AFTER_S:
                 continue
-            if leg is not None and leg.endpoints:
+            if leg is not None and (leg.endpoints or leg.local):
                 if leg.node not in self._questions:
                     self._questions[leg.node] = asyncio.create_task(self._ask(leg))
                 if self._asked_s.get(leg.node, -math.inf) <= now_s - stalled_s:
                     continue
+            if each.path.name.network < 0:  # a local leg is only compared with the others
+                continue
             limit_s = self.backlogs.limit_s(each, self._leg_timeout_s, now_s)
             if each.path.transport is Transport.NBD and stalled_s + _MARGIN_S >= limit_s:
                 self._overdue.add(each)
@@ -148,8 +152,8 @@ class Stalls:
     async def _ask(self, leg: LegSpec) -> None:
         """Excuses the host's legs on healthy disks if it is busy. They may share its network or a
         thread of its export server with the legs that are being served."""
-        node, addresses = leg.node, tuple(endpoint.address for endpoint in leg.endpoints)
-        answer = None
+        addresses = tuple(endpoint.address for endpoint in leg.endpoints) or self._addresses
+        node, answer = leg.node, None
         try:
             answer, _ = await self._peers.reach(
                 node, addresses, leg.port or self._port, CheckProgress(), _ASK_TIMEOUT_S

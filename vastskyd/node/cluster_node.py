@@ -399,7 +399,7 @@ class ClusterNode:
         if isinstance(request, _StorageRequest):
             return await self._route_to_storage(peer, request)
         if isinstance(request, peer_requests.CheckProgress) and self._storage is not None:
-            return await self._storage.progress(peer)
+            return await self._storage.progress(peer, self.identity.node)
         if isinstance(request, peer_requests.OpenUse) and self._head is not None:
             return await self._head.open_use(peer, request)
         if isinstance(request, peer_requests.ReadBackups):

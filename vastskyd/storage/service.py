@@ -347,8 +347,9 @@ class StorageRole:
             await self.end_paths(head, extent, epoch)
         return ""
 
-    async def progress(self, head: NodeId) -> Progress:
-        specs = (spec for spec in self._specs.values() if spec.head == head)
+    async def progress(self, head: NodeId, own: NodeId) -> Progress:
+        """The `own` head also uses extents that are not exported."""
+        specs = (spec for spec in self._specs.values() if (spec.head or own) == head)
         mapped = {s.id: found for s in specs if (found := self._devices.get(extent_dm_uuid(s.id)))}
         if not mapped:
             raise NotFoundError(f"no extent is known to be served to {head}")

@@ -9,6 +9,7 @@ import math
 from collections import Counter, deque
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import msgspec
 
@@ -95,6 +96,14 @@ class Backlog:
         return max(STALL_S + (0 if has_parity else min(STALL_S, leg_timeout_s)), leg_timeout_s / 3)
 
 
+class _Lag(NamedTuple):
+    """The longest wait for a disk in one sample, and the longest that load does not explain."""
+
+    at_s: float
+    waited_s: float = 0.0
+    stalled_s: float = 0.0
+
+
 class Backlogs:
     """`paths` has the legs with a live path, and `stalls` their last stalls. `busy` are the disks
     and hosts that complete this head's requests at a healthy rate."""
@@ -104,7 +113,7 @@ class Backlogs:
         self.stalls: dict[ExtentId, Stall] = {}
         self.busy: set[str] = set()
         self._completed: deque[tuple[float, Counter[str]]] = deque(maxlen=_RATE_SAMPLES + 1)
-        self._lags: dict[str, tuple[float, float]] = {}  # the longest recent wait, and its time
+        self._lags: dict[str, list[_Lag]] = {}
 
     def sample(self, counts: Iterable[tuple[Backlog, int, int]], now_s: float) -> list[Backlog]:
         """Takes the completed and in-flight requests of paths. Returns those that wait."""
@@ -122,21 +131,42 @@ class Backlogs:
         totals = sum((counted for _, counted in later), Counter[str]())
         least = BUSY_REQUESTS_S * (now_s - first_s)
         self.busy = {key for key in completed if later and totals[key] >= least}
-        self._lags = {d: lag for d, lag in self._lags.items() if now_s < lag[1] + _LAG_MEMORY_S}
         for each in waiting:
-            lag = now_s - each.since_s, now_s
-            self._lags[each.disk] = max(lag, self._lags.get(each.disk, lag))
             if each.disk in self.busy:
                 each.excuse(now_s)
+        self._note_lags(waiting, now_s)
         return waiting
+
+    def _note_lags(self, waiting: list[Backlog], now_s: float) -> None:
+        new: dict[str, _Lag] = {}
+        for each in waiting:
+            _, waited_s, stalled_s = new.get(each.disk, _Lag(now_s))
+            waited_s = max(waited_s, now_s - each.since_s)
+            new[each.disk] = _Lag(now_s, waited_s, max(stalled_s, each.stalled_s(now_s)))
+        self._lags = {
+            disk: recent
+            for disk, lags in self._lags.items()
+            if (recent := [lag for lag in lags if now_s < lag.at_s + _LAG_MEMORY_S])
+        }
+        for disk, lag in new.items():
+            self._lags.setdefault(disk, []).append(lag)
+
+    def _lag_s(self, other: Backlog, each: Backlog) -> float:
+        """Returns the wait of `other` with which `each` is compared. A disk that completes nothing
+        may hang, so neither the other's load counts for it, nor a slowness that has ended."""
+        lags = self._lags.get(other.disk, ())
+        if any(each.disk in completed for _, completed in self._completed):
+            return max((lag.waited_s for lag in lags), default=0.0)
+        since_s = each.since_s - 2 * SAMPLE_S if other.completed_s >= each.since_s else -math.inf
+        return max((lag.stalled_s for lag in lags if lag.at_s >= since_s), default=0.0)
 
     def _lag_of_others_s(self, each: Backlog) -> float:
         """Returns how long enough other legs take for a request; infinity if too few work."""
         if each.segment is None:
             return 0.0
         others, needed = other_legs(each.segment, each.path.name.extent)
-        disks = (self.paths[leg.extent].disk for leg in others if leg.extent in self.paths)
-        lags = sorted(self._lags.get(disk, (0.0, 0.0))[0] for disk in disks)
+        paths = (self.paths[leg.extent] for leg in others if leg.extent in self.paths)
+        lags = sorted(self._lag_s(other, each) for other in paths)
         return lags[needed - 1] if len(lags) >= needed else math.inf
 
     def limit_s(self, each: Backlog, leg_timeout_s: float, now_s: float) -> float:
