@@ -179,6 +179,13 @@ async def test_a_stale_leg_is_left_out(stack: Stack) -> None:
     assert stale is not None
     assert good is not None
     assert stale.events < good.events
+    members = [await stack.world.disks.read_member(path, 0) for path in stack.paths]
+    assert [(each.number, each.working) for each in members if each] == [
+        (0, (0, 2)),
+        (1, (0, 1, 2)),
+        (2, (0, 2)),
+    ]
+    assert await stack.world.disks.read_member(stack.paths[0], MIB) is None
     await stack.assemble(0, 1, 2)
     assert await stack.states() == [MemberState.IN_SYNC, None, MemberState.IN_SYNC]
     assert await stack.world.read(stack.array, 0, 4096) == BLOCK

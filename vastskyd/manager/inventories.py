@@ -1,10 +1,12 @@
 """Reads a host's inventory and the metadata of its disks."""
 
-from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import DiskId, NodeId
+from vastskyd.manager.rules.attachment.forced_attaches import forced_attaches
+from vastskyd.manager.state.cluster_state import ClusterState
+from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.ids import DiskId, ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.protocol import peer_requests
-from vastskyd.model.protocol.host_inventory import HostInventory, InventoriedHost
+from vastskyd.model.protocol.host_inventory import ArrayMember, HostInventory, InventoriedHost
 from vastskyd.ports.peers import Peers
 
 _INTRODUCE_TIMEOUT_S = 10.0
@@ -12,7 +14,7 @@ _DESCRIBE_TIMEOUT_S = 20.0
 
 
 async def read_inventory(
-    peers: Peers, node: NodeId, before: InventoriedHost | None = None
+    peers: Peers, node: NodeId, records: ClusterState, before: InventoriedHost | None = None
 ) -> InventoriedHost:
     """Asks the host. Metadata that has not changed since `before` is not transferred again."""
     inventory = await peers.call(node, peer_requests.Introduce(), _INTRODUCE_TIMEOUT_S)
@@ -27,4 +29,19 @@ async def read_inventory(
             answer = await peers.call(node, request, _DESCRIBE_TIMEOUT_S)
             if isinstance(answer, peer_requests.DiskDescribed):
                 known[disk.id] = answer.description
-    return InventoriedHost(inventory, known)
+    members: dict[ExtentId, ArrayMember] = {}
+    for forced in forced_attaches(records):
+        for each in sorted(known.keys() & forced.disks):
+            read = peer_requests.ReadSuperblocks(disk=each, volume=forced.volume)
+            members |= await _superblocks(peers, node, read)
+    return InventoriedHost(inventory, known, members)
+
+
+async def _superblocks(
+    peers: Peers, node: NodeId, request: peer_requests.ReadSuperblocks
+) -> dict[ExtentId, ArrayMember]:
+    try:
+        answer = await peers.call(node, request, _DESCRIBE_TIMEOUT_S)
+    except InvalidError:  # releases before 0.7.0 lack the method
+        return {}
+    return answer.members if isinstance(answer, peer_requests.Superblocks) else {}

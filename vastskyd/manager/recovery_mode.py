@@ -144,7 +144,7 @@ class RecoveryMode:
 
     async def _inventory_of(self, node: NodeId) -> InventoriedHost | None:
         try:
-            host = await read_inventory(self._peers, node, self._hosts.get(node))
+            host = await read_inventory(self._peers, node, self._before, self._hosts.get(node))
         except VastskyError as error:
             if self._errors.get(node) != error.message:
                 log.warning("node %s sends no inventory: %s", node, error.message)

@@ -1,10 +1,11 @@
-"""Notices hosts and disks that a recovery has missed, and has the manager readmit them."""
+"""Notices hosts and disks that a recovery or a forced attach has missed, and readmits them."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.readmission import Hosts, hosts_with_returned_disks
+from vastskyd.manager.rules.attachment.forced_attaches import can_be_examined, unexamined_disks
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
@@ -44,14 +45,18 @@ class ReturningHosts:
 
     def _returned(self) -> set[NodeId]:
         connected = self._expected() & self._peers.connected()
-        return connected.union(hosts_with_returned_disks(self._context()))
+        context = self._context()
+        disks = unexamined_disks(context.records)
+        unfenced = (each.node for each in disks if can_be_examined(context, each))
+        return connected.union(hosts_with_returned_disks(context), unfenced)
 
     async def run(self) -> None:
         """Runs until cancelled."""
         while True:
             await self._due.wait()
             async with self._watchdog.turn(_NAME):
-                if self._expected() - self._peers.connected():
+                unfenced = {each.node for each in unexamined_disks(self._context().records)}
+                if self._expected() - self._peers.connected() or unfenced - self._returned():
                     await self._clock.sleep(_OTHERS_S)
                 returned = self._returned()
                 await self._clock.sleep(_SETTLE_S)
@@ -63,7 +68,7 @@ class ReturningHosts:
         hosts, errors = {}, []
         for node in sorted(nodes):
             try:
-                hosts[node] = await read_inventory(self._peers, node)
+                hosts[node] = await read_inventory(self._peers, node, self._context().records)
             except VastskyError as error:
                 errors.append(f"{node}: {error.message}")
         self._watchdog.tell("returning hosts send no inventory", "; ".join(errors))

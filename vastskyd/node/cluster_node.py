@@ -53,7 +53,12 @@ _Around = Callable[[Handler, _Changed], tuple[Handler, _Changed]]
 _KEY_REPORT_S = 15.0
 _KEY_POLL_S = 0.1
 
-_StorageRequest = peer_requests.EndPaths | peer_requests.FlushPaths | peer_requests.DescribeDisk
+_StorageRequest = (
+    peer_requests.EndPaths
+    | peer_requests.FlushPaths
+    | peer_requests.DescribeDisk
+    | peer_requests.ReadSuperblocks
+)
 
 
 class Ports(msgspec.Struct, frozen=True):
@@ -433,6 +438,8 @@ class ClusterNode:
             return peer_requests.Flushed(cache=cache)
         if peer not in self.managers.hosts:
             raise DeniedError(f"{peer} is not the manager")
+        if isinstance(request, peer_requests.ReadSuperblocks):
+            return await self._storage.superblocks(request)
         return peer_requests.DiskDescribed(description=self._storage.description(request.disk))
 
     def _session_changed(self, node: NodeId, up: bool) -> None:

@@ -6,6 +6,7 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.model.cluster.smart import SmartReading
+from vastskyd.model.protocol.host_inventory import ArrayMember
 
 
 class BlockDevice(msgspec.Struct, frozen=True):
@@ -78,6 +79,9 @@ class Disks(Protocol):
 
     async def read_slots(self, path: str) -> SlotBytes:
         """Reads both metadata slots. Raises NotFoundError if there is no such device."""
+
+    async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
+        """Reads md's superblock of the extent at this offset; None if it has no intact one."""
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         """Writes a metadata slot durably. Like `read_slots` and `wipe`, it first waits for earlier

@@ -1,14 +1,18 @@
 """Lists this host's disks and exports for a rebuild of the manager's database."""
 
+from contextlib import suppress
+
 import msgspec
 
 from vastskyd.model.device_names import export_key
-from vastskyd.model.errors import BusyError
+from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
 from vastskyd.model.protocol.host_inventory import (
     ExportInventory,
     ExportServerInventory,
     HostInventory,
 )
+from vastskyd.model.protocol.peer_requests import ReadSuperblocks, Superblocks
+from vastskyd.ports.disks import Disks
 from vastskyd.ports.transport import Target
 from vastskyd.storage.enrolled_disks import EnrolledDisks
 
@@ -41,3 +45,16 @@ async def with_storage(
         servers=tuple(servers),
         exports=tuple(exports),
     )
+
+
+async def superblocks(
+    request: ReadSuperblocks, enrolled: EnrolledDisks, disks: Disks
+) -> Superblocks:
+    disk, members = enrolled.all().get(request.disk), {}
+    if disk is None:
+        raise NotFoundError(f"disk {request.disk} is no longer in this host")
+    for record in (each for each in disk.description.extents if each.volume == request.volume):
+        with suppress(DeviceError):
+            if member := await disks.read_member(disk.path, record.offset_bytes):
+                members[record.id] = member
+    return Superblocks(members=members)

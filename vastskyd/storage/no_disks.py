@@ -1,6 +1,7 @@
 """Implements ports.Disks for a host without the storage role, which has no disks."""
 
 from vastskyd.model.errors import NotFoundError
+from vastskyd.model.protocol.host_inventory import ArrayMember
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 
 
@@ -15,6 +16,9 @@ class NoDisks:
         raise _none(kernel_name)
 
     async def read_slots(self, path: str) -> SlotBytes:
+        raise _none(path)
+
+    async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
         raise _none(path)
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:

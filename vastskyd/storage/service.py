@@ -23,10 +23,8 @@ from vastskyd.model.ondisk.disk_metadata import (
     ExtentRecord,
     ExtentRecordState,
 )
-from vastskyd.model.protocol.host_inventory import (
-    HostInventory,
-)
-from vastskyd.model.protocol.peer_requests import Progress
+from vastskyd.model.protocol.host_inventory import HostInventory
+from vastskyd.model.protocol.peer_requests import Progress, ReadSuperblocks, Superblocks
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus, StorageReportedState
 from vastskyd.model.units import SECTOR_BYTES
@@ -50,7 +48,7 @@ from vastskyd.storage.extents import (
     swap_problem,
     wanted_export,
 )
-from vastskyd.storage.inventory import with_storage
+from vastskyd.storage.inventory import superblocks, with_storage
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.progress import measure_progress
 from vastskyd.storage.smart_monitor import SmartMonitor
@@ -313,6 +311,9 @@ class StorageRole:
         if enrolled is None:
             raise NotFoundError(f"disk {disk} is no longer in this host")
         return enrolled.description
+
+    async def superblocks(self, request: ReadSuperblocks) -> Superblocks:
+        return await superblocks(request, self._enrolled, self._disks)
 
     # --- exports ------------------------------------------------------------------------
 

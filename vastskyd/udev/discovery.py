@@ -12,6 +12,7 @@ import msgspec
 
 from vastskyd.kernel import device_users, direct_io, idle_zeroing, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
+from vastskyd.kernel.md import superblock
 from vastskyd.model.device_names import ISCSI_VENDOR, NQN_PREFIX
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ondisk.disk_metadata import (
@@ -21,6 +22,7 @@ from vastskyd.model.ondisk.disk_metadata import (
     SLOT_MAGIC,
     SLOT_OFFSETS_BYTES,
 )
+from vastskyd.model.protocol.host_inventory import ArrayMember
 from vastskyd.model.units import MIB, SECTOR_BYTES, format_size
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 from vastskyd.udev import parent_disk, removable_media, udev_names, write_cache
@@ -93,6 +95,15 @@ class LinuxDisks:
         what = f"read the slots of {path}"
         act = partial(_read_at_slots, path, SLOT_BYTES, settled=True)
         return SlotBytes(await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=path))
+
+    async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
+        at = offset_bytes + superblock.OFFSET_BYTES
+        act = partial(direct_io.read, path, at, superblock.READ_BYTES)
+        block = await self._calls.call(act, CALL_TIMEOUT_S, f"read a superblock on {path}")
+        found = superblock.details(block)
+        if found is None or not superblock.is_intact(block):
+            return None
+        return ArrayMember(number=found.number, working=tuple(sorted(found.places)))
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         if len(content) > SLOT_BYTES:

@@ -153,6 +153,7 @@ def _of_cluster(record: Record | None) -> object:
     return (
         record.encryption,
         record.sealing_key,
+        record.forced_attaches,
         record.copies_apart,
         record.manager,
         record.managers,

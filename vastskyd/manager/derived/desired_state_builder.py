@@ -19,6 +19,7 @@ from vastskyd.manager.derived.desired_state import (
     volume_spec,
 )
 from vastskyd.manager.derived.uses import use_specs
+from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
 from vastskyd.manager.rules.legs.scrub import admitted_scrubs
 from vastskyd.manager.state.context import PlanningContext
@@ -144,7 +145,12 @@ class DesiredStateBuilder:
         storage = self._storage_without_extents(context, node)
         disks = {spec.id: records.disks[spec.id] for spec in storage.disks}
         found = (each for each in map(records.extents.get, extent_ids) if each and not each.kept_at)
-        on_disks = [(disks[each.disk], each) for each in found if each.disk in disks]
+        withheld = {disk: withheld_volumes(records, disk) for disk in disks}
+        on_disks = [
+            (disks[each.disk], each)
+            for each in found
+            if each.disk in disks and each.volume not in withheld[each.disk]
+        ]
         in_pools = [(d, e) for d in records.pools_on(node.id) for e in records.extents_on(d.id)]
         extents = tuple(extent_spec(context, *each) for each in on_disks + in_pools)
         servers = export_servers(context, {spec.head for spec in extents if spec.head is not None})

@@ -4,7 +4,7 @@ Revisions and epochs order the records of one history only. Each disk names the 
 last used it, so the disks of each earlier history ("theirs") are compared with those of all later
 ones ("ours"). A side can have acknowledged writes alone only if its in-sync set has no leg on the
 other side's disks. If that is true of both, the volume has a split brain, and their extents become
-a second volume.
+a second volume. So do the legs on which a head has continued beside a forced attach.
 """
 
 import hashlib
@@ -17,10 +17,12 @@ from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex, LocatedExtent, deletions_on
 from vastskyd.manager.rebuild.split_clones import known_sources, on_split_source, uncopied
+from vastskyd.manager.rebuild.unfenced_legs import has_continued, omitted_records
+from vastskyd.manager.rules.attachment.forced_attaches import forced_attaches
 from vastskyd.manager.state.leg_status import may_be_outdated
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import DiskState
-from vastskyd.model.cluster.histories import split_id, split_suffix
+from vastskyd.model.cluster.histories import ForcedAttach, split_id, split_suffix
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import Pool
 from vastskyd.model.cluster.records import LegState
@@ -48,6 +50,10 @@ def separate_histories(source: RebuildInput) -> RebuildInput:
 
     for history in sorted({*histories.values()}, key=rank, reverse=True)[1:]:
         source = _Comparison(source, history, rank).run()
+    found = InventoryIndex.of(source.hosts) if forced_attaches(source.before) else None
+    for forced in forced_attaches(source.before):
+        if found and omitted_records(found, forced):
+            source = _Comparison(source, forced.history, rank).run_for(forced)
     return source
 
 
@@ -119,6 +125,31 @@ class _Comparison:
         for volume in sorted(volumes, key=lambda each: (self._is_clone(each), each)):
             self._compare(volume, volumes[volume])
         self._split_off_successors()
+        return self._result()
+
+    def run_for(self, forced: ForcedAttach) -> RebuildInput:
+        """Compares one volume, for which the unfenced disks are theirs and all others ours."""
+        volume, known = forced.volume, self._source.before.volumes
+        self._their_disks, self._obsolete = set(forced.disks), set()
+        named = (leg.disk for f in self._found.volumes.get(volume, ()) for leg in f.record.legs)
+        self._our_disks = {*named, *self._found.disks} - self._their_disks
+        ours = (f.record for f in self._on(self._our_disks, volume))
+        # Records from a backup may list disks that have been used again since.
+        used = _in_sync_sets([each for each in ours if each.epoch >= forced.epoch])
+        omitted = omitted_records(self._found, forced)
+        theirs = [each for each in omitted if each.id not in used.get(each.segment, ())]
+        hosts = self._source.hosts.values()
+        members = {leg: each for host in hosts for leg, each in host.members.items()}
+        if theirs and (self._is_split(volume, theirs) or has_continued(forced, theirs, members)):
+            self._split_off(volume, theirs, self._their_sets(volume, theirs).values())
+            heirs = (each.id for each in known.values() if each.repository == forced.repository)
+            first = next(heirs, volume)
+            for record in (self._records[each.id] for each in theirs):
+                settings = replace(record.settings or VolumeSettings(), split_from=first)
+                self._records[record.id] = replace(record, settings=settings)
+        return self._result()
+
+    def _result(self) -> RebuildInput:
         hosts = {node: self._host(host) for node, host in self._source.hosts.items()}
         return replace(self._source, hosts=hosts, overtaken=frozenset(self._overtaken))
 
@@ -319,7 +350,7 @@ class _Comparison:
             stacks=tuple(filter(is_ours, host.inventory.stacks)),
         )
         disks = {disk: self._disk(each) for disk, each in host.descriptions.items()}
-        return InventoriedHost(inventory, disks)
+        return replace(host, inventory=inventory, descriptions=disks)
 
     def _disk(self, disk: DiskDescription) -> DiskDescription:
         kept = self._kept if disk.disk in self._their_disks else self._revived

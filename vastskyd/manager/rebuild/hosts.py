@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 import msgspec
 
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
+from vastskyd.manager.rules.attachment.forced_attaches import note_examined
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
@@ -120,6 +121,7 @@ class HostRecords:
                 encryption=found.encryption,
             )
         self._transaction.put(found)
+        note_examined(self._transaction, self._inventories.disks)
         newest = max((w.inventory.revision for w in source.hosts.values()), default=0)
         for last in source.before.generation.values():  # hosts forget it when they restart
             newest = max(newest, first_revision(last.number))

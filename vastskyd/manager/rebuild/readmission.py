@@ -19,6 +19,12 @@ from vastskyd.manager.rebuild.settings import settle_services
 from vastskyd.manager.rebuild.split_clones import move_clones
 from vastskyd.manager.rebuild.volumes import free_name, rebuild
 from vastskyd.manager.rules.attachment.attach import begin_attachment
+from vastskyd.manager.rules.attachment.forced_attaches import (
+    can_be_examined,
+    forced_attaches,
+    note_examined,
+    unexamined_disks,
+)
 from vastskyd.manager.rules.deletion import delete_detached
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.clones import is_on_source
@@ -28,7 +34,7 @@ from vastskyd.manager.state.kept_legs import recovered_kept_at
 from vastskyd.manager.state.lost_legs import is_waiting
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
-from vastskyd.model.cluster.histories import has_diverged
+from vastskyd.model.cluster.histories import ForcedAttach, has_diverged
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.network import free_export_port
 from vastskyd.model.cluster.records import (
@@ -76,8 +82,27 @@ def _has_returned(records: ClusterState, disk: DiskId, history: int) -> bool:
 
 def readmit(context: PlanningContext, hosts: Hosts) -> None:
     records = context.records
-    hosts = {n: _returned_part(records, each) for n, each in hosts.items() if n in records.nodes}
-    _Readmission(context, hosts).run()
+    hosts = {node: each for node, each in hosts.items() if node in records.nodes}
+    returned = {node: _returned_part(records, each) for node, each in hosts.items()}
+    _Readmission(context, returned).run()
+    note_examined(records, {disk for each in returned.values() for disk in each.descriptions})
+    read = {disk for each in hosts.values() for disk in each.descriptions}
+    read &= {each.id for each in unexamined_disks(records) if can_be_examined(context, each)}
+    for forced in forced_attaches(records):
+        if disks := read.intersection(forced.disks):
+            parts = {n: _unfenced_part(each, forced.volume, disks) for n, each in hosts.items()}
+            _Examination(context, parts, forced).run()
+    note_examined(records, read)
+
+
+def _unfenced_part(host: InventoriedHost, volume: VolumeId, disks: set[DiskId]) -> InventoriedHost:
+    def part(disk: DiskDescription) -> DiskDescription:
+        extents = tuple(each for each in disk.extents if each.volume == volume)
+        return replace(disk, extents=extents, deleted=(), area_end_bytes=0, history=_RUNNING)
+
+    described = {disk: part(each) for disk, each in host.descriptions.items() if disk in disks}
+    inventory = replace(host.inventory, stacks=(), exports=())
+    return replace(host, inventory=inventory, descriptions=described)
 
 
 def _returned_part(records: ClusterState, host: InventoriedHost) -> InventoriedHost:
@@ -90,7 +115,7 @@ def _returned_part(records: ClusterState, host: InventoriedHost) -> InventoriedH
         or (is_unseen and disk not in records.disks and disk not in records.retired)
     }
     inventory = host.inventory if is_unseen else replace(host.inventory, stacks=(), exports=())
-    return InventoriedHost(inventory, disks)
+    return replace(host, inventory=inventory, descriptions=disks)
 
 
 class _Readmission:
@@ -166,12 +191,17 @@ class _Readmission:
                 for disk, each in host.descriptions.items()
             }
             for disk in self._records.disks_of(node.id):
-                if disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks:
+                if self._is_known(disk):
                     disks.append(
                         DiskInventory(id=disk.id, path="", serial="", size_bytes=0, generation=0)
                     )
                     described[disk.id] = self._description(disk, volumes)
-            yield node.id, InventoriedHost(replace(host.inventory, disks=tuple(disks)), described)
+            inventory = replace(host.inventory, disks=tuple(disks))
+            yield node.id, replace(host, inventory=inventory, descriptions=described)
+
+    def _is_known(self, disk: Disk) -> bool:
+        """Returns whether the records say what is on the disk."""
+        return disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks
 
     def _related_volumes(self) -> set[VolumeId]:
         """Returns the affected volumes, and those that a rebuild may need to judge them."""
@@ -243,7 +273,7 @@ class _Readmission:
         extent, disk = self._records.extents.get(leg.extent), self._records.disk_of(leg.extent)
         if extent is None or disk is None or extent.volume == volume.id:
             return False
-        return disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks
+        return self._is_known(disk)
 
     def _is_obsolete(self, volume: VolumeId) -> bool:
         """Returns whether the extents of an unknown volume were released before the recovery."""
@@ -369,7 +399,7 @@ class _Readmission:
         for leg in segment.legs:
             extent = self._records.extents.get(leg.extent)
             if extent is not None and extent.volume != volume.id:
-                legs.append(replace(leg, extent=vacancy(leg.extent), state=LegState.FAILED))
+                legs.append(_vacated(leg))
             elif self._is_ahead(volume, segment, leg) or self._has_left(segment, leg):
                 legs.append(replace(leg, state=LegState.FAILED))
             else:
@@ -399,6 +429,46 @@ class _Readmission:
             if actual and (known is None or is_wiping(found) or not records.leg_of(known)):
                 released = replace(actual, state=ExtentState.RELEASED, wipe_first=True)
                 self._overwrite(replace(released, kept_at=recovered_kept_at(records, found.record)))
+
+
+class _Examination(_Readmission):
+    """Adds only the second volume of a forced attach. The disks stay in service meanwhile."""
+
+    def __init__(self, context: PlanningContext, hosts: Hosts, forced: ForcedAttach) -> None:
+        self._forced = forced
+        super().__init__(context, hosts)
+
+    def run(self) -> None:
+        records, second = self._records, self._rebuilt.volumes.get(self._forced.second_volume)
+        if second is None or any(self._is_foreign(second, leg) for leg in _legs(second)):
+            return
+        if old := records.volumes.get(second.id):
+            if not is_waiting(self._context, old):
+                return
+            records.delete(old)
+            second = with_amendments(second, old)
+        self._take(second, old)
+        self._report(records.volumes[second.id], is_new=old is None)
+        first, taken = records.volumes.get(self._forced.volume), {e.extent for e in _legs(second)}
+        for segment in first.active_segments() if first else ():
+            legs = (_vacated(leg) if leg.extent in taken else leg for leg in segment.legs)
+            current = records.volumes[self._forced.volume]
+            self._context.put_segment(current, replace(segment, legs=tuple(legs)))
+
+    def _related_volumes(self) -> set[VolumeId]:
+        return {self._forced.volume, self._forced.second_volume}
+
+    def _is_known(self, disk: Disk) -> bool:
+        return disk.id not in self._forced.disks and super()._is_known(disk)
+
+    def _is_foreign(self, volume: Volume, leg: Leg) -> bool:
+        extent = self._records.extents.get(leg.extent)
+        is_unrelated = extent is not None and extent.volume not in self._related_volumes()
+        return is_unrelated or super()._is_foreign(volume, leg)
+
+
+def _vacated(leg: Leg) -> Leg:
+    return replace(leg, extent=vacancy(leg.extent), state=LegState.FAILED)
 
 
 def _legs(volume: Volume) -> Iterator[Leg]:

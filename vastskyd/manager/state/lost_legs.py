@@ -52,7 +52,7 @@ def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> 
     if not short or (is_fencing and on.forced):
         return ""
     head = on.head if context.node_status[on.head].online and not on.mending else "HEAD"
-    risk = "the possible loss of the last writes, and of all further ones on an unreachable head"
+    risk = "the possible loss of the last writes"
     if any(is_journal(each.index) for each in short):
         risk = "that data which was being written may be damaged"
     return f"{_RESTORE} accept {risk}: `vastskyctl volume attach {volume.name} {head} --force`"
@@ -112,8 +112,7 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     head = on.head if on and context.node_status[on.head].online else "HEAD"
     return (
         "disks that the recovery did not find may have later writes. Start their hosts, or accept"
-        " the loss of those writes, and of all further ones on an unreachable head:"
-        f" `vastskyctl volume attach {volume.name} {head} --force`"
+        f" the loss of those writes: `vastskyctl volume attach {volume.name} {head} --force`"
     )
 
 

@@ -12,7 +12,7 @@ def split_brain(records: ClusterState, other: Volume) -> str:
     if volume is None or other.deleting or not other.name.endswith(split_suffix(other.id)):
         return ""
     return (
-        f"volume {volume.name} has a split brain: both sides of a recovery may have written to it,"
+        f"volume {volume.name} has a split brain: two heads may have written to it separately,"
         f" and the other side's data is in volume {other.name}"
     )
 

@@ -7,7 +7,7 @@ continue the old one. Histories are numbered in ascending order, and a new clust
 import hashlib
 import hmac
 
-from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.ids import DiskId, NodeId, VolumeId
 from vastskyd.model.record import SparseRecord
 
 
@@ -20,6 +20,23 @@ class History(SparseRecord):
 
     def is_authentic(self, sealing_key: str) -> bool:
         return hmac.compare_digest(self.proof.encode(), _proof(self.number, self.node, sealing_key))
+
+
+class ForcedAttach(SparseRecord):
+    """A forced attach that has left a write quorum unfenced."""
+
+    volume: VolumeId
+    repository: VolumeId
+    """Identifies a volume that has taken its place since."""
+    epoch: int
+    history: int
+    """The history of the unfenced disks if a recovery has left them behind, else the epoch."""
+    disks: tuple[DiskId, ...]
+    """The unfenced disks that have not been examined yet."""
+
+    @property
+    def second_volume(self) -> VolumeId:
+        return split_id(self.volume, self.history)
 
 
 def next_history(last: History, node: NodeId, now_s: float, sealing_key: str) -> History:

@@ -10,7 +10,7 @@ from typing import ClassVar, Final, NamedTuple
 import msgspec
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
-from vastskyd.model.cluster.histories import History
+from vastskyd.model.cluster.histories import ForcedAttach, History
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
@@ -134,6 +134,7 @@ class Cluster(SparseRecord):
         "former_managers": 5,
         "departed_managers": 5,
         "history": 5,
+        "forced_attaches": 5,
     }
 
     id: ClusterId
@@ -173,6 +174,7 @@ class Cluster(SparseRecord):
     policies: tuple[VolumePolicy, ...] = ()
     """In order of precedence."""
     history: History = History()
+    forced_attaches: tuple[ForcedAttach, ...] = ()
 
 
 class Node(SparseRecord):

@@ -97,8 +97,17 @@ class HostInventory(SparseRecord):
     key_ids: tuple[str, ...] = ()
 
 
+class ArrayMember(SparseRecord):
+    """A leg's device number in its md superblock, and those of the array's working members."""
+
+    number: int
+    working: tuple[int, ...]
+
+
 class InventoriedHost(msgspec.Struct, frozen=True):
-    """A host's inventory, with the metadata of its disks."""
+    """A host's inventory, with the metadata of its disks. `members` has the readable superblocks
+    of the legs that a forced attach has omitted."""
 
     inventory: HostInventory
     descriptions: Mapping[DiskId, DiskDescription] = {}
+    members: Mapping[ExtentId, ArrayMember] = {}

@@ -17,7 +17,7 @@ from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
-from vastskyd.model.protocol.host_inventory import HostInventory
+from vastskyd.model.protocol.host_inventory import ArrayMember, HostInventory
 from vastskyd.model.record import Duration, PointInTime, Record
 from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
@@ -136,6 +136,19 @@ class DescribeDisk(Record):
 
 class DiskDescribed(Record):
     description: DiskDescription
+
+
+class ReadSuperblocks(Record):
+    """Manager to node: reads md's superblocks of a volume's legs. Answer: Superblocks."""
+
+    disk: DiskId
+    volume: VolumeId
+
+
+class Superblocks(Record):
+    """Omits the legs without a readable superblock."""
+
+    members: dict[ExtentId, ArrayMember]
 
 
 class ReadStatistics(Record):
@@ -321,6 +334,7 @@ _NODE_METHODS: Methods = {
     "open_use": (OpenUse, UseOpened),
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),
+    "read_superblocks": (ReadSuperblocks, Superblocks),
     "read_statistics": (ReadStatistics, VolumeStatistics),
     "measure_load": (MeasureLoad, ClusterLoad),
     "read_backups": (ReadBackups, RunStatus),

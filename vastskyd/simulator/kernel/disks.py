@@ -15,9 +15,11 @@ from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, SLOT_BYTES, SLOT_OFFSETS_BYTES
 from vastskyd.model.ondisk.disk_metadata_codec import MAGIC
+from vastskyd.model.protocol.host_inventory import ArrayMember
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 from vastskyd.simulator.faults import Door
+from vastskyd.simulator.kernel.array_members import LegSuper
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
     Bio,
@@ -392,6 +394,14 @@ class FakeDisks:
             self._usable(block.path)
             block.media.done += 1
             return SlotBytes(tuple(map(_padded, block.media.slots)))
+
+    async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
+        async with self._door.step("disks.read_member"):
+            work = self._usable(path).submit(Bio(Op.READ_META, grains(offset_bytes)))
+            found = await self._kernel.call("read of a superblock", work, CALL_TIMEOUT_S)
+            if not isinstance(found, LegSuper):
+                return None
+            return ArrayMember(number=found.member, working=tuple(dict(found.roles)))
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         async with self._door.step("disks.write_slot"):

@@ -12,6 +12,7 @@ from vastskyd.manager.rules.attachment.attach import (
     with_unclean_head,
 )
 from vastskyd.manager.rules.attachment.detached_repair import finish_detach
+from vastskyd.manager.rules.attachment.forced_attaches import note_unfenced
 from vastskyd.manager.rules.attachment.hand_over import (
     continue_hand_over,
     fall_back,
@@ -363,12 +364,15 @@ def _without_legs(context: PlanningContext, journal: Segment) -> Segment:
 def _fail_unfenced_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> Volume:
     """Fails the legs that a forced attach omits, since they may hold newer writes. A leg with
     parity is kept: md may find that it is needed, and otherwise rebuilds all of it."""
+    before, omitted = volume, set[ExtentId]()
     for segment in required_segments(volume):
         if segment.parity is not None:
             continue
         fenced = fenced_legs(context, segment, attachment.epoch)
         lost = {leg: LegState.FAILED for leg in recovery_set(segment) if leg not in fenced}
         volume = context.put_segment(volume, context.with_leg_states(segment, lost))
+        omitted.update(lost)
+    note_unfenced(context.records, before, omitted)
     return volume
 
 

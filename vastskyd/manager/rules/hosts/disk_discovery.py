@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.new_ids import new_disk_id
 from vastskyd.model.cluster.disks import Disk, DiskState
@@ -90,6 +91,8 @@ def was_missed(context: PlanningContext, node: NodeId, candidate: CandidateStatu
     claim, records = candidate.claim, context.records
     if claim is None or claim.cluster not in records.cluster or claim.disk in records.disks:
         return False
+    if withheld_volumes(records, claim.disk):
+        return True
     retired = records.retired.get(claim.disk)
     status = context.node_status[node].disks.get(claim.disk)
     return retired is None or retired.unseen or bool(status and status.history > retired.history)
