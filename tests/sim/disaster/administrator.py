@@ -222,8 +222,6 @@ class Administrator:
             await asyncio.sleep(5)
             result = await self._site.run(host, command)
         self._ledger.accept(suggested.line if "--force" in command else result.confirmed, began_s)
-        if "--force" in command:
-            self._ledger.abandon_heads(suggested.line, self._online)
         if (split := _SPLIT.search(command)) and not result.code:
             is_unread = split[0] not in self._inspected and "delete" in command
             if (is_unread and self._site.destroyed) or "--force" in command or "replace" in command:
@@ -255,9 +253,11 @@ class Administrator:
         match suggested.command.split():
             case ["node", "remove" | "fail", node]:
                 return self._is_lost(node)
-            case ["volume", "delete", _]:  # never a volume whose disks have all returned
+            case ["volume", "delete", name]:  # never one with data whose disks have all returned
+                is_empty = "without its snapshot" in suggested.line
+                is_empty = is_empty and name not in self._ledger.used_clones
                 absent = self._world.hosts.keys() - self._online
-                is_final = bool(absent or split) and absent == self._site.destroyed
+                is_final = bool(absent or split or is_empty) and absent == self._site.destroyed
                 return is_final and self._has_lasted(suggested.command, LAST_RESORT_S)
             case ["volume", "attach", _, _, "--force"]:
                 return self._is_hasty or not self._awaits_hosts()

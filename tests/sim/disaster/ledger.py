@@ -47,18 +47,18 @@ class Ledger:
     def __init__(self, world: World, volumes: Iterable[str], with_parity: Iterable[str]) -> None:
         self.volumes = tuple(volumes)
         self.writes: dict[int, Write] = {}
+        self.used_clones: set[str] = set()
         self._world = world
         self._with_parity = set(with_parity)
         self._consents: list[Consent] = []
         self._destroyed_hosts: set[str] = set()
         self._excused: set[int] = set()
-        self._abandoned: set[tuple[str, str]] = set()
         self._programs: dict[tuple[str, str], asyncio.Task[None]] = {}
 
     async def keep_writing(self) -> None:
         rng = self._world.rng("writes")
         while True:
-            self._abandoned = {(h, v) for h, v in self._abandoned if h in self.heads_of(v)}
+            self.used_clones.update(filter(self.heads_of, (f"{v}_clone" for v in self.volumes)))
             for volume in self.volumes:
                 for head in self.heads_of(volume):
                     last = self._programs.get((head, volume))
@@ -78,8 +78,6 @@ class Ledger:
             old = await host.read(volume, grain)
             tag = _FIRST_TAG + len(self.writes)
             write = self.writes[tag] = Write(tag, volume, grain, head, old, self._world.now_s())
-            if (head, volume) in self._abandoned:
-                self._excused.add(tag)
             await host.write(volume, grain, tag)
             await host.flush(volume)
             write.is_acknowledged = True
@@ -98,11 +96,6 @@ class Ledger:
         for line in filter(_LOSS.search, warning.splitlines()):
             for volume in () if " unless " in line else self.named_in(line):
                 self._consents.append(Consent(volume, began_s, self._world.now_s()))
-
-    def abandon_heads(self, warning: str, online: list[str]) -> None:
-        """Excuses the writes of unreachable heads until they lose the device, if so warned."""
-        for volume in self.named_in(warning) if "all further ones" in warning else ():
-            self._abandoned |= {(h, volume) for h in self.heads_of(volume) if h not in online}
 
     def named_in(self, line: str) -> list[str]:
         return [word for word in re.findall(r"[\w-]+", line) if word in self.volumes]
