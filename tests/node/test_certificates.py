@@ -275,8 +275,10 @@ async def test_removed_host_is_rejected_by_all_nodes(hosts: Hosts) -> None:
     await until(lambda: S1 in other.node.hub.connected())
     assert await gone.node.hub.probe(S2, (HOST,), port)
     assert manager.manager is not None
+    assert not gone.node.hub.was_removed([S2])
     await manager.manager.execute(requests.RemoveNode(node=S1))
     await until(lambda: S1 not in other.node.hub.connected())
+    await until(lambda: gone.node.hub.was_removed([S2]))
     # The manager accepts a new session at once, and checks each request against its records.
     await until(lambda: (S1, False) in manager.node.changes)
     with pytest.raises(DeniedError, match="not a node of this cluster"):

@@ -12,14 +12,14 @@ from msgspec.structs import replace
 
 from tests.kernel.calls_here import CallsHere
 from tests.node.host_files import put
-from tests.peers.lab import HOST, soon
+from tests.peers.lab import HOST, soon, until
 from tests.tiers import long_except
 from vastskyd.config.settings import Config
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import JOINING_ROLES, Encryption, Role, Transport
-from vastskyd.model.errors import DeniedError, NotFoundError
+from vastskyd.model.errors import DeniedError, NotFoundError, RemovedError
 from vastskyd.model.ids import NodeId
-from vastskyd.node import daemon
+from vastskyd.node import daemon, manager_client
 from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.daemon import Host
 from vastskyd.peers.ca import NODE_CERT, names_manager, parse_certificate
@@ -263,3 +263,18 @@ async def test_former_manager_gives_up_its_secrets(start: Start, root: Path) -> 
         while secrets():  # noqa: ASYNC110
             await asyncio.sleep(0.1)
     assert (root / "b/ca/ca-key.pem").read_text() == key
+
+
+async def test_replaced_host_learns_of_its_removal(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first = start("a")
+    await first.init(init())
+    token = await first.forward(requests.CreateToken(roles=JOINING_ROLES, valid_s=3600))
+    second = start("b")
+    await second.join(requests.JoinCluster(token=token.token, node="b", addresses=("127.0.0.2",)))
+    started = await second.forward(requests.ReplaceNode(node="b"))
+    await until(lambda: "no longer in the cluster" in "".join(second.local().problems))
+    monkeypatch.setattr(manager_client, "_RESTART_S", 0)
+    with pytest.raises(RemovedError):
+        await second.forward(requests.ShowJob(job=started.job.id))

@@ -131,7 +131,7 @@ class Service:
             request = msgspec.structs.replace(request, head=self.cluster.local().node)
         answer = await self._submit(request, call.sender or "")
         if isinstance(answer, requests.JobStarted) and answer.job.id:
-            self.jobs.track(answer.job)
+            self.jobs.track(answer.job, request)
         if not getattr(answer, "changed", True):  # the signatures of replies cannot be extended
             self.exported.send_to_caller(call, "Unchanged")
         for line in getattr(answer, "changed_settings", ()):

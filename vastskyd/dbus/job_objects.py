@@ -4,12 +4,14 @@ import asyncio
 import logging
 import time
 
+from msgspec.structs import replace
+
 from vastskyd.dbus.backend import Cluster
 from vastskyd.dbus.exported_objects import ExportedObjects
 from vastskyd.dbus.object_paths import Kind, ObjectRef
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.errors import NotFoundError, UnreachableError
+from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.errors import NotFoundError, RemovedError
 from vastskyd.model.ids import JobId
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -21,7 +23,6 @@ KEPT_S = 600.0  # after a job's end
 PAUSE_S = 0.5  # between two signals about a job
 RETRY_S = 1.0
 _WATCH_S = 30.0
-REMOVED_S = 120.0  # without a manager, after which this host may have left the cluster
 # The session with the manager allows 256 requests in flight, which this host also needs for other
 # purposes.
 WAITS_MAX = 64
@@ -37,9 +38,13 @@ class JobTracker:
         self._tasks: dict[JobId, asyncio.Task[None]] = {}
         self._changed = asyncio.Condition()
         self._waits = asyncio.Semaphore(WAITS_MAX)
+        # The job that removes this host. It is followed without pauses, to get its result at once.
+        self._replacement: JobId | None = None
 
-    def track(self, job: Job) -> None:
+    def track(self, job: Job, request: object = None) -> None:
         """Exports the job, unless it is exported already or there are too many running jobs."""
+        if isinstance(request, requests.ReplaceNode) and job.subject == self._cluster.local().node:
+            self._replacement = job.id
         if job.id in self._tasks or not self._free_slot():
             return
         self._exported.put(_ref(job.id), job)
@@ -103,35 +108,41 @@ class JobTracker:
                 self._exported.put(ref, job)
                 async with self._changed:
                     self._changed.notify_all()
-                if job.state is JobState.RUNNING and not self._is_about_this_host(job):
+                if job.state is JobState.RUNNING and job.id != self._replacement:
                     await asyncio.sleep(PAUSE_S)
-        except (NotFoundError, UnreachableError) as error:  # a rebuilt database has no jobs
+        except NotFoundError as error:  # a rebuilt database has no jobs
             self._exported.send_completed(ref, error.code, error.message, error.hint)
         else:
             self._exported.send_completed(ref, job.error_code, job.message, job.hint)
             await asyncio.sleep(KEPT_S)
         self._exported.remove(ref)
 
-    def _is_about_this_host(self, job: Job) -> bool:
-        """Returns whether the job may remove this host, which can then no longer ask for it."""
-        return job.kind is JobKind.MAINTAIN and job.subject == self._cluster.local().node
+    def _after_removal(self, job: Job) -> Job:
+        """Ends a job that this host cannot ask for. Only a replacement's result is known."""
+        ended = replace(job, ended_s=time.time(), hint="")
+        if job.id == self._replacement:
+            message = f"{job.about} is replaced, and has left the cluster"
+            return replace(ended, state=JobState.DONE, message=message, done_bytes=job.total_bytes)
+        return replace(
+            ended,
+            state=JobState.FAILED,
+            error_code=RemovedError.code,
+            message="this host has left the cluster",
+            hint=f"the job may continue: run `vastskyctl job wait {job.id}` on another host",
+        )
 
     async def _next(self, job: Job) -> Job:
         """Returns the job when it has changed. Retries while the manager is unreachable."""
-        deadline_s = time.monotonic() + REMOVED_S
         while True:
             request = requests.ShowJob(job=job.id, wait_s=_WATCH_S, seen=job)
             try:
                 answer = await self._ask(request)
             except NotFoundError:
                 raise
-            except Exception as raised:  # logged by as_vastsky_error
+            except RemovedError:
+                return self._after_removal(job)
+            except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
                 log.debug("job %s: %s", job.id, as_vastsky_error(f"job {job.id}", raised).message)
-                if self._is_about_this_host(job) and time.monotonic() > deadline_s:
-                    raise UnreachableError(
-                        "no manager answers this host",
-                        hint=f"run `vastskyctl job wait {job.id}` on another host",
-                    ) from raised
                 await asyncio.sleep(RETRY_S)
                 continue
             if answer.jobs:

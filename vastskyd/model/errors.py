@@ -70,6 +70,11 @@ class RefusedError(UnreachableError):
     peer_code: ClassVar[str] = "Refused"
 
 
+class RemovedError(UnreachableError):
+    """The managers refuse this host because it has left the cluster. Users receive
+    UnreachableError."""
+
+
 class NotLeadingError(VastskyError):
     """Another manager leads the cluster. The request was not carried out."""
 

@@ -31,6 +31,7 @@ from vastskyd.model.protocol.certificates import (
 )
 from vastskyd.model.record import Record
 from vastskyd.node.managers import Managers
+from vastskyd.peers.hello import removal_message
 from vastskyd.peers.messages import SAME_VERSION
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Handler, Peers
@@ -271,7 +272,7 @@ class Certificates:
         decides = self._certifier is not None and not self._certifier.follows
         is_known = node in self._members or node in self._managers.hosts
         if self._members and not (is_known or decides):
-            raise DeniedError(f"node {node} is no longer in the cluster")
+            raise DeniedError(removal_message(node))
 
     def _is_replaced(self, shown: ShownCertificate) -> bool:
         member = self._members.get(shown.node)

@@ -30,6 +30,7 @@ from vastskyd.model.errors import (
     ConflictError,
     DeviceError,
     InvalidError,
+    RemovedError,
     UnreachableError,
     VastskyError,
 )
@@ -348,6 +349,8 @@ class Host:
         except UnreachableError as error:
             if expired := self._certificate_expired():
                 raise UnreachableError(expired, hint=rejoin_hint("this host")) from error
+            if self._hub and self._member and self._hub.was_removed(self._member.managers.hosts):
+                raise RemovedError(error.message, hint=error.hint) from error
             raise
 
     @cached_property

@@ -140,6 +140,11 @@ async def welcome(
     return peer, hello.purpose
 
 
+def removal_message(node: NodeId) -> str:
+    """Other refusals have the same code, so peers of all releases rely on this text."""
+    return f"node {node} is no longer in the cluster"
+
+
 def check_admission(
     node: NodeId, admit: Callable[[NodeId], bool], its_history: int | None, own_history: int
 ) -> None:
@@ -149,7 +154,7 @@ def check_admission(
         if admit(node):
             return
         refusal = DeniedError(
-            f"node {node} is no longer in the cluster",
+            removal_message(node),
             hint="if it was removed: run `apt purge vastskyd` on it (its disks are untouched), then"
             " reinstall and join again; if the manager's database was rebuilt while it was"
             " offline: run `vastskyctl cluster recover --again` on the manager to readmit it",

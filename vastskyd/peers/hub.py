@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 
@@ -21,7 +21,7 @@ from vastskyd.model.record import Record
 from vastskyd.peers.acceptor import Acceptor, AcceptorOptions, Met, OnJoin
 from vastskyd.peers.ca import shown_by
 from vastskyd.peers.dialer import backoff_s, first_stream, is_silent
-from vastskyd.peers.hello import Identity, Peer, greet
+from vastskyd.peers.hello import Identity, Peer, greet, removal_message
 from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.messages import Purpose
 from vastskyd.peers.rate_limited_log import RateLimitedLog
@@ -159,6 +159,11 @@ class PeerHub:
     def refusal(self, node: NodeId) -> DeniedError | None:
         """Returns the error with which the node last refused a session."""
         return self._refusals.get(node)
+
+    def was_removed(self, managers: Collection[NodeId]) -> bool:
+        """Returns whether a manager no longer knows this node, and no other admits it."""
+        refusals = (self._refusals[each].message for each in managers if each in self._refusals)
+        return self.connected().isdisjoint(managers) and removal_message(self._me.node) in refusals
 
     def keep(
         self, node: NodeId, addresses: tuple[str, ...], port: int, wait_s: float = 0.0

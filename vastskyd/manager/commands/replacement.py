@@ -26,8 +26,6 @@ from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 
 _JOIN_HINT = "join another host, and enrol its disks: `vastskyctl cluster token`"
-# The command may run on the replaced host, which must ask a new leader for the job before it ends.
-_RECONNECT_S = 3.0
 
 
 def replace_node(context: PlanningContext, request: requests.ReplaceNode) -> Job:
@@ -129,8 +127,7 @@ def follow_replacement(context: PlanningContext, job: Job) -> None:
             raise error
         for disk in context.records.disks_of(node.id):
             retire(context, disk)
-        is_settled = is_lost or context.monotonic_s - status.since_s >= _RECONNECT_S
-        if is_settled and not context.records.disks_of(node.id):
+        if not context.records.disks_of(node.id):
             remove_node(context, requests.RemoveNode(node=node.id))
             context.end_job(job, f"{node.id} is replaced, and has left the cluster")
 
