@@ -44,6 +44,7 @@ class NoIssuer:
         secret: str,
         expires_s: float,
         roles: tuple[Role, ...],
+        *others: Node,
     ) -> str:
         return secret
 

@@ -163,6 +163,8 @@ async def test_token_is_valid_after_a_change_of_leader(start: Start) -> None:
         await first._node().manager.hand_over()
         while (await status(first)).manager == "a":  # noqa: ASYNC110
             await asyncio.sleep(0.1)
+    later = parse_token((await first.forward(requests.CreateToken(roles=JOINING_ROLES))).token)
+    assert sorted((later.manager, *(node for node, _, _ in later.others))) == ["a", "b", "c"]
     forged = replace(parse_token(token.token), secret="0" * 32).encode()
     fourth = start("d")
     with pytest.raises(DeniedError, match="no longer knows the token"):

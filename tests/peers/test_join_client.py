@@ -66,6 +66,14 @@ async def test_a_join_tries_the_next_address(lab: Lab) -> None:
     assert (await enter(token, applicant(), NodeKey.create())).node == S1
 
 
+@pytest.mark.parametrize("address", [HOST, "127.0.0.2"], ids=["no-manager", "down"])
+async def test_a_join_tries_the_other_managers(lab: Lab, address: str) -> None:
+    manager, _ = await manager_of(lab)
+    former, others = await lab.node(S2), ((M1, (HOST,), manager.hub.port),)
+    token = token_for(lab, former, manager=S2, addresses=(address,), others=others)
+    assert (await enter(parse_token(token.encode()), applicant(), NodeKey.create())).node == S1
+
+
 async def test_the_secret_never_reaches_another_ca(lab: Lab) -> None:
     other = CertificateAuthority.create(CLUSTER, NOW_S)
     registrar = Registrar(other)

@@ -85,8 +85,9 @@ class CaFiles:
         secret: str,
         expires_s: float,
         roles: tuple[Role, ...],
+        *others: Node,
     ) -> str:
-        return self._issuer.token(cluster, manager, secret, expires_s, roles)
+        return self._issuer.token(cluster, manager, secret, expires_s, roles, *others)
 
     def key_of(self, csr_pem: str) -> str:
         return public_key_digest(csr_key(csr_pem))

@@ -156,6 +156,7 @@ class Authority(msgspec.Struct, frozen=True):
         secret: str,
         expires_s: float,
         roles: tuple[Role, ...],
+        *others: Node,
     ) -> str:
         return JoinToken(
             ca_fingerprint=self.authority.fingerprint,
@@ -166,6 +167,7 @@ class Authority(msgspec.Struct, frozen=True):
             secret=secret,
             expires_s=expires_s,
             roles=roles,
+            others=tuple((each.id, each.addresses, each.port) for each in others),
         ).encode()
 
 

@@ -1,11 +1,12 @@
 """Joins a cluster: exchanges a token for a certificate.
 
 The first connection is not trusted. It only fetches the CA's certificate, which must have the
-fingerprint in the token. The second connection accepts only that CA and the manager named in the
+fingerprint in the token. The second connection accepts only that CA and a manager named in the
 token, and carries the secret.
 """
 
 import asyncio
+from contextlib import suppress
 
 import msgspec
 from cryptography import x509
@@ -101,7 +102,7 @@ async def _apply(
     token: JoinToken, request: Join, now_s: float, limits: WireLimits
 ) -> tuple[Joined, str]:
     """Returns the manager's answer and the CA's certificate."""
-    stream, ca_pem = await _trusted_stream(token, now_s, limits)
+    stream, ca_pem = await _any_manager(token, now_s, limits)
     try:
         joined = await _ask(stream, request, limits)
     except InvalidError as error:
@@ -127,6 +128,20 @@ def _check_joined(joined: Joined, applicant: Applicant, key: NodeKey, ca_pem: st
         raise DamagedError(f"the manager's certificate is not for node {applicant.node}")
     if certified_node(certificate) != node_id(joined.node):
         raise DamagedError(f"the manager's certificate is not for node {joined.node}")
+
+
+async def _any_manager(
+    token: JoinToken, now_s: float, limits: WireLimits
+) -> tuple[FrameStream, str]:
+    """Tries the token's managers in turn. Raises the first one's error if none accepts."""
+    try:
+        return await _trusted_stream(token, now_s, limits)
+    except UnreachableError:
+        for node, addresses, port in token.others:
+            other = msgspec.structs.replace(token, manager=node, addresses=addresses, port=port)
+            with suppress(UnreachableError):
+                return await _trusted_stream(other, now_s, limits)
+        raise
 
 
 async def _trusted_stream(

@@ -7,7 +7,8 @@ its SHA-256. Anyone who has the token can join until it expires.
 import base64
 import hashlib
 import re
-from typing import IO, Annotated, Final
+from collections.abc import Mapping
+from typing import IO, Annotated, ClassVar, Final
 
 import msgspec
 
@@ -33,8 +34,10 @@ _Port = Annotated[int, msgspec.Meta(ge=1, le=65535)]
 _Some = msgspec.Meta(min_length=1)
 
 
-class JoinToken(Record, array_like=True):
-    """`manager` is the only node that the secret is sent to."""
+class JoinToken(Record, array_like=True, omit_defaults=True):
+    """`manager` and the `others` are the only nodes that the secret is sent to."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"others": 5}
 
     ca_fingerprint: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
     cluster: ClusterId
@@ -44,6 +47,8 @@ class JoinToken(Record, array_like=True):
     secret: Annotated[str, _Some]
     expires_s: PointInTime
     roles: Annotated[tuple[Role, ...], _Some]
+    others: tuple[tuple[NodeId, Annotated[tuple[str, ...], _Some], _Port], ...] = ()
+    """The other managers, with their addresses and ports."""
 
     def __repr__(self) -> str:
         """Leaves out the secret, so that it does not reach logs."""

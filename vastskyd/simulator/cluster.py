@@ -63,6 +63,7 @@ class OpenIssuer:
         secret: str,
         expires_s: float,
         roles: tuple[Role, ...],
+        *others: Node,
     ) -> str:
         return secret
 

@@ -51,8 +51,9 @@ class Issuer(Protocol):
         secret: str,
         expires_s: float,
         roles: tuple[Role, ...],
+        *others: Node,
     ) -> str:
-        """Returns the token text that the user pastes on the new host."""
+        """Returns the token text that the user pastes on the new host. `others` are managers."""
 
 
 def _digest(secret: str) -> str:
@@ -77,8 +78,9 @@ def create_token(context: PlanningContext, issuer: Issuer, request: CreateToken)
     roles = ", ".join(role for role in JOINING_ROLES if role in request.roles)
     message = f"a join token was created ({roles}), valid for {format_duration(request.valid_s)}"
     context.event(Severity.INFO, "token-created", cluster.id, message)
-    manager = context.records.nodes[cluster.manager]
-    return Token(token=issuer.token(cluster.id, manager, plain, expires_s, request.roles))
+    names = dict.fromkeys((cluster.manager, *cluster.managers))
+    manager, *others = filter(None, map(context.records.nodes.get, names))
+    return Token(token=issuer.token(cluster.id, manager, plain, expires_s, request.roles, *others))
 
 
 def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
