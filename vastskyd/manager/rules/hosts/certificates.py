@@ -113,7 +113,7 @@ def _ca_warning(context: PlanningContext) -> str:
         return (
             f"the cluster's CA is being replaced since {day(ca.since_s)}, and waits for"
             f" {', '.join(ca.waits_for)}: start these hosts, upgrade vastskyd there if it is older"
-            " than the manager's, or remove them: `vastskyctl node remove NODE`"
+            f" than the manager's, or remove each: `vastskyctl node remove {ca.waits_for[0]}`"
         )
     if ca.ends_s and context.wall_s >= ca.ends_s - WARNED_S:
         return (
