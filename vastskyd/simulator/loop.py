@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any, NoReturn, TypeVar, TypeVarTuple, Unpack
 
-from vastskyd.simulator.faults import OddError
+from vastskyd.simulator.faults import DaemonCrash, OddError
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -300,7 +300,8 @@ def _note_unseen(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> No
     Injected errors count only if a task died of them.
     """
     assert isinstance(loop, SimLoop)
-    if context.keys() == {"message", "exception"} and isinstance(context["exception"], OddError):
+    is_injected = isinstance(context.get("exception"), OddError | DaemonCrash)
+    if context.keys() == {"message", "exception"} and is_injected:
         return
     if len(loop.unseen) < UNSEEN_MAX:
         who = context.get("future") or context.get("handle") or ""
