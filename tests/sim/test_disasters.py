@@ -93,3 +93,9 @@ def test_loss_that_no_confirmation_named_fails(when: str, warning: str) -> None:
 
 def test_confirmed_loss_passes() -> None:
     run_with(partial(lose_write, when="before the loss", warning="writes to triple are lost"))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [920, 1059, 1347, 2014, 2110, 2497])
+def test_seeds_that_have_found_faults(seed: int) -> None:
+    DisasterStorm.run_seed(seed)

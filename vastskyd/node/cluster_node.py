@@ -27,7 +27,7 @@ from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.joining.history_exchange import HistoryExchange
-from vastskyd.node.manager_client import ManagerClient
+from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
 from vastskyd.node.managers import Managers, with_managers
 from vastskyd.node.shutdown_notice import await_release, give_notice
 from vastskyd.ports.backup_runner import BackupRunner
@@ -414,9 +414,7 @@ class ClusterNode:
         if type(request) in peer_requests.NODE_REQUESTS:
             return await self._agent.route(peer, request)
         if self.manager is None:
-            raise UnreachableError(
-                f"{self.identity.node} is not the manager; {self.managers.leader} is"
-            )
+            raise UnreachableError(f"{self.identity.node}{NO_MANAGER}{self.managers.leader} is")
         return await self.manager.route(peer, request)
 
     async def _start_member(self, peer: NodeId, request: peer_requests.StartMember) -> Record:

@@ -14,6 +14,7 @@ from vastskyd.model.api.requests import (
     ServeVolume,
     ShowRecovery,
 )
+from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import NotLeadingError, RefusedError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
@@ -25,6 +26,9 @@ from vastskyd.ports.peers import Peers
 # The rest of a session's request slots are reserved for reports, so that administrative requests
 # never delay them.
 REQUESTS_MAX = WireLimits().requests_in_flight * 3 // 4
+
+# Other refusals have the same code, so hosts of all releases rely on this text.
+NO_MANAGER = " is not the manager; "
 
 _ASK_TIMEOUT_S = 45.0
 _SLOT_TIMEOUT_S = 30.0
@@ -97,7 +101,7 @@ class ManagerClient:
             if self.is_outdated:
                 break
             if self._lacks_majority() and took_s > _MINORITY_TIMEOUT_S:
-                raise self._no_majority()
+                raise self._no_majority(errors)
             for manager in self._in_turn(request):
                 left_s = began_s + _ASK_TIMEOUT_S - self._clock.monotonic_s()
                 if left_s <= 0:
@@ -137,13 +141,17 @@ class ManagerClient:
     def _lacks_majority(self) -> bool:
         return 2 * len(self._candidates()) <= len(self._managers.hosts)
 
-    def _no_majority(self) -> UnreachableError:
+    def _no_majority(self, errors: dict[NodeId, VastskyError]) -> UnreachableError:
         every, up = ", ".join(self._managers.hosts), ", ".join(self._candidates()) or "none"
+        # The others may have been lost before a new manager has received its role.
+        unaware = [node for node, error in errors.items() if NO_MANAGER in error.message]
+        step = "`vastskyctl cluster recover --again` on a remaining manager"
+        if unaware and set(unaware) == set(self._candidates()):
+            step = f"{FROM_DISKS}, because the manager role has not reached {up}"
         return UnreachableError(
             f"the managers have no quorum (reachable: {up}; all: {every})",
             hint="start the other manager hosts: until then nothing fails over, and writes block on"
-            " volumes that have lost half of their copies. If those hosts are lost, run `vastskyctl"
-            " cluster recover --again` on a remaining manager",
+            f" volumes that have lost half of their copies. If those hosts are lost, run {step}",
         )
 
     def _in_turn(self, request: Record) -> list[NodeId]:
