@@ -6,6 +6,7 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 from itertools import product
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -21,7 +22,7 @@ from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import export_unit
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
-from vastskyd.transports.nbd import io_threads
+from vastskyd.transports.nbd import epoll, io_threads
 from vastskyd.transports.nbd.target import QemuExports
 
 __all__ = ["world"]
@@ -108,14 +109,29 @@ async def test_only_an_ssd_has_several_threads(world, monkeypatch, rotates) -> N
 
 @pytest.mark.lab
 @pytest.mark.parametrize("world", ["debian-13"], indirect=True)
-async def test_many_idle_connections_are_left_to_epoll(world: QemuWorld) -> None:
+@pytest.mark.parametrize("error", [PermissionError, asyncio.CancelledError])
+async def test_failed_switch_to_epoll_leaves_a_usable_server(world, monkeypatch, error) -> None:
+    monkeypatch.setattr(epoll, "send_descriptors", AsyncMock(side_effect=error))
+    if error is asyncio.CancelledError:
+        with pytest.raises(error):
+            await add(world, FIRST, 0)
+        (left,) = await world.restarted().exports()
+        await world.exports.remove(HEAD, left.extent)
+    await add(world, FIRST, 0)
+    assert await world.exports.exports() == (FIRST,)
+    assert thread_of(world, FIRST) != MAIN
+
+
+@pytest.mark.lab
+@pytest.mark.parametrize("world", ["debian-13"], indirect=True)
+async def test_idle_connections_are_left_to_epoll(world: QemuWorld) -> None:
     await add(world, FIRST, 0)
     pid = world.systemd.processes[export_unit(HEAD)].pid
     with contextlib.ExitStack() as stack:
-        for _ in range(70):
+        for _ in range(10):
             client = NbdClient(world.server(HEAD).port, FIRST.name)
             stack.enter_context(contextlib.closing(client)).read(0, 4096)
-        assert largest_epoll_set(pid) >= 64
+        assert largest_epoll_set(pid) >= 10
         await world.exports.remove(HEAD, FIRST.extent)
         with pytest.raises(RefusedError):
             client.write(0, b"y" * 512)

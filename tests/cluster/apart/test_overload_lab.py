@@ -71,6 +71,8 @@ def test_restarted_daemon_ends_a_connection_with_a_full_socket(lab_template, deb
         cluster, head = start(lab, debs, STORE), lab[MANAGER]
         cluster.ctl("volume create v 16M", 120)
         cluster.ctl(f"volume attach v {MANAGER}", 120)
+        server = f"$(systemctl show vastsky-export@{MANAGER} -P MainPID)"
+        lab[STORE].run(f"grep -qs ^tfd: /proc/{server}/fdinfo/*")  # the sandboxes allow epoll
         head.run("systemctl stop vastskyd && systemctl start vastskyd", 180)
         cluster.online()
         cluster.healthy("v")

@@ -6,9 +6,11 @@ export. The processes keep running when vastskyd stops.
 
 import asyncio
 import contextlib
+import logging
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
 from pathlib import Path
+from socket import AF_UNIX, socket
 
 from vastskyd.kernel import sysfs
 from vastskyd.model.device_names import CloneExtentName, export_unit, is_use_server
@@ -24,9 +26,11 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import ExtentId, NodeId, node_id
 from vastskyd.model.memo import Memo
 from vastskyd.ports.transport import Export, ExportServer, Runner
-from vastskyd.transports.nbd import io_threads, qmp_commands
+from vastskyd.transports.nbd import epoll, io_threads, qmp_commands
 from vastskyd.transports.nbd.process_exit import ExitWatcher
 from vastskyd.transports.nbd.qmp import Qmp, QmpError, connect, listening, listens
+
+log = logging.getLogger(__name__)
 
 QMP_TIMEOUT_S = 5.0
 START_TIMEOUT_S = 10.0
@@ -205,10 +209,10 @@ class QemuExports:
                 f"{unit} did not start within {START_TIMEOUT_S:g} s",
                 hint=f"see `journalctl -u {unit}`",
             )
-        socket = self._own_sockets.get(server.head)
+        own = self._own_sockets.get(server.head)
         async with self._server(server.head) as qmp:
             del self._start_attempts[server.head]
-            for command in qmp_commands.start_server(server, self._credentials_dir / unit, socket):
+            for command in qmp_commands.start_server(server, self._credentials_dir / unit, own):
                 await _execute(qmp, command)
 
     # --- exports --------------------------------------------------------------------------
@@ -230,7 +234,7 @@ class QemuExports:
             threaded = unaligned or _is_clone_source(device) or not has_aio
             add_node = qmp_commands.add_node if threaded else qmp_commands.add_aio_node
             try:
-                await self._ensure_thread(export.head, io_threads.thread_id(device, export.extent))
+                await self._ensure_thread(export, io_threads.thread_id(device, export.extent))
                 async with self._server(export.head) as qmp:
                     await _require_no_hung_disk(qmp, export)
                     self._tidy.discard(export.head)
@@ -240,11 +244,11 @@ class QemuExports:
             except NotFoundError as error:
                 raise DeviceError(f"no export server runs for {export.head}") from error
 
-    async def _ensure_thread(self, head: NodeId, wanted: str) -> None:
+    async def _ensure_thread(self, export: Export, wanted: str) -> None:
         """Creates the I/O thread, if the server and the limits allow it."""
-        async with self._server(head) as qmp:
-            is_safe = io_threads.are_safe(await qmp.execute("query-version", QMP_TIMEOUT_S))
-            existing = await _threads(qmp)
+        async with self._server(export.head) as qmp:
+            version = await qmp.execute("query-version", QMP_TIMEOUT_S)
+            is_safe, existing = io_threads.are_safe(version), await _threads(qmp)
         if not is_safe or wanted in existing or len(existing) >= io_threads.SERVER_MAX:
             return
         total = 0
@@ -253,8 +257,26 @@ class QemuExports:
                 async with self._server(other) as qmp:
                     total += len(await _threads(qmp))
         if io_threads.may_create(wanted, existing, total, self._threads_max):
-            async with self._server(head) as qmp:
+            async with self._server(export.head) as qmp:
+                await _require_no_hung_disk(qmp, export)
                 await _execute(qmp, io_threads.add_thread(wanted))
+                if qmp_commands.major_version(version) == epoll.MAJOR:
+                    await self._use_epoll(qmp, export.head, wanted)
+
+    async def _use_epoll(self, qmp: Qmp, head: NodeId, thread: str) -> None:
+        self._tidy.discard(head)
+        path = self._directories / head / "vu"
+        # The client outlasts the export, whose removal would race with a disconnection
+        # (util/vhost-user-server.c, vhost_user_server_stop).
+        with socket(AF_UNIX) as client:
+            try:
+                for command in epoll.add_export(head, thread, path):
+                    await _execute(qmp, command)
+                await epoll.send_descriptors(client, path)
+            except (QmpError, OSError) as error:
+                log.info("export server for %s: thread %s has no epoll: %r", head, thread, error)
+            await _cut(qmp, head, epoll.EXTENT, DRAIN_TIMEOUT_S)
+        await _delete_node(qmp, epoll.EXTENT)
 
     async def remove(self, head: NodeId, extent: ExtentId) -> None:
         """Removes the export. A server that does not answer is stopped with all of its exports,
