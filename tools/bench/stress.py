@@ -48,6 +48,8 @@ def run(debs: Sequence[Path], build: Path, rounds: int, encryption: str) -> None
         partners.create(head, "whole", "--copies 2")
         load.create_segmented(head, "segmented")
         drbd = {"DRBD": partners.drbd(lab, drbd_utils)}
+        # Before the exports exist, because it selects their threads.
+        lab[STORE].run(f"echo 1 > {load.queue_of(lab[STORE], OURS)}/rotational")
         _saturated_disk(cluster, {"ours": partners.attach(head, "segmented")} | drbd, rounds)
         cluster.ctl("volume detach segmented", 300)
         _power_cut(cluster, {"ours": partners.attach(head, "whole")} | drbd)

@@ -26,10 +26,14 @@ def create_segmented(head: Guest, name: str) -> None:
         head.run(f"vastskyctl volume grow {name} {count * SEGMENT_MIB}M", 120)
 
 
+def queue_of(guest: Guest, disk: str) -> str:
+    return f"/sys/block/$(basename $(readlink -f {guest.disk_link(disk)}))/queue"
+
+
 def make_hard_disk(guest: Guest, disk: str) -> None:
     """Limits the disk to a hard disk's speed, and to its queue if the driver's is longer."""
     guest.slow_disk(disk, 150_000_000, 150)
-    queue = f"/sys/block/$(basename $(readlink -f {guest.disk_link(disk)}))/queue/nr_requests"
+    queue = f"{queue_of(guest, disk)}/nr_requests"
     guest.run(f"test $(cat {queue}) -le 64 || echo 64 > {queue}")
 
 
