@@ -56,6 +56,18 @@ def test_load_of_other_hosts(kind: str) -> None:
     measure(body, [kind])
 
 
+@pytest.mark.long
+def test_equally_busy_disk_keeps_its_leg_while_its_host_does_not_answer() -> None:
+    async def body(writers: Writers) -> None:
+        await writers.start()
+        world, hosts = writers.cluster.world, writers.hosts_of("two-0")
+        world.kill_daemon(hosts[0], down_s=15)
+        await asyncio.gather(*(keep_busy(world.hosts[host], 10, 30) for host in hosts))
+        assert not await writers.lost_legs()
+
+    measure(body, ["two"])
+
+
 def test_disk_with_a_low_rate_is_reported_and_keeps_its_leg() -> None:
     async def body(writers: Writers) -> None:
         await writers.start()

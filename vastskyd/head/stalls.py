@@ -161,10 +161,14 @@ class Stalls:
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.debug("%s", as_vastsky_error(f"progress of {node}", raised).message)
         now_s = self._asked_s[node] = self._clock.monotonic_s()
-        if isinstance(answer, Progress) and (answer.busy or node in self.backlogs.busy):
-            for each in without(self.backlogs.paths, answer.stalled).values():
+        if isinstance(answer, Progress):
+            is_busy, stalled = answer.busy or node in self.backlogs.busy, set(answer.stalled)
+            for extent, each in self.backlogs.paths.items():
                 if each.leg is not None and each.leg.node == node:
-                    each.excuse(now_s)
+                    if is_busy and extent not in stalled:
+                        each.excuse(now_s)
+                    else:
+                        each.unexcused_s = now_s
         if answer is None:
             await self._clock.sleep(_ASK_AFTER_S)
         del self._questions[node]

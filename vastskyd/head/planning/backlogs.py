@@ -52,8 +52,8 @@ class Stall(msgspec.Struct, frozen=True):
 @dataclass(eq=False)
 class Backlog:
     """The requests of a leg's path. Those that were in flight at `since_s` have completed when
-    `done` reaches `target`. `excused_s` is when load last explained the wait. `leg` and `segment`
-    are None if the leg is no longer wanted."""
+    `done` reaches `target`. `excused_s` is when load last explained the wait, `unexcused_s` when
+    the leg's host last denied that. `leg` and `segment` are None if the leg is unwanted."""
 
     path: LegPath
     leg: LegSpec | None = None
@@ -62,6 +62,7 @@ class Backlog:
     target: int = 0
     since_s: float = math.inf
     excused_s: float = -math.inf
+    unexcused_s: float = -math.inf
     completed_s: float = -math.inf
 
     @property
@@ -152,10 +153,12 @@ class Backlogs:
             self._lags.setdefault(disk, []).append(lag)
 
     def _lag_s(self, other: Backlog, each: Backlog) -> float:
-        """Returns the wait of `other` with which `each` is compared. A disk that completes nothing
-        may hang, so neither the other's load counts for it, nor a slowness that has ended."""
+        """Returns the wait of `other` with which `each` is compared. A disk that completes nothing,
+        and is not busy according to its host, may hang. Neither the other's load counts for it, nor
+        a slowness that has ended."""
         lags = self._lags.get(other.disk, ())
-        if any(each.disk in completed for _, completed in self._completed):
+        may_be_busy = each.unexcused_s <= max(each.since_s, each.excused_s)
+        if may_be_busy or any(each.disk in completed for _, completed in self._completed):
             return max((lag.waited_s for lag in lags), default=0.0)
         since_s = each.since_s - 2 * SAMPLE_S if other.completed_s >= each.since_s else -math.inf
         return max((lag.stalled_s for lag in lags if lag.at_s >= since_s), default=0.0)
