@@ -20,9 +20,10 @@ from tests.waiting import until
 from vastskyd.kernel import sysfs
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import export_unit
+from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
-from vastskyd.transports.nbd import epoll, io_threads
+from vastskyd.transports.nbd import epoll, io_threads, target
 from vastskyd.transports.nbd.target import QemuExports
 
 __all__ = ["world"]
@@ -135,6 +136,13 @@ async def test_idle_connections_are_left_to_epoll(world: QemuWorld) -> None:
         await world.exports.remove(HEAD, FIRST.extent)
         with pytest.raises(RefusedError):
             client.write(0, b"y" * 512)
+
+
+async def test_slow_server_is_not_stopped_for_the_temporary_export(world, monkeypatch) -> None:
+    await add(world, FIRST, 0)
+    monkeypatch.setattr(target, "_cut", AsyncMock(side_effect=UnreachableError("no answer")))
+    await world.exports.remove(HEAD, epoll.EXTENT)
+    assert await world.exports.exports() == (FIRST,)
 
 
 def threads_of_servers(heads: int, disks: int) -> list[list[str]]:

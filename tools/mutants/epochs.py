@@ -115,10 +115,7 @@ MUTANTS = (
         "fence-stuck-server-lives",
         "an export server that does not answer keeps its exports",
         "vastskyd/transports/nbd/target.py",
-        (
-            "        except UnreachableError:\n            await self.stop_server(head)\n",
-            "        except UnreachableError:\n            return\n",
-        ),
+        ("if extent != epoll.EXTENT:", "if False:"),
         "tests/transports/test_target.py::test_stuck_server_is_listed_blocks_nothing_and_is_fenced",
     ),
     # --- at the manager --------------------------------------------------------------------

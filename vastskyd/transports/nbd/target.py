@@ -293,7 +293,8 @@ class QemuExports:
         except NotFoundError:
             return
         except UnreachableError:
-            await self.stop_server(head)
+            if extent != epoll.EXTENT:  # that export reaches no disk
+                await self.stop_server(head)
 
     async def end_paths(
         self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
