@@ -4,65 +4,23 @@ import asyncio
 
 import pytest
 
-from tests.sim.cluster import APART, REBUILD_DELAY_S, SimCluster, data_grain
+from tests.sim.cluster import APART, SimCluster, data_grain
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.replicas import GRAINS, Replica, apart, replaced, replicas
 from tests.sim.parity import fill
 from tests.sim.shapes import LARGE_POLICY, converged, simulated
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.units import MIB
-from vastskyd.simulator.kernel.disks import FakeMedia
 
-GRAINS = 8
 LONG = pytest.mark.long
-
-
-def apart() -> SimCluster:
-    return SimCluster(1, APART)
-
-
-class Replica:
-    """A leg, and what its disk held when it was still in sync."""
-
-    def __init__(self, cluster: SimCluster, extent: Extent) -> None:
-        self.extent = extent
-        self.disk = cluster.state().disks[extent.disk]
-        found = cluster.world.hosts[self.disk.node].media
-        self.media: FakeMedia = next(each for each in found if each.serial == self.disk.serial)
-        self._before = self.contents()
-        assert any(self._before)
-
-    def contents(self) -> list[object]:
-        return [self.media.data.get(data_grain(self.extent) + n) for n in range(GRAINS // 2)]
-
-    def is_intact(self) -> bool:
-        return self.contents() == self._before
-
-    def damage(self, grain: int) -> None:
-        self.media.unreadable[data_grain(self.extent) + grain] = None
-
-
-async def replicas(cluster: SimCluster, **fields: object) -> list[Replica]:
-    await cluster.do(requests.CreateVolume(name="v", size_bytes=GRAINS * MIB, **fields))
-    await cluster.attach("v", min(cluster.world.hosts))
-    await fill(cluster)
-    legs = cluster.state_of("v").segments[0].legs
-    return [Replica(cluster, cluster.state().extents[leg.extent]) for leg in legs]
-
-
-async def replaced(cluster: SimCluster, *legs: Replica) -> Replica:
-    def gone() -> list[Replica]:
-        return [each for each in legs if not cluster.state().leg_of(each.extent)]
-
-    await cluster.until("a leg is replaced", REBUILD_DELAY_S + 60, gone)
-    return gone()[0]
 
 
 async def stuck_rebuild(cluster: SimCluster, **fields: object) -> tuple[Replica, Replica]:
     """Scrubs two legs with one bad sector each. Returns the replaced one and the other."""
     first, second, *_ = await replicas(cluster, **fields)
+    cluster.world.hosts["h1"].kernel.has_dm_integrity = False
     first.damage(1)
     second.damage(3)
     await cluster.start_job(requests.ScrubVolume(volume="v"))
@@ -146,6 +104,7 @@ async def test_a_host_returns_late_after_the_last_leg_has_died(cluster: SimClust
 @simulated(apart)
 async def test_a_leg_fails_during_its_evacuation(cluster: SimCluster) -> None:
     first, second = await replicas(cluster)
+    cluster.world.hosts["h1"].kernel.has_dm_integrity = False
     first.damage(1)
     second.damage(3)
     await cluster.ask(requests.FailDisk(disk=first.disk.id))

@@ -89,6 +89,7 @@ def test_a_head_takes_no_manager_request_from_a_storage_host() -> None:
     # test_lost_majority.py covers CompareHistory.
     others = {"Ping", "EndPaths", "FlushPaths", "OpenUse", "TellTrust", "CompareHistory"}
     others.add("CheckProgress")
+    others.add("FindBadSectors")
 
     async def body(cluster: SimCluster) -> None:
         for kind in peer_requests.NODE_REQUESTS:

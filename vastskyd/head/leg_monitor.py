@@ -74,6 +74,7 @@ class _Watched:
     has_failed: bool = False
     aborted: bool = False
     stall: Stall | None = None
+    masked: bool = False
 
     def settle(self) -> None:
         self.since_s, self.steady_s, self.expires_s, self.flaps = None, None, 0.0, False
@@ -108,6 +109,8 @@ class LegMonitor:
         self._history: dict[str, _Watched] = {}  # by UUID, also of the legs that a pass skips
         self.restless: dict[ExtentId, _Watched] = {}
         """The legs that the next pass must examine, because a timer runs or I/O may wait."""
+        self.excused: Collection[ExtentId] = ()
+        """The legs whose I/O errors may be due to bad sectors (head/masks.py)."""
 
     def _timeout_s(self, extent: ExtentId) -> float:
         """Returns how long a leg may have no path."""
@@ -190,6 +193,9 @@ class LegMonitor:
                 watched = self._watched[extent, leg.name.epoch] = _Watched()
             if watched.broken and extent in last and self._try_again(watched, leg, now_s):
                 revive.append(leg.name)
+            if watched.masked is not bool(leg.masked):  # its disk has answered
+                watched.masked = bool(leg.masked)
+                watched.settle()
             cut += self._update(watched, leg, paths, now_s)
             _follow_refusals(watched, leg, observed, now_s)
             if failure := _failure(watched, leg, observed, is_last=extent in last):
@@ -251,7 +257,7 @@ class LegMonitor:
         if set(leg.paths) - leg.failed:
             watched.broken = False
             return False
-        due = now_s - watched.tried_s >= _TRY_AGAIN_S
+        due = now_s - watched.tried_s >= _TRY_AGAIN_S and leg.name.extent not in self.excused
         if due:
             watched.tried_s = now_s
         return due
@@ -277,7 +283,7 @@ class LegMonitor:
             watched.since_s = watched.lost_s = now_s
         if watched.steady_s is not None:
             watched.steady_s, watched.lost_s = None, now_s
-        if not live or not leg.queues_io:
+        if not live or not leg.queues_io or leg.name.extent in self.excused:
             return cut
         struck = watched.struck_s
         watched.struck_s = now_s

@@ -32,6 +32,7 @@ from vastskyd.model.device_names import (
     CloneExtentName,
     LegName,
     LinkName,
+    MaskName,
     MirrorName,
     PathName,
     PoolName,
@@ -48,6 +49,7 @@ from vastskyd.model.errors import LateError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
+from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import ALIGNMENT_CHECK
 from vastskyd.model.units import GIB
@@ -85,6 +87,7 @@ class _Shown(msgspec.Struct, frozen=True):
     copies: dict[ChangeName, CopyStatus]
     arrays: tuple[MdArray, ...]
     pools: dict[PoolName, PoolStatus]
+    masks: dict[str, tuple[Range, ...]]
     scope: Collection[str] | None
 
 
@@ -179,6 +182,7 @@ async def _read(
         legs |= await kernel.dm.leg_statuses(names[first : first + _LEGS_PER_CALL])
     mirrors: dict[MirrorName, MirrorStatus] = {}
     copies: dict[ChangeName, CopyStatus] = {}
+    masks: dict[str, tuple[Range, ...]] = {}  # by kernel name
     parts: dict[PoolName, list[DmDevice]] = {}
     for device in devices:
         mirror = MirrorName.parse(device.uuid)
@@ -189,6 +193,8 @@ async def _read(
                 copies[change] = await kernel.dm.copy_status(change)
             elif (pool := PoolName.parse(device.uuid)) is not None:
                 parts.setdefault(pool, []).append(device)
+            elif (mask := MaskName.parse(device.uuid)) and device.uuid == mask.dm_uuid():
+                masks[kernel_name(device.device)] = await kernel.dm.masked_ranges(mask)
     volumes = {name.volume for name in names if isinstance(name, LegName)}
     arrays = await kernel.md.arrays(None if scope is None else volumes)
     # After the legs: a path that failed because its connection died must not appear alive, or its
@@ -198,7 +204,7 @@ async def _read(
     wait_s = STATUS_WAIT_S if all(path.alive for path in paths) else _URGENT_STATUS_WAIT_S
     queries = (_pool_status(kernel, name, parts[name], wait_s) for name in parts)
     pools = dict(zip(parts, await asyncio.gather(*queries), strict=True))
-    return _Shown(devices, paths, legs, mirrors, copies, arrays, pools, scope)
+    return _Shown(devices, paths, legs, mirrors, copies, arrays, pools, masks, scope)
 
 
 async def _pool_status(
@@ -245,11 +251,8 @@ def _rounded_up(used_bytes: int, size_bytes: int) -> int:
 def _combine(shown: _Shown) -> ObservedDevices:
     paths = [path for path in shown.paths if UseName.of_path(path.name) is None]
     splits = {split: each for each in shown.devices if (split := SplitName.parse(each.uuid))}
-    connections = {
-        kernel_name(splits[split].device): kernel_name(path.device)
-        for path in (paths if splits else ())
-        if (split := SplitName.of(path.name)) in splits
-    }
+    masks = {each: mask for each in shown.devices if (mask := MaskName.parse(each.uuid))}
+    connections = _connections(paths, splits, masks)
     legs: dict[ExtentId, ObservedLeg] = {}
     volumes: dict[VolumeId, ObservedVolume] = {}
     stale_devices: list[ObservedVolume] = []
@@ -279,7 +282,7 @@ def _combine(shown: _Shown) -> ObservedDevices:
                 snapshots.setdefault(snapshot.volume, {})[snapshot.device] = device.name
                 snapshot_devices[device.name] = device.device
         elif (leg := LegName.parse(device.uuid)) is not None and device.uuid in shown.legs:
-            legs[leg.extent] = _leg(leg, device, shown.legs[device.uuid], connections)
+            legs[leg.extent] = _leg(leg, device, shown, connections)
     mirrors = {
         (name.volume, name.segment): ObservedMirror(name, status)
         for name, status in shown.mirrors.items()
@@ -304,8 +307,23 @@ def _combine(shown: _Shown) -> ObservedDevices:
         uses=_uses(shown),
         ciphers=_ciphers(shown.devices),
         splits=splits,
+        masks=frozenset(masks.values()),
         scope=shown.scope,
     )
+
+
+def _connections(
+    paths: list[LegPath], splits: dict[SplitName, DmDevice], masks: Collection[DmDevice]
+) -> dict[str, str]:
+    """Returns the path below each split device and each mask, by their kernel names."""
+    found = {
+        kernel_name(splits[split].device): kernel_name(path.device)
+        for path in (paths if splits else ())
+        if (split := SplitName.of(path.name)) in splits
+    }
+    parts = {kernel_name(each.device): each.slaves for each in masks}
+    below = ((name, each) for name in parts for each in parts[name] if each not in parts)
+    return found | {name: found.get(each, each) for name, each in below}
 
 
 def _uses(shown: _Shown) -> dict[UseName, ObservedUse]:
@@ -374,9 +392,10 @@ def _volume(name: VolumeDeviceName | CipherName, device: DmDevice) -> ObservedVo
 
 
 def _leg(
-    name: LegName, device: DmDevice, status: MultipathStatus, connections: dict[str, str]
+    name: LegName, device: DmDevice, shown: _Shown, connections: dict[str, str]
 ) -> ObservedLeg:
-    """A path that is a split device is shown as its connection."""
+    """A path that is a split device or a mask is shown as its connection."""
+    status = shown.legs[device.uuid]
     paths = {connections.get(path, path): state for path, state in status.paths}
     return ObservedLeg(
         name,
@@ -386,6 +405,7 @@ def _leg(
         status.queues_io,
         device.size_bytes,
         device.suspended,
+        shown.masks.get(status.paths[0][0], ()) if status.paths else (),
     )
 
 

@@ -14,6 +14,7 @@ from vastskyd.head.connections import Connections
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.leg_monitor import LegMonitor
 from vastskyd.head.leg_waits import LegWaits
+from vastskyd.head.masks import Masks
 from vastskyd.head.observer import Observer, observe, stacks_in
 from vastskyd.head.pauses import Pauses
 from vastskyd.head.planning.actions import (
@@ -126,6 +127,7 @@ class HeadRole:
         self._groups = SnapshotGroups(kernel.pools, clock)
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, self._wake)
         self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._wake)
+        self._masks = Masks(port, kernel, peers, clock, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
         self._releases, self._assemblies = Releases(kernel), Assemblies()
         self._uses = Uses(node, addresses, kernel, peers, clock, changed)
@@ -166,7 +168,7 @@ class HeadRole:
         ended = (
             self._connections.stop(), self._scrubber.stop(), self._server.stop(),
             self._changes.stop(), self._uses.stop(), self._exports.stop(), self._stalls.stop(),
-            self._releases.stop(),
+            self._releases.stop(), self._masks.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -245,11 +247,15 @@ class HeadRole:
         observed = await self._observer.look()
         failures = self._watch_legs(last, observed)
         for spec in last.volumes:
-            self._begin(spec.id, plan_leg_repairs(spec, observed, failures), 0)
+            plan = Plan(plan_leg_repairs(spec, observed, failures), None)
+            self._begin(spec.id, self._masks.amend(spec, plan, observed, failures).actions, 0)
 
     def _watch_legs(
         self, desired: HeadDesiredState, observed: ObservedDevices
     ) -> Mapping[ExtentId, LegFailure]:
+        busy = {leg.extent for act in self._acts.values() for leg in act.legs}
+        busy |= {e for e, leg in observed.legs.items() if leg.name.dm_name() in self._background}
+        self._monitor.excused = self._masks.look(desired, observed, busy)
         lost = self._connections.lost_caches(observed)
         stalled = self._stalls.look(desired, observed, self._monitor.leg_timeout_s)
         stalls, now_s = self._stalls.backlogs.stalls, self._clock.monotonic_s()
@@ -301,7 +307,7 @@ class HeadRole:
         marked = self._observer.changes.marked
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
         marked.update(self._assemblies.to_examine((*restless, *self._waits.expiry_s)))
-        marked.update(self._monitor.restless, self._acts)
+        marked.update(self._monitor.restless, self._monitor.excused, self._acts)
         marked.update(self._scrubber.ending, self._server.stalls)
 
     def _follow_uses(
@@ -355,7 +361,9 @@ class HeadRole:
         if new is None or new.epoch != old.epoch:
             self._waits.forget(old)
             self._assemblies.turns.pop(old.id, None)
-        self._connections.forget(sorted(leg_keys([old]) - leg_keys([new] if new else [])))
+        gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
+        self._connections.forget(gone)
+        self._masks.forget(gone)
 
     def _plans(
         self,
@@ -379,6 +387,7 @@ class HeadRole:
                 plan = plan_spec(attached, observed, failures, (), awaited=awaited).detaching()
             else:
                 plan = plan_spec(spec, observed, failures, users, awaited=awaited)
+            plan = self._masks.amend(spec, plan, observed, failures)
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):
                 self._snapshot_users.pop(spec.id, None)
             gone = not spec.attached and spec.id not in observed.volume_ids()

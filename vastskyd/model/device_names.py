@@ -22,6 +22,7 @@ _CACHE_SIZE = 16_384
 _EXTENT = re.compile(r"VASTSKY-EXTENT-([0-9a-f]{16})")
 _LEG = re.compile(r"VASTSKY-LEG-([0-9a-f]{24})-(\d{1,4})-([0-9a-f]{16})-(\d{1,10})")
 _SPLIT = re.compile(r"VASTSKY-SPLIT-([0-9a-f]{16})-(\d{1,10})-(\d{1,2})-(\d{1,10})")
+_MASK = re.compile(r"VASTSKY-MASK-([0-9a-f]{16})-(\d{1,10})-[A-Z]+")
 _MIRROR = re.compile(r"VASTSKY-(?:MIRROR|COPIES)-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _CHANGE = re.compile(r"VASTSKY-CHANGE-([0-9a-f]{24})-(\d{1,4})-(\d{1,10})")
 _POOL = re.compile(r"VASTSKY-(?:POOL|MAP|SPACE)-([0-9a-f]{24})-(\d{1,10})")
@@ -377,6 +378,36 @@ class SplitName(msgspec.Struct, frozen=True):
     def parse(dm_uuid: str) -> "SplitName | None":
         match = _SPLIT.fullmatch(dm_uuid)
         return match and SplitName(ExtentId(match[1]), *map(int, match.groups()[1:]))
+
+
+MASK_PARTS = ("top", "reads", "writes")
+# The memory file behind a mask's loop device.
+MASK_FILE = "vastsky-mask"
+
+
+class MaskName(msgspec.Struct, frozen=True):
+    """The device between a leg and a path with bad sectors, and the two that fail its requests."""
+
+    extent: ExtentId
+    epoch: int
+
+    def dm_name(self, part: str = "top") -> str:
+        """Has the prefix of links, like a split device."""
+        return f"vastsky-link-{self.extent}-{self.epoch}-mask-{part}"
+
+    def dm_uuid(self, part: str = "top") -> str:
+        return f"VASTSKY-MASK-{self.extent}-{self.epoch}-{part.upper()}"
+
+    @staticmethod
+    def of(leg: LegName) -> "MaskName":
+        return MaskName(leg.extent, leg.epoch)
+
+    @staticmethod
+    @lru_cache(_CACHE_SIZE)
+    def parse(dm_uuid: str) -> "MaskName | None":
+        """Returns the name for the UUID of any of the three devices."""
+        match = _MASK.fullmatch(dm_uuid)
+        return match and MaskName(ExtentId(match[1]), int(match[2]))
 
 
 def volume_dm_name(name: str) -> str:

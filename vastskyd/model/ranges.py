@@ -26,8 +26,12 @@ def with_range(
     >>> with_range(((0, 2), (4, 10)), (2, 4))
     ((0, 10),)
     """
-    joined: list[tuple[int, int]] = []
-    for start, end in sorted((*ranges, more)):
+    return merged((*ranges, more))
+
+
+def merged(ranges: Iterable[Range]) -> tuple[Range, ...]:
+    joined: list[Range] = []
+    for start, end in sorted(ranges):
         if joined and start <= joined[-1][1]:
             joined[-1] = (joined[-1][0], max(end, joined[-1][1]))
         else:
@@ -45,6 +49,19 @@ def difference(area: Range, ranges: Iterable[Range], holes: Iterable[Range]) -> 
     outside = free_ranges(area, (each for each in ranges if each[0] < last))
     inside = (each for each in holes if each[0] < last and each[1] > first)
     return tuple(free_ranges(area, (*outside, *inside)))
+
+
+def without_ranges(ranges: Iterable[Range], holes: Iterable[Range]) -> tuple[Range, ...]:
+    return difference((0, 1 << 63), ranges, holes)
+
+
+def intersection(ranges: tuple[Range, ...], others: Iterable[Range]) -> tuple[Range, ...]:
+    """Returns the parts that both cover.
+
+    >>> intersection(((0, 4), (6, 9)), [(3, 7)])
+    ((3, 4), (6, 7))
+    """
+    return without_ranges(ranges, without_ranges(ranges, others))
 
 
 def total_bytes(ranges: Iterable[Range]) -> int:

@@ -58,6 +58,7 @@ _StorageRequest = (
     | peer_requests.FlushPaths
     | peer_requests.DescribeDisk
     | peer_requests.ReadSuperblocks
+    | peer_requests.FindBadSectors
 )
 
 
@@ -434,6 +435,9 @@ class ClusterNode:
                 peer, request.extent, request.epoch, write_back=request.write_back
             )
             return peer_requests.Flushed(cache=cache)
+        if isinstance(request, peer_requests.FindBadSectors):
+            found = await self._storage.find_bad_sectors(peer, request.extent, request.epoch)
+            return peer_requests.BadSectors(ranges=found)
         if peer not in self.managers.hosts:
             raise DeniedError(f"{peer} is not the manager")
         if isinstance(request, peer_requests.ReadSuperblocks):

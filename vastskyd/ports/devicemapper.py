@@ -6,7 +6,14 @@ from typing import Protocol
 
 import msgspec
 
-from vastskyd.model.device_names import ChangeName, MirrorName, MultipathName, SplitName
+from vastskyd.model.device_names import ChangeName, MaskName, MirrorName, MultipathName, SplitName
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.ranges import Range
+
+# Each masked range costs a kernel thread (drivers/md/dm-delay.c, delay_ctr).
+MASK_RANGES_MAX = 64
+# A hard disk takes several seconds for each read that fails.
+SEARCH_TIMEOUT_S = 180.0
 
 
 class LinearTarget(msgspec.Struct, frozen=True):
@@ -119,6 +126,25 @@ class DeviceMapper(Protocol):
     async def end_split(self, name: SplitName) -> None:
         """Sends the reads where the writes go, after those in flight have completed. Does nothing
         if there is no such device."""
+
+    def supports_masks(self) -> bool:
+        """Returns whether the kernel has the modules for `ensure_mask`, or can load them."""
+
+    async def find_bad_sectors(self, extent: ExtentId) -> tuple[Range, ...]:
+        """Reads an extent of this host where reads have failed, and returns up to MASK_RANGES_MAX
+        ranges that still fail. Returns none if the whole disk or a later write has failed."""
+
+    async def ensure_mask(
+        self, name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int
+    ) -> str:
+        """Creates a device that maps `path`, and returns its path /dev/dm-N. In the ranges, reads
+        fail with an error that a leg passes on, and writes with one that fails its path."""
+
+    async def masked_ranges(self, name: MaskName) -> tuple[Range, ...]:
+        """Returns the ranges of a mask. Raises NotFoundError if there is none."""
+
+    async def is_drained(self, name: MultipathName) -> bool:
+        """Returns whether all of the leg's paths have failed, and have no requests in flight."""
 
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
         """Returns the state of the leg's paths, without waiting for queued I/O. Raises

@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import (
     LegName,
+    MaskName,
     SplitName,
     clone_extent_dm_name,
     export_name,
@@ -62,7 +63,7 @@ def local_legs(devices: tuple[DmDevice, ...]) -> dict[ExtentId, int]:
     return {
         leg.extent: leg.epoch
         for device in devices
-        if (leg := LegName.parse(device.uuid)) is not None
+        if (leg := LegName.parse(device.uuid) or MaskName.parse(device.uuid)) is not None
         and extents.get(leg.extent) in device.slaves
     }
 

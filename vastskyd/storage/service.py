@@ -23,8 +23,11 @@ from vastskyd.model.ondisk.disk_metadata import (
     ExtentRecord,
     ExtentRecordState,
 )
-from vastskyd.model.protocol.host_inventory import HostInventory
+from vastskyd.model.protocol.host_inventory import (
+    HostInventory,
+)
 from vastskyd.model.protocol.peer_requests import Progress, ReadSuperblocks, Superblocks
+from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus, StorageReportedState
 from vastskyd.model.units import SECTOR_BYTES
@@ -355,6 +358,14 @@ class StorageRole:
         if not mapped:
             raise NotFoundError(f"no extent is known to be served to {head}")
         return await measure_progress(mapped, self._disks, self._kernel.statistics, self._clock)
+
+    async def find_bad_sectors(
+        self, head: NodeId, extent: ExtentId, epoch: int
+    ) -> tuple[Range, ...]:
+        exports = await self._exports.exports()
+        if (head, extent, epoch) not in ((e.head, e.extent, e.epoch) for e in exports):
+            raise NotFoundError(f"extent {extent} is not exported to {head} in epoch {epoch}")
+        return await self._kernel.dm.find_bad_sectors(extent)
 
     async def _stop_stuck_servers(self) -> None:
         servers = await self._exports.servers()

@@ -13,7 +13,7 @@ import msgspec
 from vastskyd.kernel import device_users, direct_io, idle_zeroing, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.md import superblock
-from vastskyd.model.device_names import ISCSI_VENDOR, NQN_PREFIX
+from vastskyd.model.device_names import ISCSI_VENDOR, MASK_FILE, NQN_PREFIX
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ondisk.disk_metadata import (
     AREA_START_BYTES,
@@ -359,12 +359,17 @@ def _kernel_names() -> tuple[str, ...]:
             continue
         if _is_leg(directory / "device"):
             continue
-        if name.startswith("loop") and not (directory / "loop" / "backing_file").exists():
+        if name.startswith("loop") and not _has_file(directory):
             continue
         for device in (name, *device_users.partitions(name)):
             if sysfs.size_bytes(_CLASS / device) >= _SIZE_MIN_BYTES:
                 found.append(device)
     return tuple(found)
+
+
+def _has_file(loop: Path) -> bool:
+    file = sysfs.attribute(loop / "loop" / "backing_file")
+    return file is not None and not file.startswith(f"/memfd:{MASK_FILE} ")
 
 
 def _is_leg(device: Path) -> bool:

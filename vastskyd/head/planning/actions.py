@@ -9,6 +9,7 @@ from vastskyd.model.device_names import (
     ChangeName,
     CipherName,
     LegName,
+    MaskName,
     MirrorName,
     PathName,
     PoolName,
@@ -18,6 +19,7 @@ from vastskyd.model.device_names import (
 )
 from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.devicemapper import LinearTarget, MirrorTable
 from vastskyd.ports.host import Kernel
@@ -78,6 +80,7 @@ class SetUpMultipath(DeviceAction, frozen=True):
     size_bytes: int
     split: SplitName | None = None
     extent: str = ""
+    mask: tuple[Range, ...] = ()
 
     async def run(self, kernel: Kernel) -> None:
         dm, paths, size_bytes = kernel.dm, self.paths, self.size_bytes
@@ -86,6 +89,8 @@ class SetUpMultipath(DeviceAction, frozen=True):
                 paths = (await dm.ensure_split(self.split, self.extent, paths[0], size_bytes),)
             except DeviceError as error:
                 log.warning("leg %s is read through its export server: %s", self.name.extent, error)
+        if self.mask:
+            paths = (await dm.ensure_mask(MaskName.of(self.name), paths[0], self.mask, size_bytes),)
         await dm.ensure_leg(self.name, paths, size_bytes)
 
 

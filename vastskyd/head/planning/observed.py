@@ -11,6 +11,7 @@ from vastskyd.model.cluster.records import LegState, Transport
 from vastskyd.model.device_names import (
     ChangeName,
     LegName,
+    MaskName,
     MirrorName,
     PoolName,
     SplitName,
@@ -18,6 +19,7 @@ from vastskyd.model.device_names import (
     is_base,
 )
 from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import SegmentSpec
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, SegmentStatus
 from vastskyd.ports.devicemapper import CopyStatus, DmDevice, MirrorStatus
@@ -28,7 +30,7 @@ from vastskyd.ports.transport import LegPath
 
 class ObservedLeg(msgspec.Struct, frozen=True):
     """A leg's multipath device. `paths` has the kernel names of its paths, `failed` those that
-    device-mapper no longer uses."""
+    device-mapper no longer uses. `masked` are the ranges of the leg that its mask covers."""
 
     name: LegName
     device: str
@@ -37,6 +39,7 @@ class ObservedLeg(msgspec.Struct, frozen=True):
     queues_io: bool
     size_bytes: int = 0
     suspended: bool = False
+    masked: tuple[Range, ...] = ()
 
 
 class ObservedVolume(msgspec.Struct, frozen=True):
@@ -164,6 +167,7 @@ class ObservedDevices:
     ciphers: Mapping[VolumeId, Mapping[int | None, ObservedVolume]] = field(default_factory=dict)
     """The devices below dm-crypt: a volume's by None, and its snapshots' by thin device id."""
     splits: Mapping[SplitName, DmDevice] = field(default_factory=dict)
+    masks: frozenset[MaskName] = frozenset()
     scope: Collection[str] | None = None
 
     def covers(self, key: str) -> bool:

@@ -14,15 +14,25 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from vastskyd.kernel import device_users, kill_writers, subprocesses, sysfs
+from vastskyd.kernel import bad_sectors, device_users, kill_writers, modules, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
-from vastskyd.kernel.devicemapper import active_table, copies, ioctl, legs, links, mirrors, tables
+from vastskyd.kernel.devicemapper import (
+    active_table,
+    copies,
+    ioctl,
+    legs,
+    links,
+    masks,
+    mirrors,
+    tables,
+)
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import (
     UUID_PREFIX,
     ChangeName,
     LegName,
     LinkName,
+    MaskName,
     MirrorName,
     MultipathName,
     SplitName,
@@ -30,6 +40,8 @@ from vastskyd.model.device_names import (
     name_when_abandoned,
 )
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.ranges import Range
 from vastskyd.model.units import SECTOR_BYTES
 from vastskyd.ports.devicemapper import (
     CopyStatus,
@@ -81,6 +93,24 @@ class LinuxDeviceMapper:
     async def end_split(self, name: SplitName) -> None:
         with suppress(NotFoundError):
             await self.change(name.dm_name(), "end", partial(legs.end_split, name))
+
+    def supports_masks(self) -> bool:
+        return not modules.missing(("dm-integrity", "dm-delay", "loop"))
+
+    async def find_bad_sectors(self, extent: ExtentId) -> tuple[Range, ...]:
+        return await bad_sectors.find(self._calls, extent)
+
+    async def ensure_mask(
+        self, name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int
+    ) -> str:
+        act = partial(masks.ensure, name, path, ranges, size_bytes)
+        return await self.change(name.dm_name(), "set up", act)
+
+    async def masked_ranges(self, name: MaskName) -> tuple[Range, ...]:
+        return await self.ask(f"table of {name.dm_name()}", partial(masks.masked_ranges, name))
+
+    async def is_drained(self, name: MultipathName) -> bool:
+        return await self.ask(f"status of {name.dm_name()}", partial(legs.is_drained, name))
 
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
         return await self.ask(f"status of {name.dm_name()}", partial(legs.status, name))

@@ -107,11 +107,16 @@ def suspend(name: MultipathName) -> None:
     table = tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid()))
     if table is None or not table.queues_io:
         return
-    if isinstance(name, LegName) and not (_has_no_path(name) and all(map(_is_idle, table.paths))):
+    if isinstance(name, LegName) and not is_drained(name):
         return
     with _changing(name.dm_name()):
         flags = Flag.SUSPEND | Flag.NOFLUSH | Flag.SKIP_LOCKFS
         ioctl.call(Command.DEV_SUSPEND, name.dm_name(), flags=flags)
+
+
+def is_drained(name: MultipathName) -> bool:
+    paths = _conditions(name)
+    return all(state is PathCondition.FAILED and _is_idle(number) for number, state in paths)
 
 
 def _is_idle(number: str) -> bool:

@@ -105,6 +105,19 @@ class Progress(Record):
     stalled: tuple[ExtentId, ...]
 
 
+class FindBadSectors(Record):
+    """Head to storage host, after an I/O error, with no request in flight. Answer: BadSectors."""
+
+    extent: ExtentId
+    epoch: int
+
+
+class BadSectors(Record):
+    """The start and end in bytes of ranges of the extent that cannot be read now."""
+
+    ranges: tuple[tuple[int, int], ...]
+
+
 class OpenUse(Record):
     """User to the head of a shared volume, before each connection: close the earlier ones, wait for
     their requests, and export the volume again. Answer: UseOpened. BusyError: the volume is not
@@ -331,6 +344,7 @@ _NODE_METHODS: Methods = {
     "end_paths": (EndPaths, Done),
     "flush_paths": (FlushPaths, Flushed),
     "check_progress": (CheckProgress, Progress),
+    "find_bad_sectors": (FindBadSectors, BadSectors),
     "open_use": (OpenUse, UseOpened),
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),

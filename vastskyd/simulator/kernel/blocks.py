@@ -233,6 +233,7 @@ class KernelState:
         self.dead = False
         self.udev_is_stopped = False
         self.has_raid456 = True
+        self.has_dm_integrity = True
         self.checks_alignment = True
         self.read_error_breaks_raid1 = False
         # The share of time that dm-mirror may spend copying.

@@ -4,6 +4,7 @@ of one host."""
 import asyncio
 import itertools
 import random
+from collections import deque
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -16,7 +17,9 @@ from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError
 from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, SLOT_BYTES, SLOT_OFFSETS_BYTES
 from vastskyd.model.ondisk.disk_metadata_codec import MAGIC
 from vastskyd.model.protocol.host_inventory import ArrayMember
+from vastskyd.model.ranges import Range, merged
 from vastskyd.model.units import GRAIN_BYTES
+from vastskyd.ports.devicemapper import MASK_RANGES_MAX
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.array_members import LegSuper
@@ -76,7 +79,9 @@ class FakeMedia:
 
     Faults: with `failed`, every access fails. `bad` grains always fail, `unreadable` ones until
     they are written, and `unwritable` ones on writes. `slow_s` is the latency of each access. With
-    `unseen`, probing the disk fails. `queue` limits its accesses per second.
+    `unseen`, probing the disk fails. `worn` grains accept writes, but stay unreadable. With
+    `plain_errors` all these give EIO, as on SATA disks. A search takes `error_s` per failed read.
+    `queue` limits its accesses per second.
 
     `found` is a foreign signature. `done` counts accesses. `cache` is None if every write is
     durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file`,
@@ -96,6 +101,9 @@ class FakeMedia:
     bad: dict[int, None] = field(default_factory=dict)
     unreadable: dict[int, None] = field(default_factory=dict)
     unwritable: dict[int, None] = field(default_factory=dict)
+    worn: dict[int, None] = field(default_factory=dict)
+    plain_errors: bool = False
+    error_s: float = 0.0
     slow_s: float = 0.0
     queue: RateQueue = field(default_factory=RateQueue)
     done: int = 0
@@ -122,22 +130,22 @@ class FakeMedia:
 
     def _used(self) -> set[int]:
         """Returns the grains that have content or a defect."""
-        return {*self.data, *self.meta, *self.bad, *self.unreadable, *self.unwritable}
+        return {*self.data, *self.meta, *self.bad, *self.unreadable, *self.unwritable, *self.worn}
 
     def _is_bad(self, bio: Bio) -> bool:
-        if not (self.bad or self.unreadable or self.unwritable):
+        if not (self.bad or self.unreadable or self.unwritable or self.worn):
             return False
         reads = bio.op in (Op.READ, Op.READ_META, Op.HOLE)
         at_this = self.unreadable if reads else self.unwritable
         if not reads and bio.grain not in self.unwritable:
             self.unreadable.pop(bio.grain, None)  # the disk has reallocated the sector
-        return bio.grain in self.bad or bio.grain in at_this
+        return bio.grain in self.bad or bio.grain in at_this or (reads and bio.grain in self.worn)
 
     def access(self, bio: Bio) -> object:
         """Performs the I/O immediately. Raises IoError."""
         self.done += 1
         is_bad = self._is_bad(bio)
-        if self.failed:
+        if self.failed or (is_bad and self.plain_errors):
             raise IoError(f"{self.serial}: I/O error, grain {bio.grain}")
         if is_bad:
             raise MediumError(f"{self.serial}: medium error, grain {bio.grain}")
@@ -204,6 +212,7 @@ class DiskBlock(Block):
         self.sequence = next(_SEQUENCE)
         self.took_s = 0.0
         self._taken: dict[asyncio.Task[object], Bio] = {}
+        self._logged = deque[Bio](maxlen=500)  # the failed requests in the kernel's log
         # Slot writes in flight: a power cut loses, completes or tears them.
         self.writing: dict[int, bytes] = {}
         # As in kernel/direct_io.py: writes and slot reads wait for earlier ones.
@@ -237,7 +246,25 @@ class DiskBlock(Block):
         if self.pulled:
             raise IoError(f"{self.name}: the disk was pulled")
         self.io.count(bio.op, self.media.slow_s or _COUNTED_ACCESS_S)
-        return self.media.access(bio)
+        try:
+            return self.media.access(bio)
+        except IoError:
+            self._logged.appendleft(bio)
+            raise
+
+    async def find_bad_sectors(self, extent: range) -> tuple[Range, ...]:
+        """Does what kernel/bad_sectors.py does."""
+        inside = (bio for bio in self._logged if bio.grain in extent)
+        reads = itertools.takewhile(lambda bio: bio.op not in (Op.WRITE, Op.WRITE_META), inside)
+        hints = list(reads)[:MASK_RANGES_MAX]
+        near = {bio.grain + n for bio in hints for n in range(4) if bio.grain + n in extent}
+        media = self.media
+        bad = [
+            grain - extent.start for grain in near & {*media.bad, *media.unreadable, *media.worn}
+        ]
+        await asyncio.sleep(0.1 + 3 * media.error_s * bool(bad))
+        found = merged((grain * GRAIN_BYTES, (grain + 1) * GRAIN_BYTES) for grain in bad)
+        return () if self.pulled or media.failed else found[:MASK_RANGES_MAX]
 
     @asynccontextmanager
     async def wiping(self, first: int, count: int) -> AsyncIterator[None]:

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from vastskyd.ports.md import MemberState
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import LegBitmap, Member
-from vastskyd.simulator.kernel.blocks import Bio, IoError, KernelState, Op
+from vastskyd.simulator.kernel.blocks import Bio, IoError, KernelState, MediumError, Op
 
 BITMAP_GRAIN = 1
 
@@ -119,9 +119,29 @@ class Raid1Array(FakeArray):
             member = whole[0] if pending else first[self._turn % len(first)]
             try:
                 return await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
-            except IoError:
+            except IoError as error:
+                if isinstance(error, MediumError) and len(self.in_sync()) > 1:
+                    async with self._grain_lock(grain):
+                        if (value := await self._correct(member, grain)) is not None:
+                            return value
                 if not self.fault_but_last(member):
                     raise
+
+    async def _correct(self, member: Member, grain: int) -> object:
+        """Returns another leg's copy, if any is readable, after writing it to the member and
+        reading it back (drivers/md/raid1.c, fix_read_error)."""
+        read = Bio(Op.READ, DATA_GRAIN + grain)
+        for other in (each for each in self.in_sync() if each is not member):
+            try:
+                value = await other.block.submit(read)
+            except IoError:
+                continue
+            write = Bio(Op.WRITE, read.grain, value)
+            is_written = self.writable and await self._send([member], write)
+            if is_written and not await self._try(member, read):
+                self.fault_but_last(member)
+            return value
+        return None
 
     async def _hole(self, grain: int, count: int) -> int:
         return await self._leg_hole(grain, count)
@@ -188,14 +208,21 @@ class Raid1Array(FakeArray):
                 pass
 
     async def _differs(self, grain: int) -> bool:
-        found = set()
+        """Rewrites unreadable copies, and counts them as mismatches (process_checks)."""
+        found, unreadable = [], []
         async with self._grain_lock(grain):
             for member in self.in_sync():
                 try:
-                    found.add(await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain)))
+                    found.append(await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain)))
+                except MediumError:
+                    unreadable.append(member)
                 except IoError:
                     self.fault_but_last(member)
-        return len(found) > 1
+            if unreadable and found:
+                await self._send(unreadable, Bio(Op.WRITE, DATA_GRAIN + grain, found[0]))
+            elif unreadable:
+                self.stop_check()
+        return len(set(found)) > 1 or bool(unreadable)
 
     def _resync_targets(self) -> list[Member]:
         return [m for m in self.in_sync() if m is not self._source()]
@@ -238,6 +265,9 @@ class Raid1Array(FakeArray):
             source = self._source()
             try:
                 return await source.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
-            except IoError:
+            except IoError as error:
+                is_medium = isinstance(error, MediumError)
+                if is_medium and (value := await self._correct(source, grain)) is not None:
+                    return value
                 if not self.fault_but_last(source):
                     raise

@@ -12,13 +12,17 @@ from vastskyd.model.device_names import (
     UUID_PREFIX,
     BaseName,
     LegName,
+    MaskName,
     MultipathName,
     SplitName,
+    extent_dm_name,
     name_when_abandoned,
 )
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.ranges import Range
 from vastskyd.model.units import GRAIN_BYTES, align_up
-from vastskyd.ports.devicemapper import DmDevice, LinearTarget, MultipathStatus
+from vastskyd.ports.devicemapper import SEARCH_TIMEOUT_S, DmDevice, LinearTarget, MultipathStatus
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
@@ -37,9 +41,12 @@ from vastskyd.simulator.kernel.devicemapper.pool import FakePool, ThinTable
 from vastskyd.simulator.kernel.devicemapper.tables import (
     CipherTable,
     LinearTable,
+    MaskTable,
     MultipathTable,
     SplitTable,
+    through_path,
 )
+from vastskyd.simulator.kernel.disks import DiskBlock
 from vastskyd.simulator.kernel.nbd import NbdBlock
 from vastskyd.simulator.loop import Signal
 
@@ -207,7 +214,7 @@ class DmBlock(Block):
             try:
                 if not isinstance(path, NbdBlock):
                     await self.kernel.latency()
-                return await _through_path(path, bio)
+                return await through_path(path, bio)
             except MediumError:
                 raise
             except IoError:
@@ -240,8 +247,10 @@ class DmBlock(Block):
             if isinstance(table, CipherTable):
                 stored = await self._linear(table, encrypted(table.key, bio))
                 return decrypted(table.key, stored) if bio.op is Op.READ else stored
+            if isinstance(table, MaskTable):
+                return await through_path(table.path_for(bio), bio)
             if isinstance(table, SplitTable):
-                return await _through_path(table.ranges[0 if bio.op in _READS else -1][0], bio)
+                return await through_path(table.ranges[0 if bio.op in _READS else -1][0], bio)
             if isinstance(table, LinearTable):
                 return await self._linear(table, bio)
             if isinstance(table, FakePool):
@@ -262,15 +271,6 @@ class DmBlock(Block):
                 return await block.submit(part.at(first + bio.grain - start))
             start += count
         raise IoError(f"{self.dm_name}: no target for grain {bio.grain}")
-
-
-async def _through_path(path: Block, bio: Bio) -> object:
-    try:
-        return await path.submit(bio)
-    except MediumError as error:
-        if isinstance(path, NbdBlock) and not path.tells_of_media:
-            raise IoError(str(error)) from error
-        raise
 
 
 LINK_TIMEOUT_S = 10.0
@@ -400,6 +400,36 @@ class FakeDm:
         table = block.table
         same = isinstance(table, MultipathTable) and table.queues_io and table.paths == paths
         return same and block.size_bytes == size_bytes and not block.suspended
+
+    def supports_masks(self) -> bool:
+        return self._kernel.has_dm_integrity
+
+    async def find_bad_sectors(self, extent: ExtentId) -> tuple[Range, ...]:
+        async with self._door.step("dm.find_bad_sectors"):
+            table = self._present(extent_dm_name(extent)).table
+            assert isinstance(table, LinearTable)
+            ((disk, first, count),) = table.ranges
+            assert isinstance(disk, DiskBlock)
+            work = disk.find_bad_sectors(range(first, first + count))
+            return await self._kernel.call(f"search {extent}", work, SEARCH_TIMEOUT_S)
+
+    async def ensure_mask(
+        self, name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int
+    ) -> str:
+        async with self._door.step("dm.ensure_mask"):
+            table = MaskTable(((self._kernel.find(path), 0, grains(size_bytes)),), ranges)
+            return self._ensure(name.dm_name(), name.dm_uuid(), table, size_bytes)
+
+    async def masked_ranges(self, name: MaskName) -> tuple[Range, ...]:
+        async with self._door.step("dm.masked_ranges"):
+            table = self._present(name.dm_name()).table
+            return table.masked if isinstance(table, MaskTable) else ()
+
+    async def is_drained(self, name: MultipathName) -> bool:
+        async with self._door.step("dm.is_drained"):
+            block = self._leg(name)
+            works = isinstance(block.table, MultipathTable) and block.table.next_path()
+            return not (works or block.is_busy)
 
     async def leg_status(self, name: MultipathName) -> MultipathStatus:
         async with self._door.step("dm.leg_status"):

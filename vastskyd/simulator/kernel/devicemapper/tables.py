@@ -2,8 +2,11 @@
 
 from dataclasses import dataclass, field
 
+from vastskyd.model.ranges import Range
+from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.devicemapper import MultipathStatus, PathCondition
-from vastskyd.simulator.kernel.blocks import Block
+from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, MediumError, Op
+from vastskyd.simulator.kernel.nbd import NbdBlock
 
 
 @dataclass(frozen=True)
@@ -23,6 +26,18 @@ class CipherTable(LinearTable):
 
 class SplitTable(LinearTable):
     """The table of dm-delay. Its first range gets the reads, and its last all other requests."""
+
+
+@dataclass(frozen=True)
+class MaskTable(LinearTable):
+    masked: tuple[Range, ...]
+
+    def path_for(self, bio: Bio) -> Block:
+        is_masked = any(start <= bio.grain * GRAIN_BYTES < end for start, end in self.masked)
+        if is_masked and bio.op is not Op.FLUSH:
+            error = IoError if bio.op in (Op.WRITE, Op.WRITE_META) else MediumError
+            raise error(f"grain {bio.grain} is masked")
+        return self.ranges[0][0]
 
 
 @dataclass
@@ -51,3 +66,12 @@ class MultipathTable:
         good = [path for path in self.paths if path.name not in self.failed]
         self.turn += 1
         return good[self.turn % len(good)] if good else None
+
+
+async def through_path(path: Block, bio: Bio) -> object:
+    try:
+        return await path.submit(bio)
+    except MediumError as error:
+        if isinstance(path, NbdBlock) and not path.tells_of_media:
+            raise IoError(str(error)) from error
+        raise

@@ -1,0 +1,38 @@
+"""Tests how the kernel's log and test reads identify bad sectors."""
+
+from vastskyd.kernel.bad_sectors import confirmed, failed_reads
+from vastskyd.model.units import MIB
+from vastskyd.ports.devicemapper import MASK_RANGES_MAX
+
+EXTENT = range(1000, 2000)
+
+
+def line(disk: str, sector: int, operation: str = "0x0:(READ)") -> str:
+    return f"critical medium error, dev {disk}, sector {sector} op {operation} flags 0x0\n"
+
+
+def test_only_reads_of_the_extent_are_hints() -> None:
+    log = line("nvme1c3n1", 1008) + line("nvme1n2", 1016) + line("nvme1n1", 2000)
+    assert failed_reads(log + line("nvme1n1", 1000), "nvme1n1", EXTENT) == [0, 4096]
+
+
+def test_a_failed_write_or_flush_voids_earlier_hints() -> None:
+    for sector, hints in ((1500, []), (0, []), (3000, [4096])):
+        log = line("sda", 1008) + line("sda", sector, "0x1:(WRITE)")
+        assert failed_reads(log, "sda", EXTENT) == hints
+
+
+def test_a_block_must_fail_twice() -> None:
+    failures = {MIB + 512: 9, 2 * MIB: 2}
+
+    def fails(offset: int, length: int) -> bool:
+        hit = [at for at, left in failures.items() if left and offset <= at < offset + length]
+        failures.update({at: failures[at] - 1 for at in hit})
+        return bool(hit)
+
+    assert confirmed(fails, [4096], 8 * MIB) == ((MIB, MIB + 4096),)
+
+
+def test_the_ranges_of_the_newest_hint_fit_into_a_mask() -> None:
+    found = confirmed(lambda offset, _: offset % 8192 == 0, [6 * MIB, 0], 8 * MIB)
+    assert (len(found), found[0][0]) == (MASK_RANGES_MAX, 6 * MIB)

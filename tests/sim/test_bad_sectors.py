@@ -1,0 +1,98 @@
+"""Tests that a bad sector is rewritten from another leg, and costs no leg."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import SimCluster, data_grain
+from tests.sim.fixtures.replicas import GRAINS, apart, masks, replaced, replicas, unreadable
+from tests.sim.shapes import simulate, simulated
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import FailureDomain, Layout, Role
+from vastskyd.model.errors import NotFoundError
+from vastskyd.model.protocol.peer_requests import FindBadSectors
+
+LONG = pytest.mark.long
+
+
+@pytest.mark.parametrize("layout", [Layout.RAID1, pytest.param(Layout.RAID5, marks=LONG)])
+@simulated(apart)
+async def test_a_scrub_repairs_each_leg_from_the_other(cluster: SimCluster, layout: Layout) -> None:
+    first, second, *_ = await replicas(cluster, layout=layout)
+    first.damage(1)
+    second.damage(3)
+    await cluster.do(requests.ScrubVolume(volume="v"))
+    assert first.media.unreadable == second.media.unreadable == {}
+    assert not await unreadable(cluster)
+    assert not {"leg-lost", "leg-behind"} & set(await cluster.events())
+    await cluster.until("the masks are gone", 10, lambda: not masks(cluster))
+
+
+@pytest.mark.parametrize("hosts", [1, pytest.param(2, marks=LONG)])
+def test_a_read_repairs_the_heads_own_sata_disk(hosts: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        own = next(leg for leg in await replicas(cluster) if leg.disk.node == "n1")
+        own.media.plain_errors = True
+        own.damage(2)
+        assert not await unreadable(cluster, "n1")
+        assert not own.media.unreadable
+        assert "leg-lost" not in await cluster.events()
+
+    domain = FailureDomain.DISK if hosts == 1 else FailureDomain.HOST
+    shape = {"n1": (tuple(Role), 2), "n2": ((Role.STORAGE,), 1)}
+    simulate(body, lambda: SimCluster(1, dict([*shape.items()][:hosts]), copies_apart=domain))
+
+
+@simulated(apart)
+async def test_an_only_copy_loses_one_block_until_it_is_overwritten(cluster: SimCluster) -> None:
+    (leg,) = await replicas(cluster, copies=1)
+    leg.media.unreadable[data_grain(leg.extent, with_array=False) + 2] = None
+    read = cluster.spawn(cluster.checker.read("h1", "v", 2))
+    async with asyncio.timeout(3):
+        while not read.done():
+            assert await cluster.checker.write("h1", "v", GRAINS - 1)
+    assert await unreadable(cluster) == {2}
+    asked = FindBadSectors(extent=leg.extent.id, epoch=cluster.state_of("v").epoch)
+    with pytest.raises(NotFoundError):
+        await cluster.members[leg.disk.node]._route("h2", asked)
+    await cluster.detach()
+    await cluster.until("the mask is gone", 10, lambda: not masks(cluster))
+    await cluster.attach("v", "h1")
+    assert await unreadable(cluster) == {2}
+    assert await cluster.checker.write("h1", "v", 2)
+    assert not await unreadable(cluster)
+
+
+@simulated(apart)
+async def test_a_leg_returns_with_its_mask_after_a_slow_search(cluster: SimCluster) -> None:
+    slow, _ = await replicas(cluster)
+    slow.media.error_s = 7
+    slow.damage(2)
+    assert not await unreadable(cluster, limit_s=15)
+    await cluster.until("it is masked", 60, lambda: masks(cluster))
+    await cluster.until("it is back", 60, cluster.redundant)
+    assert not await unreadable(cluster)
+    assert cluster.state().leg_of(slow.extent)
+    assert not slow.media.unreadable
+
+
+@simulated(apart)
+async def test_a_sector_that_cannot_be_rewritten_costs_the_leg(cluster: SimCluster) -> None:
+    leg, _ = await replicas(cluster)
+    leg.media.bad[data_grain(leg.extent) + 2] = None
+    assert not await unreadable(cluster)
+    await replaced(cluster, leg)
+
+
+@LONG
+@simulated(apart)
+async def test_parity_without_redundancy_gets_no_mask(cluster: SimCluster) -> None:
+    first, second, *_ = await replicas(cluster, layout=Layout.RAID5)
+    cluster.world.power_cut(first.disk.node)
+    assert await cluster.checker.write("h1", "v", 0)
+    second.damage(2)
+    read = cluster.spawn(unreadable(cluster, limit_s=90))
+    await asyncio.sleep(20)
+    assert not read.done()
+    second.media.unreadable.clear()
+    assert not await read

@@ -1,0 +1,239 @@
+"""Searches a leg for bad sectors after an I/O error, and masks them.
+
+From the start of a search until its result is in a mask, the leg gets no other path, so that no
+write can outdate the result. After any error through the mask, it gets its plain path again. If no
+bad sector explains an error, `LegMonitor` judges the leg.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Container, Iterator
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from vastskyd.head.planning.actions import SetUpMultipath
+from vastskyd.head.planning.assembly import Plan
+from vastskyd.head.planning.leg_paths import legs_changed, use_path
+from vastskyd.head.planning.masks import has_io_error, may_mask
+from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg
+from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.protocol.peer_requests import BadSectors, FindBadSectors
+from vastskyd.model.ranges import Range, difference, total_bytes
+from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
+from vastskyd.ports.devicemapper import MASK_RANGES_MAX, SEARCH_TIMEOUT_S
+from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.peers import Peers
+from vastskyd.ports.tasks import cancel_all
+from vastskyd.ports.transport import LegPath
+from vastskyd.ports.unexpected_errors import as_vastsky_error
+
+log = logging.getLogger(__name__)
+
+_DRAIN_POLL_S = 0.05
+# How long a leg that has stayed failed is not searched again, and a mask may take to appear.
+_AGAIN_S = 20.0
+# Masks do not help a leg that gets the same one this often, or this many, within _RECENT_S.
+_REPEATS_MAX, _MASKS_MAX, _RECENT_S = 8, 64, 120.0
+
+
+@dataclass
+class _Search:
+    """`found` awaits its mask until `expires_s`. No search starts before `again_s`."""
+
+    task: asyncio.Task[tuple[Range, ...]] | None = None
+    found: tuple[Range, ...] = ()
+    expires_s: float = float("inf")
+    again_s: float = 0.0
+    recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
+
+    def end(self, found: tuple[Range, ...], now_s: float) -> None:
+        self.recent = [each for each in self.recent if now_s - each[0] < _RECENT_S]
+        repeats = sum(ranges == found for _, ranges in self.recent)
+        if found and repeats < _REPEATS_MAX and len(self.recent) < _MASKS_MAX:
+            self.recent.append((now_s, found))
+            self.task, self.found = None, found
+        else:
+            self.reset(now_s + _AGAIN_S)
+
+    def reset(self, again_s: float = 0.0) -> None:
+        if self.task is not None:
+            self.task.cancel()
+        self.task, self.found, self.expires_s, self.again_s = None, (), float("inf"), again_s
+
+
+class Masks:
+    """`port` is this host's vastskyd's. `changed` is called with an extent when its work ends."""
+
+    def __init__(
+        self, port: int, kernel: Kernel, peers: Peers, clock: Clock, changed: Callable[[str], None]
+    ) -> None:
+        self._port = port
+        self._kernel = kernel
+        self._peers = peers
+        self._clock = clock
+        self._changed = changed
+        self._searches: dict[MaskName, _Search] = {}
+        self._removals: dict[MaskName, asyncio.Task[None]] = {}
+
+    async def stop(self) -> None:
+        searches = (each.task for each in self._searches.values() if each.task)
+        await cancel_all(*searches, *self._removals.values())
+
+    def forget(self, keys: list[tuple[ExtentId, int]]) -> None:
+        for key in keys:
+            self._searches.pop(MaskName(*key), _Search()).reset()
+
+    def look(
+        self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[ExtentId]
+    ) -> set[ExtentId]:
+        """Starts and follows searches, and returns the legs whose errors do not count for now. The
+        legs `busy` may have been changed since the observation began."""
+        self._removals = {name: task for name, task in self._removals.items() if not task.done()}
+        excused = {
+            leg.extent
+            for volume in desired.volumes
+            for segment, leg in self._suspects(volume, observed)
+            if self._follow(volume, segment, leg, observed, is_busy=leg.extent in busy)
+        }
+        for name in observed.masks.difference(self._removals):
+            seen, search = observed.leg(name.extent, name.epoch), self._searches.get(name)
+            if not ((seen and seen.masked) or (search and search.found) or name.extent in busy):
+                self._removals[name] = asyncio.create_task(self._remove(name))
+        return excused
+
+    def _suspects(
+        self, volume: VolumeSpec, observed: ObservedDevices
+    ) -> Iterator[tuple[SegmentSpec, LegSpec]]:
+        for segment in volume.active_segments():
+            for leg in segment.legs:
+                seen = observed.leg(leg.extent, volume.epoch)
+                is_known = self._searches and MaskName(leg.extent, volume.epoch) in self._searches
+                if is_known or (seen and (seen.failed or seen.masked)):
+                    yield segment, leg
+
+    def _follow(
+        self,
+        volume: VolumeSpec,
+        segment: SegmentSpec,
+        leg: LegSpec,
+        observed: ObservedDevices,
+        *,
+        is_busy: bool,
+    ) -> bool:
+        name, now_s = MaskName(leg.extent, volume.epoch), self._clock.monotonic_s()
+        seen = observed.leg(leg.extent, volume.epoch)
+        search = self._searches.setdefault(name, _Search())
+        if seen is not None and (seen.masked or observed.works(seen)):
+            search.reset()
+            return bool(seen.masked)
+        if search.task is not None and search.task.done():
+            search.end(search.task.result(), now_s)
+        elif search.task is not None and seen and seen.queues_io and observed.is_disconnected(seen):
+            search.reset()  # the answer may never come
+        if now_s >= search.expires_s:
+            search.reset(now_s + _AGAIN_S)
+        if search.task or search.found:
+            return True
+        if seen is None or leg.condemned or now_s < search.again_s:
+            return False
+        if not (
+            has_io_error(seen, observed)
+            and may_mask(volume, segment, leg.extent, (), observed)
+            and self._kernel.dm.supports_masks()
+        ):
+            return False
+        if not is_busy:
+            search.task = asyncio.create_task(self._search(leg, seen, observed.paths_of(seen)[0]))
+            search.task.add_done_callback(lambda _: self._changed(leg.extent))
+        return True
+
+    def amend(
+        self, volume: VolumeSpec, plan: Plan, observed: ObservedDevices, failed: Container[ExtentId]
+    ) -> Plan:
+        """Returns the plan with the changes of masks. They come first, since md may be waiting."""
+        is_masking = False
+        for segment, leg in self._suspects(volume, observed):
+            name = LegName(volume.id, segment.index, leg.extent, volume.epoch)
+            search = self._searches.get(MaskName.of(name)) or _Search()
+            seen = observed.leg(leg.extent, volume.epoch)
+            ranges = seen.masked if seen and seen.masked else search.found
+            if not (ranges or search.task):
+                continue
+            is_safe = may_mask(volume, segment, leg.extent, ranges, observed, failed)
+            step = _path_step(name, leg, plan, observed)
+            rest = tuple(action for action in plan.actions if action != step)
+            if step is None:
+                continue
+            if seen and seen.masked:
+                if not is_safe:  # before another leg is dropped
+                    return replace(plan, actions=(step,), releases=())
+                if not observed.works(seen):
+                    plan = replace(plan, actions=(step, *rest))
+            elif search.task or is_masking or MaskName.of(name) in self._removals:
+                plan = replace(plan, actions=rest)
+            elif is_safe and not (leg.wants_write_back and leg.endpoints):
+                search.expires_s = min(search.expires_s, self._clock.monotonic_s() + _AGAIN_S)
+                plan = replace(plan, actions=(replace(step, mask=ranges), *rest))
+                is_masking = True  # whether another mask is safe depends on this one
+            else:
+                search.reset(self._clock.monotonic_s() + _AGAIN_S)
+                self._changed(leg.extent)
+        return plan
+
+    async def _search(self, leg: LegSpec, seen: ObservedLeg, path: LegPath) -> tuple[Range, ...]:
+        try:
+            async with asyncio.timeout(SEARCH_TIMEOUT_S):
+                while not await self._kernel.dm.is_drained(seen.name):
+                    await self._clock.sleep(_DRAIN_POLL_S)
+                found = await self._ask(leg, path)
+        except TimeoutError:
+            return ()
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            what = f"search leg {leg.extent} for bad sectors"
+            log.warning("%s: %s", what, as_vastsky_error(what, raised).message)
+            return ()
+        if found := difference((0, leg.length_bytes), found[:MASK_RANGES_MAX], ()):
+            what = f"{total_bytes(found)} unreadable bytes, the first at {found[0][0]}"
+            log.warning("leg %s on %s has %s", leg.extent, leg.node, what)
+        return found
+
+    async def _ask(self, leg: LegSpec, path: LegPath) -> tuple[Range, ...]:
+        if path.name.network < 0:
+            return await self._kernel.dm.find_bad_sectors(leg.extent)
+        paths = await self._kernel.initiator.paths({leg.extent})
+        if not (leg.endpoints and any(each.alive and each.name == path.name for each in paths)):
+            return ()  # an aborted write may still reach the disk
+        answer, _ = await self._peers.reach(
+            leg.node,
+            tuple(endpoint.address for endpoint in leg.endpoints),
+            leg.port or self._port,
+            FindBadSectors(extent=leg.extent, epoch=path.name.epoch),
+            SEARCH_TIMEOUT_S,
+        )
+        return answer.ranges if isinstance(answer, BadSectors) else ()
+
+    async def _remove(self, name: MaskName) -> None:
+        try:
+            for part in MASK_PARTS:
+                await self._kernel.dm.remove(name.dm_name(part))
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            log.warning("%s", as_vastsky_error(f"remove {name.dm_name()}", raised).message)
+        else:
+            self._changed(name.extent)
+
+
+def _path_step(
+    name: LegName, leg: LegSpec, plan: Plan, observed: ObservedDevices
+) -> SetUpMultipath | None:
+    """Returns the action that gives the leg a plain path, if it may have one now."""
+    for action in plan.actions:
+        if isinstance(action, SetUpMultipath) and action.name == name:
+            return action
+    seen = observed.leg(name.extent, name.epoch)
+    if seen is None or not seen.queues_io or observed.is_disconnected(seen):
+        return None
+    if name in legs_changed(plan.actions):
+        return None
+    return use_path(name, leg, observed.paths_of(seen)[0], observed)

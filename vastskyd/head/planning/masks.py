@@ -1,0 +1,48 @@
+"""Decides when a leg may have a mask, with which md sees the read errors of bad sectors."""
+
+from collections.abc import Container
+
+from vastskyd.head.planning.observed import (
+    ObservedDevices,
+    ObservedLeg,
+    member_state,
+    needed_members,
+)
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.ranges import Range, intersection
+from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
+from vastskyd.model.units import MD_DATA_OFFSET_BYTES
+from vastskyd.ports.md import MemberState
+
+
+def has_io_error(leg: ObservedLeg, observed: ObservedDevices) -> bool:
+    """Returns whether the leg holds a request that has failed on a working connection. With
+    write-back it may be a flush, which must not be repeated."""
+    is_held = leg.queues_io and not observed.works(leg)
+    return is_held and not (observed.is_disconnected(leg) or observed.is_cached(leg))
+
+
+def may_mask(
+    volume: VolumeSpec,
+    segment: SegmentSpec,
+    extent: ExtentId,
+    ranges: tuple[Range, ...],
+    observed: ObservedDevices,
+    failed: Container[ExtentId] = (),
+) -> bool:
+    """Returns whether read errors in these ranges of the leg cost no more than those blocks. If the
+    other legs cannot supply a block, md fails legs or the whole array."""
+    if volume.layout_of(segment) is Layout.LINEAR:
+        return segment.change is None
+    array = observed.array(volume.id, segment)
+    if array is None or not array.running or array.read_only:
+        return False
+    if ranges and ranges[0][0] < MD_DATA_OFFSET_BYTES:
+        return False
+    sources = sum(
+        member_state(array, leg) is MemberState.IN_SYNC and not intersection(leg.masked, ranges)
+        for leg in observed.members(array)
+        if leg.queues_io and leg.name.extent != extent and leg.name.extent not in failed
+    )
+    return sources >= needed_members(array)
