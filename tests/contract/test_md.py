@@ -464,7 +464,6 @@ async def test_a_leg_whose_disk_refuses_a_write_is_out(stack: Stack) -> None:
     md = stack.world.kernel.md
     await md.make_writable(stack.array)
     await stack.world.write(stack.array, 0, BLOCK)
-    await md.end_bad_block_logs(stack.array)
     await stack.world.refuse_writes(stack.paths[1], MD_DATA_OFFSET_BYTES + FAR)
     await stack.world.write(stack.array, MIB, BLOCK)
     assert await stack.states() == [MemberState.IN_SYNC] * 2

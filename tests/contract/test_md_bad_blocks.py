@@ -1,4 +1,4 @@
-"""Tests arrays with a bad block log, as older releases made them. Only real kernels have one."""
+"""Tests md's bad block log, and each of its hazards, on real kernels."""
 
 import asyncio
 import os
@@ -7,9 +7,18 @@ from pathlib import Path
 import pytest
 
 from tests.contract.lab_world import aside
-from tests.contract.md_fixtures import BLOCK, FAR, LEG_SIZE, MIB, NAME, OTHER, SIZE, UUID, Stack
+from tests.contract.md_fixtures import (
+    BLOCK,
+    FAR,
+    LEG_SIZE,
+    OTHER,
+    SIZE,
+    UUID,
+    Stack,
+)
 from tests.contract.world import World
-from vastskyd.kernel.md import mdadm
+from tests.waiting import until
+from vastskyd.kernel.md import bad_blocks, mdadm
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.md import MemberState
@@ -22,173 +31,203 @@ def stack(world: World) -> Stack:
     return Stack(world)
 
 
-async def make_old(stack: Stack) -> None:
-    """As of release 0.2.0: with mdadm's own configuration, which asks for a log, and number 511."""
-    await stack.add_legs(2)
+def at(*offsets: int) -> tuple[tuple[int, int], ...]:
+    starts = (MD_DATA_OFFSET_BYTES + offset for offset in offsets)
+    return tuple((start, start + len(BLOCK)) for start in starts)
+
+
+def attribute(stack: Stack, name: str) -> Path:
+    return Path("/sys/block", Path(stack.array).name, "md", name)
+
+
+def log(stack: Stack, leg: int, offset: int) -> None:
+    entry = f"{(MD_DATA_OFFSET_BYTES + offset) // 512} 8"
+    attribute(stack, f"dev-{Path(stack.legs[leg]).name}/bad_blocks").write_text(entry)
+
+
+async def logs(stack: Stack) -> list[object]:
+    array = await stack.shown()
+    assert array is not None
+    assert array.logs_bad_blocks
+    return [array.bad_blocks.get(Path(leg).name, ()) for leg in stack.legs]
+
+
+async def read(stack: Stack, offset: int) -> bytes | None:
+    try:
+        return await stack.world.read(stack.array, offset, len(BLOCK))
+    except OSError:
+        return None
+
+
+async def start(stack: Stack, legs: int, slots: int) -> None:
+    await stack.create(legs, slots)
+    await stack.world.kernel.md.make_writable(stack.array)
+    await stack.world.write(stack.array, FAR, BLOCK * 4)
+
+
+async def add(stack: Stack) -> None:
+    await stack.add_legs(1)
+    await stack.world.kernel.md.add(stack.array, stack.legs[-1], fresh=True)
+
+
+async def again(stack: Stack, *legs: int) -> None:
+    await stack.world.kernel.md.stop(stack.array)
+    await stack.assemble(*legs)
+    await stack.world.kernel.md.make_writable(stack.array)
+
+
+async def make_old(stack: Stack, source: str) -> None:
+    """Creates an array of one leg without a log, as release 0.6.0 does."""
     await aside(
-        "mdadm --create /dev/md511 --config=none --metadata=1.2 --level=1 --raid-devices=2"
+        f"mdadm --create /dev/md511 {mdadm.config()} --metadata=1.2 --level=1 --raid-devices=2"
         f" --uuid={mdadm.uuid(UUID)} --name=v-5 --homehost=any --size={SIZE // KIB}K"
         f" --data-offset={MD_DATA_OFFSET_BYTES // KIB}K --bitmap=internal --bitmap-chunk=1M"
-        f" --assume-clean --readonly --run --quiet {' '.join(stack.legs)}"
+        f" --assume-clean --run --quiet {source} missing"
     )
     stack.array = "/dev/md511"
-    assert await logs(stack) == [True, True]
-    await stack.world.kernel.md.make_writable(stack.array)
-    await stack.world.write(stack.array, 0, BLOCK)
 
 
-async def logs(stack: Stack) -> list[bool]:
-    """By leg, whether its superblock has one."""
-    return ["Bad Block Log" in await aside(f"mdadm --examine {leg}") for leg in stack.legs]
-
-
-async def lose_a_block(stack: Stack) -> None:
-    """md goes on with the second leg, which lacks what is written here."""
-    await stack.world.refuse_writes(stack.paths[1], MD_DATA_OFFSET_BYTES + FAR)
-    await asyncio.wait_for(stack.world.write(stack.array, FAR, BLOCK), 20)
-    await stack.world.mend_path(stack.paths[1])
-    member = Path(stack.legs[1]).name
-    assert "in_sync" in await aside(f"cat /sys/block/md511/md/dev-{member}/state")
-
-
-async def assert_refused_is_out(stack: Stack) -> None:
-    await stack.world.refuse_writes(stack.paths[1], MD_DATA_OFFSET_BYTES + FAR)
-    await asyncio.wait_for(stack.world.write(stack.array, FAR, BLOCK), 20)
-    assert (await stack.states())[1] in (None, MemberState.FAULTY)
-    assert (await stack.states())[0] is MemberState.IN_SYNC
-
-
-async def test_new_array_has_no_bad_block_log(stack: Stack) -> None:
-    await stack.create(2, 2)
-    assert await logs(stack) == [False, False]
-    md = stack.world.kernel.md
-    await md.make_writable(stack.array)
-    await md.fail(stack.array, stack.legs[1])
-    await md.remove(stack.array, stack.legs[1])
-    await md.add(stack.array, stack.legs[1], fresh=True)
-    await stack.whole()
-    assert await logs(stack) == [False, False]
-
-
-async def test_log_is_removed_on_assembly(stack: Stack) -> None:
-    await make_old(stack)
-    await stack.world.kernel.md.stop(stack.array)
-    await stack.assemble(0, 1)
-    assert await stack.states() == WHOLE
-    assert await logs(stack) == [False, False]
-    await stack.world.kernel.md.make_writable(stack.array)
-    await assert_refused_is_out(stack)
-
-
-async def test_log_is_removed_when_a_leg_returns(stack: Stack) -> None:
-    await make_old(stack)
-    md = stack.world.kernel.md
-    await md.fail(stack.array, stack.legs[1])
-    await md.remove(stack.array, stack.legs[1])
-    await md.add(stack.array, stack.legs[1], fresh=False)
-    await stack.whole()
-    assert await logs(stack) == [True, False]
-
-
-async def test_log_is_disabled_on_a_running_array(stack: Stack) -> None:
-    await make_old(stack)
-    md = stack.world.kernel.md
-    await md.end_bad_block_logs(stack.array)
-    await md.end_bad_block_logs(stack.array)
-    assert await stack.states() == WHOLE
-    await stack.world.write(stack.array, MIB, OTHER)
-    await md.stop(stack.array)
-    await stack.assemble(0, 1)
-    assert await stack.states() == WHOLE, "what it was filled with is nobody's data"
-    assert await logs(stack) == [False, False]
-    assert await stack.world.read(stack.array, MIB, 4096) == OTHER
-
-
-async def test_write_error_after_the_log_is_disabled(stack: Stack) -> None:
-    await make_old(stack)
-    await stack.world.kernel.md.end_bad_block_logs(stack.array)
-    await assert_refused_is_out(stack)
-
-
-async def test_leg_with_a_bad_block_leaves_a_running_array(stack: Stack) -> None:
-    await make_old(stack)
-    md = stack.world.kernel.md
-    await lose_a_block(stack)
-    assert await stack.states() == [MemberState.IN_SYNC, MemberState.FAULTY]
-    await md.end_bad_block_logs(stack.array)
-    assert await stack.states() == [MemberState.IN_SYNC, MemberState.FAULTY]
-    await md.remove(stack.array, stack.legs[1])
-    assert await stack.states() == [MemberState.IN_SYNC, None]
-    await md.add(stack.array, stack.legs[1], fresh=False)
-    await stack.whole()
-    first, second = await stack.data_of_legs()
-    assert first == second
-    assert second[FAR : FAR + 4096] == BLOCK
-
-
-async def test_leg_with_a_bad_block_is_omitted_and_fully_rebuilt(stack: Stack) -> None:
-    await make_old(stack)
-    md = stack.world.kernel.md
-    await lose_a_block(stack)
-    await md.stop(stack.array)
-    await stack.assemble(0, 1)
-    assert await stack.states() == [MemberState.IN_SYNC, None]
-    await md.make_writable(stack.array)
-    await md.add(stack.array, stack.legs[1], fresh=False)
-    await stack.whole()
-    first, second = await stack.data_of_legs()
-    assert first == second
-    assert second[FAR : FAR + 4096] == BLOCK
-    assert await logs(stack) == [False, False]
-
-
-async def test_leg_with_a_bad_block_is_used_if_the_other_is_older(
-    stack: Stack,
-) -> None:
-    await make_old(stack)
-    md = stack.world.kernel.md
-    await lose_a_block(stack)
-    # md itself takes the second leg for whole, and goes on with it.
-    await aside(f"mdadm --manage /dev/md511 --fail {stack.legs[0]}")
-    await aside(f"mdadm --manage /dev/md511 --remove {stack.legs[0]}")
-    await stack.world.write(stack.array, MIB, OTHER)
-    await md.stop(stack.array)
-    await stack.assemble(0, 1)
-    assert await stack.states() == [None, MemberState.IN_SYNC]
-    assert await stack.world.read(stack.array, MIB, 4096) == OTHER
-
-
-async def test_an_unreadable_source_breaks_the_array_only_if_it_says_so(stack: Stack) -> None:
-    """Since Linux 7.0, the rebuild breaks the array and fails the new leg."""
-    world, md, name = stack.world, stack.world.kernel.md, stack.name(9)
+async def with_bad_source(stack: Stack) -> None:
+    """Creates an old array whose leg fails at FAR. It is linear, so that md gets the error."""
+    world, name = stack.world, stack.name(0)
     good, bad = await world.make_legs(2, LEG_SIZE)
-    start = MD_DATA_OFFSET_BYTES + FAR
-    end = start + len(BLOCK)
+    ((first, end),) = at(FAR)
     parts = (
-        LinearTarget(good, 0, start),
+        LinearTarget(good, 0, first),
         LinearTarget(bad, 0, len(BLOCK)),
         LinearTarget(good, end, LEG_SIZE - end),
     )
-    source = await world.kernel.dm.ensure_linear(
-        name.dm_name(), name.dm_uuid(), parts, public=False
-    )
-    stack.array = await md.create(UUID, NAME, (source,), 2, SIZE)
-    await md.make_writable(stack.array)
-    await stack.add_legs(1)
+    leg = await world.kernel.dm.ensure_linear(name.dm_name(), name.dm_uuid(), parts, public=False)
+    stack.paths, stack.legs = [good], [leg]
+    await make_old(stack, leg)
+    await world.write(stack.array, FAR, BLOCK * 4)
     await world.fail_path(bad)
+
+
+async def test_a_rebuild_loses_only_the_unreadable_block(stack: Stack) -> None:
+    await with_bad_source(stack)
+    assert not (await stack.shown()).logs_bad_blocks
+    await again(stack, 0)
+    await add(stack)
+    await stack.whole()
+    assert await logs(stack) == [at(FAR)] * 2
+    await again(stack, 1)
+    assert [await read(stack, FAR + n) for n in (0, 4096)] == [None, BLOCK]
+    await stack.world.write(stack.array, FAR, OTHER)
+    await again(stack, 1)
+    assert await read(stack, FAR) == OTHER
+
+
+@pytest.mark.parametrize("is_held", [False, True])
+async def test_a_fenced_source_looks_bad_unless_the_target_is_held(
+    stack: Stack, is_held: bool
+) -> None:
+    world, dm = stack.world, stack.world.kernel.dm
+    await start(stack, 1, 2)
+    attribute(stack, "sync_max").write_text("2048")
+    await add(stack)
+    await until(lambda: attribute(stack, "sync_completed").read_text().startswith("2048"))
+    if is_held:
+        await dm.hold_leg(stack.name(1))
+    await dm.replace_with_error(stack.name(0).dm_name())
+    attribute(stack, "sync_max").write_text("max")
+    if is_held:
+        in_flight = Path("/sys/block", Path(stack.legs[1]).name, "inflight")
+        await until(lambda: in_flight.read_text().split() != ["0", "0"])
+    else:
+        await until(lambda: bad_blocks.lacks_data(stack.paths[1]))
+    await dm.replace_with_error(stack.name(1).dm_name())
+    await world.kernel.md.stop(stack.array)
+    assert [bad_blocks.lacks_data(path) for path in stack.paths] == [False, not is_held]
+
+
+@pytest.mark.parametrize("guard", ["none", "marker", "store"])
+async def test_an_overwrite_survives_a_crash_only_with_a_guard(stack: Stack, guard: str) -> None:
+    md = stack.world.kernel.md
+    await start(stack, 1, 2)
+    log(stack, 0, FAR)
+    log(stack, 0, FAR + 8192)
+    await add(stack)
+    await stack.whole()
+    if guard == "marker":
+        await md.hold_writes(stack.array, 0, SIZE)
+        await md.mark_bad_blocks(stack.array, stack.legs[1])
+        await md.release_writes(stack.array)
+    attribute(stack, "safe_mode_delay").write_text("600")  # like a busy volume
+    await md.store_bad_blocks(stack.array)
+    await stack.world.write(stack.array, FAR, OTHER)
+    if guard == "store":
+        await md.store_bad_blocks(stack.array)
+    await stack.end_without_stop()
+    await stack.assemble(0, 1)
+    await md.make_writable(stack.array)
+    await stack.whole()
+    expected = [None if guard == "none" else OTHER, BLOCK, None]
+    assert [await read(stack, FAR + n) for n in (0, 4096, 8192)] == expected
+
+
+async def test_a_leg_that_refuses_a_write_is_out_and_returns_complete(stack: Stack) -> None:
+    world, md = stack.world, stack.world.kernel.md
+    await start(stack, 2, 2)
+    await world.refuse_writes(stack.paths[1], MD_DATA_OFFSET_BYTES + FAR)
+    await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
+    await world.mend_path(stack.paths[1])
+    assert "in_sync" in attribute(stack, f"dev-{Path(stack.legs[1]).name}/state").read_text()
+    assert await stack.states() == [MemberState.IN_SYNC, MemberState.FAULTY]
+    await md.add(stack.array, stack.legs[1], fresh=False)
+    await stack.whole()
+    assert await logs(stack) == [(), ()]
+    assert await md.read_leg(stack.legs[1], FAR, len(BLOCK)) == OTHER
+
+
+async def test_two_damaged_legs_yield_a_complete_third(stack: Stack) -> None:
+    await start(stack, 2, 3)
+    log(stack, 0, FAR)
+    log(stack, 1, FAR + 8192)
+    await stack.world.kernel.md.store_bad_blocks(stack.array)
+    await again(stack, 0, 1)
+    assert await stack.states() == WHOLE
+    await add(stack)
+    await stack.whole()
+    assert await logs(stack) == [at(FAR), at(FAR + 8192), ()]
+    assert await stack.world.kernel.md.read_leg(stack.legs[2], FAR, 16384) == BLOCK * 4
+
+
+async def test_a_rebuilt_leg_has_wrong_data_in_a_logged_block(stack: Stack) -> None:
+    await start(stack, 1, 2)
+    log(stack, 0, FAR)
+    await add(stack)
+    await stack.whole()
+    assert await stack.world.kernel.md.read_leg(stack.legs[1], FAR, len(BLOCK)) != BLOCK
+    assert await logs(stack) == [at(FAR)] * 2
+
+
+async def test_a_log_that_an_older_release_has_filled_is_emptied(stack: Stack) -> None:
+    await start(stack, 1, 2)
+    for sector in range(1, 1024, 2):
+        attribute(stack, f"dev-{Path(stack.legs[0]).name}/bad_blocks").write_text(f"{sector} 1")
+    await stack.world.kernel.md.store_bad_blocks(stack.array)
+    assert not (await stack.shown()).logs_bad_blocks
+    await again(stack, 0)
+    assert await logs(stack) == [()]
+
+
+async def test_without_a_log_an_array_breaks_only_if_it_says_so(stack: Stack) -> None:
+    """Since Linux 7.0, the rebuild breaks the array."""
+    await with_bad_source(stack)
     count = "dmesg | grep -c 'unrecoverable I/O read error' || true"
     before = await aside(count)
-    await md.add(stack.array, stack.legs[0], fresh=True)
+    await add(stack)
     async with asyncio.timeout(60):
         while await aside(count) == before:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
         try:
-            await world.write(stack.array, 0, BLOCK)
+            await stack.world.write(stack.array, 0, BLOCK)
         except OSError:
             is_broken = True
         else:
             is_broken = False
         while not (shown := await stack.shown()) or shown.refuses_writes != is_broken:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
-    assert not is_broken or await stack.states() == [MemberState.FAULTY]
+    assert not is_broken or (await stack.states())[1] is MemberState.FAULTY
     assert is_broken or not os.uname().release.startswith("7.3.")

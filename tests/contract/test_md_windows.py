@@ -224,7 +224,6 @@ async def replaying(stack: ParityStack) -> Leg:
 
 async def test_udev_and_mdadm_see_ordinary_arrays(world: World) -> None:
     stack = await started(world)
-    await stack.md.end_bad_block_logs(stack.array)
     for action in ("add", "change"):
         await aside(f"udevadm trigger --settle --action={action} --subsystem-match=block")
     for device in (stack.array, stack.journal):

@@ -26,6 +26,7 @@ from vastskyd.model.device_names import (
     PoolName,
 )
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
+from vastskyd.model.ranges import merged
 from vastskyd.model.units import MIB
 from vastskyd.ports.thin_pools import PoolCondition, PoolUsage
 
@@ -251,6 +252,9 @@ async def test_mapped_blocks_are_those_of_all_devices(pooled: Pooled) -> None:
     assert await mapped_mib(pooled) == [*range(8)]
     await pooled.write(device, 3, WHOLE)  # its mapping is not committed yet
     assert await mapped_mib(pooled) == [*range(9)]
+    users = await pooled.pools.locate(NAME, ((2 * MIB, 4 * MIB), (8 * MIB, 9 * MIB)))
+    for thin in (0, 1):
+        assert merged(each[1:] for each in users if each[0] == thin) == ((2 * MIB, 4 * MIB),)
     await pooled.delete(2, 1)
     assert await mapped_mib(pooled) == [0, 1, 2, 4, 5, 6, 7, 8]
     assert (await pooled.pools.mapped_blocks(NAME, 3 * MIB)).first(3 * MIB) == 4 * MIB

@@ -37,7 +37,7 @@ class Mdadm:
 def config(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     monkeypatch.setattr(commands, "CONFIG", tmp_path / "run" / "mdadm.conf")
     monkeypatch.setattr(commands, "NAMES", tmp_path / "md")
-    return f"--config={tmp_path}/run/mdadm.conf"
+    return f"--config={tmp_path}/run/mdadm-bbl.conf"
 
 
 @pytest.fixture
@@ -65,7 +65,7 @@ async def test_a_new_array_has_a_bitmap_and_nobody_writes_to_it_yet(mdadm: Mdadm
     assert "--bitmap=internal" in command, "without it a leg's return is a full copy"
     assert "--readonly" in command
     assert mdadm.config in command, "no line of the host's own configuration has a say"
-    assert commands.CONFIG.read_text() == "CREATE bbl=no\n"
+    assert Path(mdadm.config.partition("=")[2]).read_text() == "CREATE bbl=yes\n"
     assert command[-3:] == [*LEGS, "missing"]
 
 
@@ -76,7 +76,6 @@ async def test_an_array_is_assembled_from_vetted_legs_and_never_by_force(mdadm: 
     assert not {"--force", "-f", "--scan", "--update=resync"} & set(command)
     assert "--readonly" in command
     assert mdadm.config in command
-    assert "--update=force-no-bbl" in command
     assert command[-2:] == list(LEGS)
 
 
@@ -84,7 +83,7 @@ async def test_a_returning_leg_is_added_by_its_bitmap(mdadm: Mdadm) -> None:
     await LinuxMd(CallsHere()).add("/dev/md9", LEGS[1], fresh=False)
     assert len(mdadm.told) == 1
     _, _, name, *how = mdadm.told[0]
-    assert how == ["--re-add", LEGS[1], "--update=force-no-bbl"]
+    assert how == ["--re-add", LEGS[1]]
     assert name.startswith(f"{commands.NAMES}/md9-"), "mdadm refuses high numbers in /dev"
     assert not list(commands.NAMES.iterdir())
     assert mdadm.added == []

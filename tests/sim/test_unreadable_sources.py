@@ -1,4 +1,4 @@
-"""Tests rebuilds from a disk with an unreadable sector, which break an array since Linux 7.0."""
+"""Tests rebuilds from a bad sector, which since Linux 7.0 break an array without a usable log."""
 
 import asyncio
 
@@ -23,6 +23,7 @@ async def degrade(cluster: SimCluster) -> tuple[str, str]:
     await cluster.create("v", 8 * MIB)
     head, other = sorted(hosts_of(cluster, cluster.state_of("v").segments[0]))
     cluster.world.hosts[head].kernel.read_error_breaks_raid1 = True
+    cluster.world.hosts[head].kernel.logs_bad_blocks = False
     await cluster.attach("v", head)
     cluster.world.power_cut(other)
     await fill(cluster)
@@ -84,6 +85,7 @@ async def test_a_write_error_on_the_last_copy_is_reported_and_suspends_no_rebuil
 async def test_a_rebuild_onto_another_disk_of_the_head_stays_suspended(cluster: SimCluster) -> None:
     host = cluster.world.hosts["n1"]
     host.kernel.read_error_breaks_raid1 = True
+    host.kernel.logs_bad_blocks = False
     await cluster.create("v", 8 * MIB)
     await cluster.attach("v", "n1")
     await fill(cluster)

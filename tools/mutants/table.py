@@ -30,6 +30,7 @@ from tools.mutants import (
     restic,
     revocation,
     running,
+    sectors,
     shared,
     stores,
     zeroing,
@@ -68,4 +69,5 @@ MUTANTS = (
     *objects.MUTANTS,
     *stores.MUTANTS,
     *parity.MUTANTS,
+    *sectors.MUTANTS,
 )

@@ -578,6 +578,7 @@ VOLUME = Interface(
         Property("Message", "message"),
         Property("Segments", "segments"),
         Property("Scrubbed", "scrubbed"),
+        Property("LostRanges", "lost_ranges"),
         Property("SectorBytes", "sector_bytes"),
         Property("Created", "created"),
         Property("Transport", "transport"),

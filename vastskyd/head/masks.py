@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from vastskyd.head.planning.actions import SetUpMultipath
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.leg_paths import legs_changed, use_path
-from vastskyd.head.planning.masks import has_io_error, may_mask
+from vastskyd.head.planning.masks import has_io_error, is_logged, may_mask
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg
 from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
 from vastskyd.model.ids import ExtentId
@@ -169,7 +169,7 @@ class Masks:
             if seen and seen.masked:
                 if not is_safe:  # before another leg is dropped
                     return replace(plan, actions=(step,), releases=())
-                if not observed.works(seen):
+                if not observed.works(seen) or is_logged(seen, observed):
                     plan = replace(plan, actions=(step, *rest))
             elif search.task or is_masking or MaskName.of(name) in self._removals:
                 plan = replace(plan, actions=rest)

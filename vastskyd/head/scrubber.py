@@ -19,19 +19,20 @@ from vastskyd.head.planning import refused_writes
 from vastskyd.head.planning.block_compare import BLOCK_BYTES, Difference, differences, patches
 from vastskyd.head.planning.layouts.contract import ComparableSegment
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
+from vastskyd.head.planning.lost_blocks import gaps
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.head.planning.refused_writes import is_current, reaches
 from vastskyd.head.pool_scrub import MappedSpace, Scope
-from vastskyd.model.changes import without
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.ranges import Range, difference, shifted
 from vastskyd.model.segment_layout import GUARD_BYTES, guarded_length
 from vastskyd.model.state.desired_state import HeadDesiredState, SegmentSpec, VolumeSpec
 from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, VolumeStatus
-from vastskyd.model.units import KIB, MIB, align_down, format_size
+from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES, MIB, align_down, align_up, format_size
 from vastskyd.ports.host import Clock
-from vastskyd.ports.md import Md, MemberState
+from vastskyd.ports.md import Md, MdArray, MemberState
 from vastskyd.ports.thin_pools import ThinPools
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
@@ -41,6 +42,7 @@ REGION_BYTES = MIB
 # The volume's writes wait at most this long, so that users do not consider the device dead.
 _HOLD_MAX_S = 10.0
 _LOOK_S = 1.0
+_READ_TRIES = 8
 
 _Key = tuple[VolumeId, int]
 _Run = tuple[PoolName, int]
@@ -54,6 +56,7 @@ class _Scrub:
     rewrite_parity: bool
     keep: int | None = None
     vote: bool = True
+    gaps: tuple[Range, ...] = ()
     task: asyncio.Task[None] | None = None
 
     def update(self, **what: object) -> None:
@@ -75,8 +78,6 @@ class Scrubber:
         self._scrubs: dict[_Key, _Scrub] = {}
         self._spaces: dict[_Run, MappedSpace] = {}
         self.ending: dict[str, asyncio.Task[None]] = {}
-        # Arrays that were checked for a bad block log, which an older vastskyd may have given them.
-        self._checked_for_logs: dict[VolumeId, set[str]] = {}
         # Copies are compared in memory, so only one segment is compared at a time.
         self._comparing = asyncio.Semaphore(1)
         self._rate_kib_s = 0
@@ -127,8 +128,9 @@ class Scrubber:
             found = layout.comparable(volume, segment, observed)
             if key not in self._scrubs and found is not None and found.array not in self.ending:
                 self._begin(volume, segment, found)
+            if key in self._scrubs:
+                self._scrubs[key].gaps = sum(gaps(volume, segment, observed).values(), ())
         self._hold(desired, observed)
-        self._end_bad_block_logs(observed)
 
     def _hold(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
         waiting = refused_writes.waiting(desired, observed)
@@ -147,16 +149,6 @@ class Scrubber:
                 and (key[0] in ours or not reaches(array, observed))
             ):
                 self._end(array.device, partial(self._md.release_writes, array.device))
-
-    def _end_bad_block_logs(self, observed: ObservedDevices) -> None:
-        before = self._checked_for_logs
-        self._checked_for_logs = without(before, observed.scope)
-        for (volume, _), array in observed.arrays.items():
-            device, is_checked = array.device, array.device in before.get(volume, ())
-            if array.running and (is_checked or device not in self.ending):
-                self._checked_for_logs.setdefault(volume, set()).add(device)
-                if not is_checked:
-                    self._end(device, partial(self._md.end_bad_block_logs, device))
 
     def add_progress(self, status: VolumeStatus) -> VolumeStatus:
         if not any(volume == status.id for volume, _ in self._scrubs):
@@ -195,6 +187,13 @@ class Scrubber:
 
         self._end(array, ended)
 
+    def run_alone(self, array: str, act: Callable[[], Awaitable[None]]) -> None:
+        """Starts `act` unless other work uses the array. Its held writes are released later."""
+        if not any(
+            self._is_running(k) and s.segment.array == array for k, s in self._scrubs.items()
+        ):
+            self._end(array, act)
+
     def _end(self, array: str, act: Callable[[], Awaitable[None]]) -> None:
         if array not in self.ending:
             self.ending[array] = asyncio.create_task(self._tried(array, act), name=f"end {array}")
@@ -204,8 +203,6 @@ class Scrubber:
             await act()
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"scrub of {what}", raised)
-            for arrays in self._checked_for_logs.values():
-                arrays.discard(what)
             log.warning("%s: %s", what, error.message)
         self._changed()
 
@@ -266,7 +263,7 @@ class Scrubber:
                 message=f"{doing}: {format_size(offset)} of {whole} searched",
             )
             length = min(REGION_BYTES, segment.length_bytes - offset)
-            suspects = await self._differences(scrub, offset, length)
+            suspects = await self._suspects(scrub, offset, length)
             if suspects:
                 first = suspects[0].offset_bytes
                 end = suspects[-1].offset_bytes + BLOCK_BYTES
@@ -282,9 +279,31 @@ class Scrubber:
                 scrub.update(message=error.message)
                 await self._clock.sleep(_LOOK_S)
 
+    async def _suspects(self, scrub: _Scrub, offset: int, length: int) -> tuple[Difference, ...]:
+        """Tries again if a read error has become one of the known gaps."""
+        for _ in range(_READ_TRIES):
+            known = scrub.gaps
+            try:
+                return await self._differences(scrub, offset, length)
+            except DeviceError:
+                await self._clock.sleep(2 * _LOOK_S)
+                if scrub.gaps == known:
+                    raise
+        raise DeviceError("its legs have too many bad sectors")
+
+    async def _read(self, leg: str, area: Range, holes: list[Range]) -> bytes:
+        content = bytearray(area[1] - area[0])
+        for start, end in difference(area, [area], holes):
+            part = await self._md.read_leg(leg, GUARD_BYTES + start, end - start)
+            content[start - area[0] : end - area[0]] = part
+        return bytes(content)
+
     async def _differences(self, scrub: _Scrub, offset: int, length: int) -> tuple[Difference, ...]:
+        """Skips the blocks that any leg lacks."""
+        holes = [(align_down(a, BLOCK_BYTES), align_up(b, BLOCK_BYTES)) for a, b in scrub.gaps]
+        area = (offset, offset + length)
         copies = await asyncio.gather(
-            *(self._md.read_leg(leg, GUARD_BYTES + offset, length) for _, leg in scrub.segment.legs)
+            *(self._read(leg, area, holes) for _, leg in scrub.segment.legs)
         )
         found = differences(copies, scrub.keep, vote=scrub.vote)
         return tuple(each for each in found if scrub.scope.has(offset + each.offset_bytes))
@@ -298,7 +317,8 @@ class Scrubber:
             async with asyncio.timeout(_HOLD_MAX_S):
                 await self._md.hold_writes(scrub.segment.array, GUARD_BYTES + offset, length)
                 found = await self._differences(scrub, offset, length)
-                await self._require_in_sync(scrub.segment)
+                array = await self._require_in_sync(scrub.segment)
+                found = _without_logged(found, offset, array)
                 await self._repair(scrub.segment, offset, found)
         except TimeoutError as error:
             raise DeviceError(f"not compared within {_HOLD_MAX_S:g} s") from error
@@ -306,15 +326,15 @@ class Scrubber:
             await self._release_writes(scrub.segment.array)
         _count(scrub, offset, found)
 
-    async def _require_in_sync(self, segment: ComparableSegment) -> None:
+    async def _require_in_sync(self, segment: ComparableSegment) -> MdArray:
         """Raises DeviceError if a leg has left the array. Its content is out of date, and two such
         legs would outvote the right one."""
         arrays = {array.device: array for array in await self._md.arrays()}
         array = arrays.get(segment.array)
-        members = {} if array is None else array.members
-        for _, leg in segment.legs:
-            if members.get(kernel_name(leg)) is not MemberState.IN_SYNC:
-                raise DeviceError("a leg was lost during the scrub")
+        states = {array and array.members.get(kernel_name(leg)) for _, leg in segment.legs}
+        if array is None or states != {MemberState.IN_SYNC}:
+            raise DeviceError("a leg was lost during the scrub")
+        return array
 
     async def _repair(
         self, segment: ComparableSegment, offset: int, found: tuple[Difference, ...]
@@ -342,6 +362,21 @@ def _run_of(volume: VolumeSpec, segment: SegmentSpec) -> _Run:
     """Identifies the scrub of a whole volume, which requests its segments with consecutive numbers.
     A repeated request counts as another scrub."""
     return PoolName(volume.id, volume.epoch), segment.scrub - segment.index
+
+
+def _without_logged(
+    found: tuple[Difference, ...], offset: int, array: MdArray
+) -> tuple[Difference, ...]:
+    """Leaves out blocks that md has logged meanwhile. They are readable, but hold no data."""
+    if array.bad_blocks and not array.logs_bad_blocks:
+        raise DeviceError("its legs have too many bad blocks to be compared")
+    logged = sum(array.bad_blocks.values(), ())
+    logged = shifted(logged, -MD_DATA_OFFSET_BYTES - GUARD_BYTES - offset)
+    return tuple(
+        each
+        for each in found
+        if not difference((each.offset_bytes, each.offset_bytes + BLOCK_BYTES), logged, ())
+    )
 
 
 def _count(scrub: _Scrub, offset: int, found: tuple[Difference, ...]) -> None:

@@ -14,6 +14,7 @@ from vastskyd.head.connections import Connections
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.leg_monitor import LegMonitor
 from vastskyd.head.leg_waits import LegWaits
+from vastskyd.head.lost_blocks import LostBlocks
 from vastskyd.head.masks import Masks
 from vastskyd.head.observer import Observer, observe, stacks_in
 from vastskyd.head.pauses import Pauses
@@ -128,6 +129,7 @@ class HeadRole:
         self._connections = Connections(addresses, port, kernel.initiator, peers, clock, self._wake)
         self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._wake)
         self._masks = Masks(port, kernel, peers, clock, self._wake)
+        self._lost = LostBlocks(kernel, clock, self._start, self._scrubber.run_alone, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
         self._releases, self._assemblies = Releases(kernel), Assemblies()
         self._uses = Uses(node, addresses, kernel, peers, clock, changed)
@@ -168,7 +170,7 @@ class HeadRole:
         ended = (
             self._connections.stop(), self._scrubber.stop(), self._server.stop(),
             self._changes.stop(), self._uses.stop(), self._exports.stop(), self._stalls.stop(),
-            self._releases.stop(), self._masks.stop(),
+            self._releases.stop(), self._masks.stop(), self._lost.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -302,7 +304,7 @@ class HeadRole:
         for spec in desired.volumes:
             if (status := plans[spec.id].status) is not None:
                 status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
-                status = self._exports.with_revoked(spec, status)
+                status = self._exports.with_revoked(spec, self._lost.look(spec, status, observed))
                 self._statuses[spec.id] = self._server.with_report(spec, status)
         marked = self._observer.changes.marked
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
@@ -361,6 +363,7 @@ class HeadRole:
         if new is None or new.epoch != old.epoch:
             self._waits.forget(old)
             self._assemblies.turns.pop(old.id, None)
+            self._lost.forget(old.id)
         gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
         self._connections.forget(gone)
         self._masks.forget(gone)

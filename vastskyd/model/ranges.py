@@ -64,5 +64,9 @@ def intersection(ranges: tuple[Range, ...], others: Iterable[Range]) -> tuple[Ra
     return without_ranges(ranges, without_ranges(ranges, others))
 
 
+def shifted(ranges: Iterable[Range], by_bytes: int) -> tuple[Range, ...]:
+    return tuple((start + by_bytes, end + by_bytes) for start, end in ranges)
+
+
 def total_bytes(ranges: Iterable[Range]) -> int:
     return sum(end - start for start, end in ranges)

@@ -7,6 +7,7 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.ranges import Range
 
 
 class MemberState(StrEnum):
@@ -52,6 +53,10 @@ class MdArray(msgspec.Struct, frozen=True):
     broken: bool = False
     paused: bool = False
     refuses_writes: bool = False
+    bad_blocks: Mapping[str, tuple[Range, ...]] = {}
+    """The ranges that members of a raid1 lack, in bytes of the leg. md does not read them."""
+    logs_bad_blocks: bool = False
+    """md can record more of them, so a rebuild skips an unreadable block, and all are listed."""
 
 
 class ParityGeometry(msgspec.Struct, frozen=True):
@@ -214,9 +219,12 @@ class Md(Protocol):
         """Unfreezes an array whose `sync_action` is "frozen"; does nothing for other arrays. mdadm
         freezes an array before it adds a leg, and leaves it frozen if it is killed."""
 
-    async def end_bad_block_logs(self, device: str) -> None:
-        """Disables the bad block logs, so that a write error fails the leg. An array assembled by
-        an older vastskyd may have logged bad blocks; such a leg then shows as failed."""
+    async def store_bad_blocks(self, device: str) -> None:
+        """Makes the bad block logs durable. md itself defers that after it has cleared entries."""
+
+    async def mark_bad_blocks(self, device: str, leg: str) -> None:
+        """Fills a rebuilt leg's bad blocks with a marker, by which `assemble` recognizes those that
+        were overwritten before a crash. Use it only while hold_writes holds the whole array."""
 
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         """Sets the rate of a resync: `min_kib_s` while the array is in use, otherwise up to

@@ -7,8 +7,10 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.model.api.views import ChangedRange
+from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition, PoolStep
 from vastskyd.model.device_names import PoolName
+from vastskyd.model.ranges import Range
 from vastskyd.model.units import TIB
 from vastskyd.ports.devicemapper import LinearTarget
 
@@ -164,6 +166,10 @@ class ThinPools(Protocol):
     async def mapped_blocks(self, name: PoolName, offset_bytes: int) -> MappedBlocks:
         """Returns the blocks in use from this offset of the data space, including those of all
         acknowledged writes. Gives way to `changed_ranges` by raising BusyError."""
+
+    async def locate(self, name: PoolName, ranges: tuple[Range, ...]) -> tuple[Located, ...]:
+        """Returns where thin devices map these ranges of the data space. Raises BusyError like
+        `mapped_blocks`."""
 
     async def ensure_thin(
         self, name: str, uuid: str, pool: PoolName, device: int, size_bytes: int, *, writable: bool

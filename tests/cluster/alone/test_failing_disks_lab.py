@@ -46,21 +46,18 @@ def test_failing_disk_is_evacuated_before_it_dies(cluster, writer):
     writer.verify()
 
 
-def test_rebuild_from_an_unreadable_source_is_suspended(cluster, writer):
+def test_rebuild_from_an_unreadable_source_loses_one_block(cluster, writer):
     writer.begin().goes_on()
     (_, source), (_, lost) = cluster.leg_disks("data")
     unwritten = cluster.volume("data").segments[0].legs[0].offset_bytes + 8 * MIB + 16384
     writer.guest.fail_sectors(source, [unwritten // SECTOR_BYTES])
     writer.guest.unplug_disk(lost)
-    assert writer.result(300).exit != 0
-    eventually("the rebuild is suspended", lambda: "suspended" in cluster.ctl("status").stdout, 60)
-    cluster.attached("data")
-    assert source in cluster.volume("data").message
-    writer.verify()
-
-    writer.begin().goes_on()
-    writer.guest.heal_sectors(source)
-    cluster.ctl("volume set data --layout raid1")
+    (found,) = eventually("a block is lost", lambda: cluster.volume("data").lost_ranges, 120)
+    assert (found.offset_bytes, found.length_bytes) == (3 * MIB + 16384, 4096)
+    writer.goes_on()
     cluster.healthy("data")
     writer.end()
+    writer.guest.heal_sectors(source)
+    where = f"of=/dev/vastsky/data seek={found.offset_bytes // 4096}"
+    writer.guest.run(f"dd if=/dev/zero {where} bs=4096 count=1 oflag=direct")
     writer.verify()

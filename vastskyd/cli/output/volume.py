@@ -107,6 +107,7 @@ def show_volume(view: views.VolumeView) -> None:
         ("Initiators", ", ".join(view.initiators)),
         *service_properties(view),
         ("Scrubbed", _scrubbed(view.scrubbed) if view.copies > 1 else ""),
+        *(("Lost", str(each)) for each in view.lost_ranges),
         ("Snapshots", _schedule(view)),
         *backup_properties(view),
         ("Policies", "; ".join(map(str, view.policies))),

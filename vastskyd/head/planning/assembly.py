@@ -345,6 +345,10 @@ def _is_failed_member(
         return not seen.queues_io  # it may have missed a part of the replay
     if array is None or device not in array.members:
         return False
+    if device in array.bad_blocks and not (
+        array.read_only or seen.queues_io or observed.works(seen)
+    ):
+        return True  # md would store the errors since its release as bad blocks
     faulty = array.members[device] is MemberState.FAULTY
     return faulty or device in observed.members_without_io(array)
 

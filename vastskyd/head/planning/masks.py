@@ -5,12 +5,13 @@ from collections.abc import Container
 from vastskyd.head.planning.observed import (
     ObservedDevices,
     ObservedLeg,
+    kernel_name,
     member_state,
     needed_members,
 )
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import ExtentId
-from vastskyd.model.ranges import Range, intersection
+from vastskyd.model.ranges import Range, intersection, without_ranges
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import MemberState
@@ -23,6 +24,13 @@ def has_io_error(leg: ObservedLeg, observed: ObservedDevices) -> bool:
     return is_held and not (observed.is_disconnected(leg) or observed.is_cached(leg))
 
 
+def is_logged(leg: ObservedLeg, observed: ObservedDevices) -> bool:
+    """Returns whether md reads none of the mask's ranges any more, so it only holds writes."""
+    array = observed.array_with(leg)
+    logged = () if array is None else array.bad_blocks.get(kernel_name(leg.device), ())
+    return not without_ranges(leg.masked, logged)
+
+
 def may_mask(
     volume: VolumeSpec,
     segment: SegmentSpec,
@@ -32,7 +40,7 @@ def may_mask(
     failed: Container[ExtentId] = (),
 ) -> bool:
     """Returns whether read errors in these ranges of the leg cost no more than those blocks. If the
-    other legs cannot supply a block, md fails legs or the whole array."""
+    other legs cannot supply a block, md needs its log, or fails legs or the whole array."""
     if volume.layout_of(segment) is Layout.LINEAR:
         return segment.change is None
     array = observed.array(volume.id, segment)
@@ -40,6 +48,8 @@ def may_mask(
         return False
     if ranges and ranges[0][0] < MD_DATA_OFFSET_BYTES:
         return False
+    if array.logs_bad_blocks:
+        return True
     sources = sum(
         member_state(array, leg) is MemberState.IN_SYNC and not intersection(leg.masked, ranges)
         for leg in observed.members(array)

@@ -286,6 +286,11 @@ class ObservedDevices:
         return [path for path in self.paths if kernel_name(path.device) not in used]
 
     @cached_property
+    def with_bad_blocks(self) -> frozenset[VolumeId]:
+        logged = (volume for (volume, _), array in self.arrays.items() if array.bad_blocks)
+        return frozenset((*logged, *(leg.name.volume for leg in self.legs.values() if leg.masked)))
+
+    @cached_property
     def _legs_by_volume(self) -> Mapping[VolumeId, Sequence[ObservedLeg]]:
         found: dict[VolumeId, list[ObservedLeg]] = {}
         for leg in self.legs.values():

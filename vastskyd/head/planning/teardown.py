@@ -60,6 +60,9 @@ def plan_teardown(
         return (*released, *_remove_base(seen, observed, force=force))
     if seen is not None and not seen.broken_off:
         return (*released, UnmapVolume(seen.dm_name, force))
+    rebuilds = () if force else _rebuilding_arrays(volume, observed)
+    if not all(_can_continue(array, observed, failures) for array in rebuilds):
+        return plan_teardown(volume, observed, failures, force=True)
     commits = pool is not None and pool.made
     if not force and (stalled := _stalled_arrays(volume, observed, failures, commits=commits)):
         # Either their legs are dropped as usual, or the arrays stop as in a power cut.
@@ -116,7 +119,8 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     # When those fail, md acknowledges these writes, so the writers are killed before that.
     used = [leg for leg in legs if leg.queues_io or leg.paths]
     first = [leg for leg in used if observed.works(leg)]
-    if observed.parity_arrays(volume) or _relies_on_flush(volume, observed):
+    rebuilds = _rebuilding_arrays(volume, observed)
+    if observed.parity_arrays(volume) or _relies_on_flush(volume, observed) or rebuilds:
         # md would record these failures on the legs that still work, and a parity array with too
         # many of them does not assemble again. It would also acknowledge a flush that reached no
         # disk cache. So no leg fails until none can be written.
@@ -136,6 +140,17 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     released += [FailCopy(copy.name) for copy in copies if copy.status.source]
     released += [FailPool(pool.name)] if pool is not None and pool.made else []
     return released
+
+
+def _rebuilding_arrays(volume: VolumeId, observed: ObservedDevices) -> list[MdArray]:
+    """Returns the arrays in which md would take a failing source for bad sectors, and record them
+    on the other legs (drivers/md/raid1.c, fix_sync_read_error)."""
+    targets = {MemberState.RECOVERING, MemberState.SPARE}
+    return [
+        array
+        for (owner, _), array in observed.arrays.items()
+        if owner == volume and array.level == 1 and not targets.isdisjoint(array.members.values())
+    ]
 
 
 def _relies_on_flush(volume: VolumeId, observed: ObservedDevices) -> bool:

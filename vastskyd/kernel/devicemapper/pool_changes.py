@@ -17,8 +17,10 @@ from vastskyd.kernel.devicemapper import active_table, pool_mappings, pool_steps
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.api.views import ChangedRange
+from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError
+from vastskyd.model.ranges import Range
 from vastskyd.ports.thin_pools import MappedBlocks
 
 # thin_delta reads all mappings of both devices, up to many GiB, so only a stall is a timeout.
@@ -53,8 +55,18 @@ def find(name: PoolName, device: int, since: int | None) -> tuple[ChangedRange, 
 
 
 def mapped_blocks(name: PoolName, offset_bytes: int) -> MappedBlocks:
-    """Returns the blocks that any device maps. Only a scrub asks, which can try again, so a
-    comparison interrupts it."""
+    with _scan(name) as read:
+        return pool_mappings.mapped_blocks(read, offset_bytes)
+
+
+def locate(name: PoolName, ranges: tuple[Range, ...]) -> tuple[Located, ...]:
+    with _scan(name) as read:
+        return pool_mappings.locate(read, ranges)
+
+
+@contextmanager
+def _scan(name: PoolName) -> Iterator[pool_mappings.Read]:
+    """Provides a metadata snapshot to a caller that can try again: a comparison interrupts it."""
     device, interrupted = _metadata_device(name), threading.Event()
 
     def read(offset: int, length: int) -> bytes:
@@ -63,7 +75,7 @@ def mapped_blocks(name: PoolName, offset_bytes: int) -> MappedBlocks:
         return direct_io.read(device, offset, length)
 
     with _exclusive(name, interrupted), _metadata_snapshot(name):
-        return pool_mappings.mapped_blocks(read, offset_bytes)
+        yield read
 
 
 def _metadata_device(name: PoolName) -> str:

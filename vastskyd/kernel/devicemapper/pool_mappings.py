@@ -13,8 +13,10 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 
 from vastskyd.kernel.devicemapper.pool_tables import GUARD_BYTES, METADATA_BLOCK_BYTES
+from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.cluster.pools import METADATA_MAX_BYTES
 from vastskyd.model.errors import DeviceError
+from vastskyd.model.ranges import Range, difference, shifted
 from vastskyd.model.units import SECTOR_BYTES
 from vastskyd.ports.thin_pools import MAPPED_WINDOW_BYTES, MappedBlocks
 
@@ -35,11 +37,7 @@ _PENDING, _DONE = 1, 2
 def mapped_blocks(read: Read, offset_bytes: int) -> MappedBlocks:
     """Returns the mapped blocks from this offset of the data space. Raises DeviceError."""
     block_at = _reader(read)
-    snapshot, _, _ = _SUPERBLOCK.unpack_from(block_at(0))
-    if not snapshot:
-        raise DeviceError("the pool has no metadata snapshot")
-    _, root, block_sectors = _SUPERBLOCK.unpack_from(block_at(snapshot))
-    block_bytes = block_sectors * SECTOR_BYTES
+    root, block_bytes = _snapshot(block_at)
     first, count = (GUARD_BYTES + offset_bytes) // block_bytes, MAPPED_WINDOW_BYTES // block_bytes
     bitmap = bytearray(count // 8)
     devices = [each for values in _leaves(block_at, [root]) for each in values]
@@ -48,6 +46,57 @@ def mapped_blocks(read: Read, offset_bytes: int) -> MappedBlocks:
             if 0 <= (block := (value >> _TIME_BITS) - first) < count:
                 bitmap[block >> 3] |= 1 << (block & 7)
     return MappedBlocks(offset_bytes, block_bytes, bytes(bitmap.rstrip(b"\0")))
+
+
+def locate(read: Read, ranges: tuple[Range, ...]) -> tuple[Located, ...]:
+    """Returns where thin devices map these ranges of the data space. Raises DeviceError."""
+    block_at = _reader(read)
+    root, size = _snapshot(block_at)
+    ranges = shifted(ranges, GUARD_BYTES)
+    wanted = {n for start, end in ranges for n in range(start // size, -(-end // size))}
+    devices = _searcher(block_at, lambda _: True)(root)
+    mappings = _searcher(block_at, lambda value: value >> _TIME_BITS in wanted)
+    found: list[Located] = []
+    for device, tree in devices:
+        for key, value in mappings(tree):
+            at = (value >> _TIME_BITS) * size
+            inside = difference((at, at + size), ranges, ())
+            found += [(device, *each) for each in shifted(inside, key * size - at)]
+    return tuple(found)
+
+
+def _searcher(
+    block_at: Callable[[int], bytes], is_wanted: Callable[[int], bool]
+) -> Callable[[int], list[tuple[int, int]]]:
+    """Returns a function that lists a tree's wanted keys and values. Shared nodes are read once."""
+    seen = bytearray(METADATA_MAX_BYTES // METADATA_BLOCK_BYTES)
+    results: dict[int, list[tuple[int, int]]] = {}
+
+    def search(number: int) -> list[tuple[int, int]]:
+        if number >= len(seen):
+            raise _damaged(number)
+        if not seen[number]:
+            seen[number] = _DONE
+            is_leaf, values = _node(block := block_at(number), number)
+            if is_leaf:
+                keys = struct.unpack_from(f"<{len(values)}Q", block, _NODE.size)
+                found = [pair for pair in zip(keys, values, strict=True) if is_wanted(pair[1])]
+            else:
+                found = [pair for child in sorted(values) for pair in search(child)]
+            if found:
+                results[number] = found
+        return results.get(number, [])
+
+    return search
+
+
+def _snapshot(block_at: Callable[[int], bytes]) -> tuple[int, int]:
+    """Returns the root of the metadata snapshot's mappings, and the size of a data block."""
+    snapshot, _, _ = _SUPERBLOCK.unpack_from(block_at(0))
+    if not snapshot:
+        raise DeviceError("the pool has no metadata snapshot")
+    _, root, block_sectors = _SUPERBLOCK.unpack_from(block_at(snapshot))
+    return root, block_sectors * SECTOR_BYTES
 
 
 def _reader(read: Read) -> Callable[[int], bytes]:

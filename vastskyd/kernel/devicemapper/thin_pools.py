@@ -31,9 +31,11 @@ from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.kernel.queries import QUERY_TIMEOUT_S, Queries
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.views import ChangedRange
+from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind
 from vastskyd.model.device_names import LinkName, PoolName, is_base
 from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError
+from vastskyd.model.ranges import Range
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import (
     SNAPSHOT_TIMES_MAX,
@@ -246,6 +248,10 @@ class LinuxThinPools:
         return await self._dm.ask(
             f"find the blocks in use in {name.dm_name()}", act, TOOL_TIMEOUT_S
         )
+
+    async def locate(self, name: PoolName, ranges: tuple[Range, ...]) -> tuple[Located, ...]:
+        act = partial(pool_changes.locate, name, ranges)
+        return await self._dm.ask(f"locate blocks in {name.dm_name()}", act, TOOL_TIMEOUT_S)
 
     async def ensure_thin(
         self, name: str, uuid: str, pool: PoolName, device: int, size_bytes: int, *, writable: bool

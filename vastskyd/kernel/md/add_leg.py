@@ -1,7 +1,7 @@
 """Adds a leg to a running array for a full resync.
 
-`mdadm --add` would give the leg a bad block log, and ignores a configuration that forbids it
-(mdadm.c, ConfigFile), so this module does its work. The leg gets a superblock and a bitmap like
+`mdadm --add` fails once a bad block log has entries, and gives a log even to the legs that must
+have none, so this module does its work. The leg gets a superblock and a bitmap like
 those of an in-sync leg, but with its own device number and no slot (Manage.c, Manage_add; super1.c,
 write_init_super1). Then it is added to the array. A parity array has no bitmap.
 """
@@ -11,7 +11,7 @@ import os
 import struct
 
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.md import attributes, superblock
+from vastskyd.kernel.md import attributes, bad_blocks, superblock
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES
 from vastskyd.ports.md import MemberState
@@ -55,6 +55,8 @@ def add_new(array: str, leg: str) -> None:
         data_sectors = (size_bytes(leg) - MD_DATA_OFFSET_BYTES) // SECTOR_BYTES
         new = superblock.of_new_leg(block, number, data_sectors, os.urandom(16))
         direct_io.write(leg, superblock.OFFSET_BYTES, new)
+        if superblock.log_place(block):
+            bad_blocks.prepare((leg,))
         major, minor = sysfs.device_number(leg).split(":")
         fcntl.ioctl(device, _ADD_NEW_DISK, _DISK_INFO.pack(number, int(major), int(minor), -1, 0))
     finally:

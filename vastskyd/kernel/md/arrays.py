@@ -35,6 +35,7 @@ from vastskyd.kernel.md import (
     windows,
 )
 from vastskyd.kernel.md import superblock as md_superblock
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
 from vastskyd.model.errors import BusyError, DeviceError, LateError
 from vastskyd.model.ids import VolumeId
@@ -61,9 +62,6 @@ _JOURNAL_PAGE_BYTES = 4096
 # How long an array stays marked as active after its last write. md's default is 0.2 s. Each later
 # write would wait for a superblock on every leg, and cause another one afterwards.
 SAFE_MODE_DELAY_S = 5
-
-# Only for legs whose bad block log lists no data sectors (legs_to_assemble, lacks_data).
-_NO_LOG = "--update=force-no-bbl"
 
 # Number 0x32 of md (major 9) in include/uapi/linux/raid/md_u.h.
 _STOP_ARRAY = 0x932
@@ -111,8 +109,10 @@ class LinuxMd:
                 *unusual,
             ],
             [*legs, *missing],
+            with_log=_has_log(uuid),
         )
         if not portable.would_store_block_size(device):
+            await self._prepare(legs, with_log=_has_log(uuid))
             return device
         await self.stop(device)
         await self._rewrite(portable.mark_as_used, legs)
@@ -125,19 +125,14 @@ class LinuxMd:
     async def assemble(self, uuid: str, name: str, legs: tuple[str, ...]) -> str:
         if (have := await self._with_uuid(uuid)) is not None:
             return have.device
-        whole, all_are = await self._calls.call(
-            partial(bad_blocks.legs_to_assemble, legs),
-            CALL_TIMEOUT_S,
-            f"look for bad blocks of {name}",
-            exclusive_key=f"bad blocks:{uuid}",
-        )
-        for leg in set(legs) - set(whole):
-            log.warning("array %s: %s has bad blocks and is left out", name, leg)
-        if not all_are:
-            log.error("array %s: every leg has bad blocks, so all are used", name)
-        await self._rewrite(portable.clear_block_size, whole)
+        await self._prepare(legs, with_log=_has_log(uuid))
         how = ["--assemble", f"--uuid={mdadm.uuid(uuid)}", "--readonly", "--run", "--quiet"]
-        return await self._make([*how, _NO_LOG] if all_are else how, list(whole))
+        return await self._make(how, list(legs), with_log=_has_log(uuid))
+
+    async def _prepare(self, legs: tuple[str, ...], *, with_log: bool) -> None:
+        await self._rewrite(portable.clear_block_size, legs)
+        if with_log:
+            await self._rewrite(bad_blocks.prepare, legs)
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
         await self._rewrite(partial(identity.set_uuid, uuid), legs)
@@ -279,9 +274,10 @@ class LinuxMd:
             await self._start_sync(device, what, partial(parity.add, leg=leg))
             return
         if not fresh and not await self._lacks_blocks(leg):
-            await self._rewrite(portable.clear_block_size, (leg,))
+            found = await self._array(array)
+            await self._prepare((leg,), with_log=found is not None and found.logs_bad_blocks)
             with mdadm.name_of(device) as name:
-                again = ["mdadm", "--manage", name, "--re-add", leg, _NO_LOG]
+                again = ["mdadm", "--manage", name, "--re-add", leg]
                 outcome = await subprocesses.run(again, MDADM_TIMEOUT_S, ok=range(256))
             if outcome.status == 0:
                 return
@@ -347,14 +343,13 @@ class LinuxMd:
             # mdadm thaws only arrays that the same process froze (sysfs_freeze_array).
             await self._write(device, action, "idle", "thaw")
 
-    async def end_bad_block_logs(self, device: str) -> None:
-        array = os.path.basename(device)
-        await self._calls.call(
-            partial(_translate_errors, "", partial(bad_blocks.fill, array)),
-            CALL_TIMEOUT_S,
-            f"fill the bad block logs of {device}",
-            exclusive_key=f"bad blocks:{device}",
-        )
+    async def store_bad_blocks(self, device: str) -> None:
+        await self._scrub("log", f"store the bad blocks of {device}", device, bad_blocks.store)
+
+    async def mark_bad_blocks(self, device: str, leg: str) -> None:
+        member, what = os.path.basename(leg), f"mark the bad blocks of {leg}"
+        act = partial(bad_blocks.mark, os.path.basename(device), member)
+        await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_repair_lane(member))
 
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         # In md a higher minimum overrides the maximum. Its default of 1000 KiB/s would make a
@@ -494,7 +489,7 @@ class LinuxMd:
         found = await self._array(array)
         return None if found is None else found.members.get(member)
 
-    async def _make(self, how: list[str], legs: list[str]) -> str:
+    async def _make(self, how: list[str], legs: list[str], *, with_log: bool) -> str:
         """Runs mdadm to create or assemble an array, and returns its device.
 
         Cleans up on failure.
@@ -505,11 +500,13 @@ class LinuxMd:
             action, *options = how
             try:
                 with mdadm.named(number) as name:
-                    command = ["mdadm", action, name, mdadm.config(), *options, *legs]
-                    await subprocesses.run(command, MDADM_TIMEOUT_S)
+                    command = ["mdadm", action, name, mdadm.config(with_log=with_log), *options]
+                    await subprocesses.run([*command, *legs], MDADM_TIMEOUT_S)
             except BaseException:
                 await self.stop(device)
                 raise
+        if with_log:
+            await self._tune(device, "max_read_errors", int(attributes.WITH_LOGS))
         return device
 
     async def _write(self, device: str, attribute: Path, value: str, verb: str) -> None:
@@ -539,6 +536,12 @@ class LinuxMd:
                 if loop.time() > deadline_s:
                     raise BusyError(message) from error
             await asyncio.sleep(BUSY_RETRY_S)
+
+
+def _has_log(uuid: str) -> bool:
+    """A journal has no bad block log: its parity array cannot do without any block. With larger
+    pages, md would accept more entries than it stores (MAX_BADBLOCKS)."""
+    return mmap.PAGESIZE == direct_io.BLOCK_BYTES and not is_journal(parse_array_uuid(uuid)[1])
 
 
 async def _systemctl(verb: str, array: str) -> None:

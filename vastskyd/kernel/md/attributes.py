@@ -5,7 +5,7 @@ Unlike these attributes, /proc/mdstat and `mdadm -D` can hang while a leg queues
 """
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from vastskyd.kernel.sysfs import first_number
 from vastskyd.model import device_names
 from vastskyd.model.cluster.parity import Parity, array_number
 from vastskyd.model.device_names import LegName
+from vastskyd.model.ranges import Range, without_ranges
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState
 
@@ -25,6 +26,11 @@ READ_ONLY = ("readonly", "read-auto")
 SCRUBS = ("check", "repair")
 _NOT_RUNNING = ("clear", "inactive")
 _CACHE_SIZE = 1024
+# The max_read_errors of an array whose legs have bad block logs, which sysfs does not show
+# otherwise. md's default of 20 would fail a leg for a few bad sectors.
+WITH_LOGS = "512"
+# sysfs cuts a log off after one page. A log that release 0.6.0 has filled is longer than this too.
+_LOG_TEXT_MAX = 3000
 # With write-mostly members, raid1 in Linux 6.9 and 6.10 reads wrong data from a degraded array.
 # Linux 6.11 has the fixes: "set max_sectors during early return from choose_slow_rdev()" and "Fix
 # data corruption for degraded array with slow disk".
@@ -85,8 +91,12 @@ def array(kernel_name: str) -> MdArray | None:
     )
     if journal:
         return _with_parity(found, kernel_name, journal)
+    texts = {name: sysfs.attribute(f"{md}/dev-{name}/bad_blocks") or "" for name in ours}
+    is_full = any(len(text) > _LOG_TEXT_MAX for text in texts.values())
     return msgspec.structs.replace(
         found,
+        bad_blocks={name: _parsed(text) for name, text in texts.items() if _parsed(text)},
+        logs_bad_blocks=not is_full and sysfs.attribute(f"{md}/max_read_errors") == WITH_LOGS,
         refuses_writes=state == "broken",
         writes_held=_held_sectors(kernel_name) != (0, 0),
         slow_bitmap=not bitmap.is_coarse(directory(kernel_name)),
@@ -242,10 +252,10 @@ def resync_pending(array_directory: Path) -> bool:
 def members_of(kernel_name: str) -> dict[str, MemberState]:
     """Returns the state of each leg, by its kernel name.
 
-    If an older vastskyd gave a leg a bad block log (bad_blocks.py), md considers the leg in sync
-    although it lacks the logged blocks. Such a leg counts as failed, unless no leg is complete.
+    With a bad block log, md keeps a leg after a write error (drivers/md/raid1.c,
+    narrow_write_error). Such a leg counts as failed if an in-sync leg has all its blocks, and more.
     """
-    found, lacking = {}, set()
+    found, refusing = {}, []
     for device in members(kernel_name):
         if device.startswith("md"):
             continue  # the journal
@@ -253,26 +263,35 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
         state, slot = sysfs.attribute(f"{member}/state"), sysfs.attribute(f"{member}/slot")
         if state is not None and slot is not None:  # otherwise it has just left
             found[device] = member_state(state, slot)
-            bad = sysfs.attribute(f"{member}/bad_blocks")
-            if bad and _lacks_data(bad):
-                lacking.add(device)
-    if any(state is MemberState.IN_SYNC for name, state in found.items() if name not in lacking):
-        found |= dict.fromkeys(lacking, MemberState.FAULTY)
+            refusing += [device] if "write_error" in state.split(",") else []
+    for device in refusing:
+        own = logged(kernel_name, device)
+        whole = (logged(kernel_name, name) for name in found if found[name] is MemberState.IN_SYNC)
+        if any(other != own and not without_ranges(other, own) for other in whole):
+            found[device] = MemberState.FAULTY
     return found
 
 
+def in_sync(array: str) -> list[str]:
+    return [name for name, state in members_of(array).items() if state is MemberState.IN_SYNC]
+
+
+def logged(array: str, member: str) -> tuple[Range, ...]:
+    """Returns the ranges in the member's bad block log, in bytes of the leg."""
+    return _parsed(sysfs.attribute(member_directory(array, member) / "bad_blocks") or "")
+
+
 @lru_cache(_CACHE_SIZE)
-def _lacks_data(listed: str) -> bool:
-    start = MD_DATA_OFFSET_BYTES // SECTOR_BYTES
-    return any(first + count > start for first, count in bad_ranges(listed))
+def _parsed(listed: str) -> tuple[Range, ...]:
+    lines = (line.partition(" ") for line in listed.splitlines())
+    return data_ranges((int(first), int(count)) for first, _, count in lines if count.isdigit())
 
 
-def bad_ranges(listed: str) -> Iterator[tuple[int, int]]:
-    """Returns the first sector and length of each range in a member's attribute `bad_blocks`."""
-    for line in listed.splitlines():
-        first, _, count = line.partition(" ")
-        if first.isdigit() and count.isdigit():
-            yield int(first), int(count)
+def data_ranges(entries: Iterable[tuple[int, int]]) -> tuple[Range, ...]:
+    """Converts first sectors and counts to bytes. Releases up to 0.6.0 filled a log with sectors
+    before the data, to disable it."""
+    ranges = ((first * SECTOR_BYTES, (first + count) * SECTOR_BYTES) for first, count in entries)
+    return without_ranges(ranges, [(0, MD_DATA_OFFSET_BYTES)])
 
 
 def _leg(found: Iterable[str]) -> LegName | None:

@@ -1,95 +1,155 @@
-"""Keeps md from using its bad block log.
+"""Maintains the bad block logs of raid1 legs, in which md lists the sectors that a leg lacks.
 
-With that log, md continues to use a leg that failed a write, and only records that the leg lacks
-the block. There is then one copy fewer than the cluster assumes. Without the log, the leg fails
-(drivers/md/raid1.c, narrow_write_error).
+md clears an entry when its sectors are overwritten, but acknowledges the write before it has stored
+that (drivers/md/md.c, rdev_clear_badblocks). After a crash, the block would fail again. A rebuilt
+leg therefore gets a marker in its logged sectors, and then a list of those. A listed sector that
+has lost its marker was overwritten, and leaves the log before the next assembly.
 
-New superblocks have no log, and existing logs are removed when their array is assembled. The log of
-a running array cannot be removed, but a full log accepts no more entries. So it is filled with
-sectors between the superblock and the data, which no request ever uses (block/badblocks.c,
-badblocks_set; drivers/md/md.h, is_badblock).
+Ranges are in bytes of the leg. These functions may sleep in the kernel, so run them through
+kernel/call_client.py.
 """
 
-import errno
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import islice, takewhile
 
 from vastskyd.kernel import direct_io, sysfs
-from vastskyd.kernel.md import attributes
-from vastskyd.kernel.md.superblock import OFFSET_BYTES, READ_BYTES, Details, details
-from vastskyd.model.errors import VastskyError
+from vastskyd.kernel.direct_io import BLOCK_BYTES
+from vastskyd.kernel.md import attributes, scrub, superblock
+from vastskyd.model.errors import DeviceError, NotFoundError
+from vastskyd.model.ranges import Range, intersection, merged, without_ranges
+from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down
 
-# MAX_BADBLOCKS in include/linux/badblocks.h, with 4 KiB pages. Adjacent sectors would be merged.
-_ENTRIES = 512
-_FILLING = tuple(range(1, 2 * _ENTRIES, 2))
+_LOG_AT = MD_DATA_OFFSET_BYTES - 2 * BLOCK_BYTES
+_MARKED_AT = MD_DATA_OFFSET_BYTES - BLOCK_BYTES
+# super_1_load in drivers/md/md.c, and BB_MAX_LEN
 _ENTRY = struct.Struct("<Q")
 _END = 2**64 - 1
 _LENGTH_BITS = 10
+_ENTRY_MAX_BYTES = 512 * SECTOR_BYTES
+# The volume's writes wait while these blocks are written.
+_MARKED_MAX = 64
 
 
-def legs_to_assemble(legs: tuple[str, ...]) -> tuple[tuple[str, ...], bool]:
-    """Returns the legs from which to assemble an array, and whether all of these have all of their
-    data. Legs that lack data are left out, unless all others are out of date. md then needs every
-    leg, and reads each block from one that has it."""
-    found = {leg: _look(leg) for leg in legs}
-    known = {leg: one for leg, (one, _) in found.items() if one is not None}
-    lacking = {leg for leg, (_, lacks) in found.items() if lacks}
-    if not lacking:
-        return legs, True
-    newest = max(known.values(), key=lambda one: one.events)
-    if any(newest.counts_as_current(one) for leg, one in known.items() if leg not in lacking):
-        return tuple(leg for leg in legs if leg not in lacking), True
-    return legs, False
+def prepare(legs: tuple[str, ...]) -> None:
+    """Gives each leg of a stopped array a current log. md will leave out one that fails here."""
+    for leg in legs:
+        with suppress(DeviceError, NotFoundError):
+            _prepare(leg)
+
+
+def _prepare(leg: str) -> None:
+    block = _read(leg, superblock.OFFSET_BYTES)
+    if superblock.details(block) is None or not superblock.is_intact(block):
+        return
+    marked = _marked(leg, block)
+    logged = _logged(leg, block)
+    logged = without_ranges(logged, _overwritten(leg, block, intersection(logged, marked)))
+    at, content = superblock.log_place(block) or _LOG_AT, _encoded(logged)
+    if len(content) > BLOCK_BYTES:
+        return
+    # Even an empty log is written: md may store the superblock that refers to it first, and does
+    # not accept a leg whose log has zeros.
+    if _read(leg, at) != (content := content.ljust(BLOCK_BYTES, b"\xff")):
+        direct_io.write(leg, at, content)
+    if (new := superblock.with_log(block, at, has_entries=bool(logged))) != block:
+        direct_io.write(leg, superblock.OFFSET_BYTES, new)
+    if (left := intersection(marked, logged)) != marked:
+        _write_marked(leg, block, left)
 
 
 def lacks_data(leg: str) -> bool:
-    """Returns whether the log in the leg's superblock lists data that was never written to the
-    leg."""
-    return _look(leg)[1]
+    """Returns whether the log of a former member has entries."""
+    return bool(_logged(leg, _read(leg, superblock.OFFSET_BYTES)))
 
 
-def _look(leg: str) -> tuple[Details | None, bool]:
-    """Returns the leg's superblock, and whether its log lists data. Both are empty if the leg
-    cannot be read: md will not use it either."""
-    try:
-        found = details(direct_io.read(leg, OFFSET_BYTES, READ_BYTES))
-    except VastskyError:
-        return None, False
-    if found is None or found.log is None:
-        return found, False
-    content = direct_io.read(leg, OFFSET_BYTES + found.log.offset_bytes, found.log.length_bytes)
-    return found, any(
-        first < found.data.stop and first + count > found.data.start
-        for first, count in _entries(content, found.log.shift)
+def store(array: str) -> None:
+    """Makes md write the logs of a running array, given by its kernel name."""
+    logs = {member: attributes.logged(array, member) for member in attributes.in_sync(array)}
+    for member in islice(logs, 1):
+        # No leg has this flag, but state_store writes all superblocks.
+        sysfs.write_attribute(attributes.member_directory(array, member) / "state", "-failfast")
+    for member, logged in logs.items():
+        block = _read(leg := f"/dev/{member}", superblock.OFFSET_BYTES)
+        marked = _marked(leg, block)
+        if (left := intersection(marked, (*logged, *attributes.logged(array, member)))) != marked:
+            _write_marked(leg, block, left)
+
+
+def mark(array: str, member: str) -> None:
+    """Marks the logged sectors of a member, while the array's writes are held."""
+    with scrub.locked(f"/dev/{member}"):
+        if not ((found := attributes.array(array)) and found.writes_held):
+            raise DeviceError(f"the writes to {array} are not held")
+        write_markers(f"/dev/{member}", attributes.logged(array, member))
+
+
+def write_markers(leg: str, ranges: tuple[Range, ...]) -> None:
+    block = _read(leg, superblock.OFFSET_BYTES)
+    pieces = list(islice(_pieces(ranges), _MARKED_MAX))
+    for at, start, end in pieces:
+        content = bytearray(BLOCK_BYTES if end - start == BLOCK_BYTES else _read(leg, at))
+        content[start - at : end - at] = _marker(block) * ((end - start) // SECTOR_BYTES)
+        direct_io.write(leg, at, bytes(content))
+    _write_marked(leg, block, merged((start, end) for _, start, end in pieces))
+
+
+def _overwritten(leg: str, block: bytes, marked: tuple[Range, ...]) -> Iterator[Range]:
+    for at, start, end in _pieces(marked):
+        with suppress(DeviceError):
+            content = _read(leg, at)
+            for sector in range(start, end, SECTOR_BYTES):
+                if not content.startswith(_marker(block), sector - at):
+                    yield sector, sector + SECTOR_BYTES
+
+
+def _pieces(ranges: Iterable[Range]) -> Iterator[tuple[int, int, int]]:
+    """Splits the ranges by blocks. Yields the block's offset, and the piece's start and end."""
+    for start, end in ranges:
+        for at in range(align_down(start, BLOCK_BYTES), end, BLOCK_BYTES):
+            yield at, max(start, at), min(end, at + BLOCK_BYTES)
+
+
+def _marker(block: bytes) -> bytes:
+    """Returns a sector that no volume contains: each full rebuild gives the leg a random UUID."""
+    return (b"VASTSKY LOST    " + superblock.device_uuid(block)).ljust(SECTOR_BYTES, b"\xff")
+
+
+def _marked(leg: str, block: bytes) -> tuple[Range, ...]:
+    content = _read(leg, _MARKED_AT)
+    return (
+        _decoded(content[SECTOR_BYTES:][:SECTOR_BYTES])
+        if content.startswith(_marker(block))
+        else ()
     )
 
 
-def _entries(content: bytes, shift: int) -> Iterator[tuple[int, int]]:
-    """Returns the first sector and length of each entry, as super_1_load in drivers/md/md.c reads
-    them."""
-    for (entry,) in _ENTRY.iter_unpack(content):
-        if entry == _END:
-            return
-        yield entry >> _LENGTH_BITS << shift, (entry & (1 << _LENGTH_BITS) - 1) << shift
+def _write_marked(leg: str, block: bytes, ranges: tuple[Range, ...]) -> None:
+    content = _marker(block) + _encoded(ranges)[:SECTOR_BYTES]
+    direct_io.write(leg, _MARKED_AT, content.ljust(BLOCK_BYTES, b"\xff"))
 
 
-# --- running arrays -----------------------------------------------------------------------
+def _logged(leg: str, block: bytes) -> tuple[Range, ...]:
+    found = superblock.details(block)
+    if found is None or found.log is None:
+        return ()
+    return _decoded(_read(leg, superblock.OFFSET_BYTES + found.log.offset_bytes), found.log.shift)
 
 
-def fill(array: str) -> None:
-    """Fills the logs of all legs of a running array.
+def _decoded(content: bytes, shift: int = 0) -> tuple[Range, ...]:
+    words = takewhile(lambda word: word != _END, (word for (word,) in _ENTRY.iter_unpack(content)))
+    entries = (divmod(word, 1 << _LENGTH_BITS) for word in words)
+    return attributes.data_ranges((first << shift, count << shift) for first, count in entries)
 
-    `array` is a kernel name. May sleep in the kernel, so run it through kernel/call_client.py.
-    """
-    for member in attributes.members(array):
-        log = attributes.member_directory(array, member) / "bad_blocks"
-        there = {sector for sector, _ in attributes.bad_ranges(sysfs.attribute(log) or "")}
-        for sector in _FILLING:
-            if sector in there:
-                continue
-            try:
-                sysfs.write_attribute(log, f"{sector} 1")
-            except OSError as error:
-                if error.errno in (errno.ENOSPC, errno.ENOENT, errno.ENODEV):
-                    break  # the log is full or absent, or the leg is gone
-                raise
+
+def _encoded(ranges: Iterable[Range]) -> bytes:
+    return b"".join(
+        _ENTRY.pack(((at << _LENGTH_BITS) + min(end - at, _ENTRY_MAX_BYTES)) // SECTOR_BYTES)
+        for start, end in ranges
+        for at in range(start, end, _ENTRY_MAX_BYTES)
+    )
+
+
+def _read(leg: str, offset_bytes: int) -> bytes:
+    return direct_io.read(leg, offset_bytes, BLOCK_BYTES, settled=True)

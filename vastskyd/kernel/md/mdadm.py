@@ -10,10 +10,9 @@ from vastskyd.kernel import sysfs
 from vastskyd.kernel.md import attributes, windows
 from vastskyd.model.errors import DeviceError
 
-# Keeps the host's ARRAY lines and AUTO policy from applying, and disables the bad block log, for
+# Keeps the host's ARRAY lines and AUTO policy from applying, and controls the bad block log, for
 # which there is no command line option (mdadm.conf(5), CREATE).
 CONFIG = Path("/run/vastsky/mdadm.conf")
-_CONFIGURATION = "CREATE bbl=no\n"
 
 # mdadm 4.3 accepts /dev/mdN up to 127, and 4.4 up to 1024, in all its modes (util.c,
 # is_devname_numbered). Both accept /dev/md/N for any N (mdopen.c, create_mddev), but then wait for
@@ -32,15 +31,17 @@ _END = 1 << 20  # MINORBITS in include/linux/kdev_t.h
 _BEFORE = range(128, 512)
 
 
-def config() -> str:
+def config(*, with_log: bool = False) -> str:
     """Returns the option that names vastskyd's configuration. Writes the file unless it is there,
     since /run is lost at a restart."""
+    file = CONFIG.with_stem("mdadm-bbl") if with_log else CONFIG
+    text = f"CREATE bbl={'yes' if with_log else 'no'}\n"
     with contextlib.suppress(FileNotFoundError):
-        if CONFIG.read_text() == _CONFIGURATION:
-            return f"--config={CONFIG}"
-    CONFIG.parent.mkdir(exist_ok=True)
-    CONFIG.write_text(_CONFIGURATION)
-    return f"--config={CONFIG}"
+        if file.read_text() == text:
+            return f"--config={file}"
+    file.parent.mkdir(exist_ok=True)
+    file.write_text(text)
+    return f"--config={file}"
 
 
 def uuid(digits: str) -> str:

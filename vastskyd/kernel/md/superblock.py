@@ -89,13 +89,6 @@ class Details(msgspec.Struct, frozen=True):
     data: range
     log: BadBlockLog | None
 
-    def counts_as_current(self, other: "Details") -> bool:
-        """Returns whether mdadm and md consider the other leg as current as this one.
-
-        The power may have failed between the writes of the two superblocks.
-        """
-        return other.events + 1 >= self.events and other.number in self.places
-
 
 class ArrayState(msgspec.Struct, frozen=True):
     """The part of a superblock that is equal on all current members.
@@ -220,6 +213,25 @@ def of_new_leg(of_another: bytes, number: int, data_sectors: int, device_uuid: b
     _EVENTS.pack_into(block, _EVENTS_AT, 0)
     block[_DEVICE_UUID] = device_uuid
     block[_OF_THE_LEG] = bytes(8)
+    return _sealed(block)
+
+
+def device_uuid(block: bytes) -> bytes:
+    return block[_DEVICE_UUID]
+
+
+def log_place(block: bytes) -> int:
+    """Returns the offset of the bad block log in the leg, or 0 if it has none."""
+    sectors: int = _LOG.unpack_from(block, _LOG_AT)[2]
+    return sectors and OFFSET_BYTES + sectors * SECTOR_BYTES
+
+
+def with_log(old: bytes, place_bytes: int, *, has_entries: bool) -> bytes:
+    block = bytearray(old)
+    sectors = (place_bytes - OFFSET_BYTES) // SECTOR_BYTES
+    _LOG.pack_into(block, _LOG_AT, 0, READ_BYTES // SECTOR_BYTES, sectors)
+    features = _HEAD.unpack_from(old)[2] & ~_FEATURE_BAD_BLOCKS
+    _MAX_DEV.pack_into(block, _FEATURES_AT, features | _FEATURE_BAD_BLOCKS * has_entries)
     return _sealed(block)
 
 

@@ -4,6 +4,7 @@ import msgspec
 
 from vastskyd.manager.commands.transports import check_safe_transport
 from vastskyd.manager.rules.attachment.unreadable_sources import resume_rebuilds
+from vastskyd.manager.rules.legs.bad_sectors import check_readable
 from vastskyd.manager.rules.legs.copy_changes import (
     add_missing_legs,
     described,
@@ -181,6 +182,8 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
     check_copied(context, volume, "change its legs")
     if copies < volume.copies or layout is not volume.layout:
         check_decided(volume)
+    if layout is not volume.layout:
+        check_readable(volume)
     if copies > 1 and not LAYOUTS[layout].redundant:
         raise ConflictError(
             f"layout {layout} keeps a single copy, and volume {volume.name} has "

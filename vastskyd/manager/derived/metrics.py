@@ -22,6 +22,7 @@ from vastskyd.manager.derived.job_progress import with_progress
 from vastskyd.manager.derived.problems import find_problems, volume_problems
 from vastskyd.manager.derived.space import Spaces, space_of, total
 from vastskyd.manager.derived.versions import version_of
+from vastskyd.manager.rules.legs.bad_sectors import lost_bytes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import missing_space, pool_report
 from vastskyd.manager.state.space.geometry import full_copies
@@ -82,6 +83,11 @@ VOLUME_HEALTH = Metric(
     "vastsky_volume_health", "The volume's health; always 1", (*_VOLUME, "health")
 )
 VOLUME_SIZE = Metric("vastsky_volume_size_bytes", "The volume's size", _VOLUME)
+VOLUME_LOST = Metric(
+    "vastsky_volume_lost_bytes",
+    "How much of the volume is unreadable on all copies, if any",
+    _VOLUME,
+)
 VOLUME_COPIES = Metric(
     "vastsky_volume_copies",
     "How many copies the volume should have; with parity, how many give the same protection",
@@ -135,7 +141,7 @@ METRICS = (
     NODE_MAINTENANCE, NODE_EXPIRY, DISKS, DISK_STATE, DISK_SLOW, DISK_FLUSH,
     VOLUMES, VOLUME_HEALTH, VOLUME_SIZE, VOLUME_COPIES, VOLUME_TOLERANCE, VOLUME_ATTACHED,
     VOLUME_NO_SPACE, POOL_SIZE, POOL_USED, POOL_NO_SPACE, JOBS, JOB_DONE, JOB_SIZE, WAITING,
-    *service_metrics.METRICS,
+    VOLUME_LOST, *service_metrics.METRICS,
 )  # fmt: skip
 
 # Redundant volumes are included because their thin pools may be nearly full.
@@ -251,6 +257,7 @@ def _volumes(look: Look, problems: _Problems) -> Steps:
     yield Family(VOLUMES, (((health.value,), number) for health, number in counts.items()))
     yield Family(VOLUME_HEALTH, (((*_ids(volume), health), 1) for volume, health in shown))
     yield Family(VOLUME_SIZE, ((_ids(volume), volume.usable_bytes) for volume, _ in shown))
+    yield Family(VOLUME_LOST, ((_ids(v), lost_bytes(v)) for v, _ in shown if v.lost_ranges))
     copies = ((_ids(each), full_copies(each.layout, each.copies)) for each, _ in shown)
     yield Family(VOLUME_COPIES, copies)
     attached = (

@@ -27,6 +27,7 @@ from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
 from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.hosts.nodes import STANDBY_HINT
+from vastskyd.manager.rules.legs.bad_sectors import LOST_HINT, damage_notes, lost_note
 from vastskyd.manager.rules.legs.hung_disks import hung_s
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
@@ -385,6 +386,11 @@ def volume_problems(
     if split := split_brain(context.records, volume):
         found = problem("split-brain", Severity.ERROR, split)
         yield msgspec.structs.replace(found, hint=split_brain_hint(context.records, volume))
+    if volume.lost_ranges:
+        found = problem("data-lost", Severity.ERROR, lost_note(volume))
+        yield msgspec.structs.replace(found, hint=LOST_HINT)
+    for each in damage_notes(context, volume):
+        yield problem("leg-damaged", Severity.WARNING, each)
     if said_of_copies := undecided(volume):
         message = f"volume {volume.name}: {said_of_copies}"
         yield problem("copies-differ", Severity.ERROR, message)

@@ -22,6 +22,7 @@ from vastskyd.manager.rules.hosts.disks import follow_disks, follow_extents, fol
 from vastskyd.manager.rules.hosts.maintenance import follow_maintenance
 from vastskyd.manager.rules.hosts.managers import add_managers, finish_manager_changes
 from vastskyd.manager.rules.hosts.nodes import clear_returned_nodes
+from vastskyd.manager.rules.legs.bad_sectors import follow_bad_sectors
 from vastskyd.manager.rules.legs.balance import balance, follow_classes
 from vastskyd.manager.rules.legs.copy_changes import change_copies
 from vastskyd.manager.rules.legs.layout_changes import change_layouts, follow_layout_changes
@@ -150,7 +151,7 @@ def next_timeout_s(context: PlanningContext) -> float:
 _AFTER_FIRST_REPORTS = (Phase.SCHEDULES, widen_volumes, balance, start_due_scrubs, add_managers)
 
 _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
-    Phase.REPORTS: (follow_head, follow_layout_changes),
+    Phase.REPORTS: (follow_bad_sectors, follow_head, follow_layout_changes),
     Phase.HARDWARE: (
         clear_returned_nodes,
         follow_disks,

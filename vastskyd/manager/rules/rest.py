@@ -68,6 +68,7 @@ class RestJudge:
             volume.state is not _AVAILABLE
             or volume.scrub is not None
             or volume.unclean
+            or volume.lost_ranges
             or volume.id in self._context.records.indexes.kept
             or (volume.split_from and split_brain(self._context.records, volume))
             or volume.growing
@@ -148,6 +149,7 @@ class RestJudge:
                 or leg.moving_to is not None
                 or leg.transport is not volume.transport
                 or extent.state is not _READY
+                or extent.damaged
                 or disk.state is not _ONLINE
                 or disk.hung
             ):
@@ -176,4 +178,4 @@ class RestJudge:
             volume, volume.pool, None if status is None else status.pool
         ):
             return False
-        return is_in_full_use(volume, status)
+        return is_in_full_use(volume, status) and not (status and status.lacks_blocks)

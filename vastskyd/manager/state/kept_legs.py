@@ -9,7 +9,7 @@ neither export nor wipe it, and its metadata ages like that of an offline disk.
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import extent_status, reachable
+from vastskyd.manager.state.leg_status import extent_status, reachable, volume_status
 from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.records import LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId, VolumeId
@@ -31,6 +31,12 @@ def _lacks_legs(volume: Volume | None, index: int) -> bool:
         return False
     segment = volume.segments[index]
     return segment.initialised and len(segment.in_sync()) < volume.copies_of(segment)
+
+
+def _has_lost_data(context: PlanningContext, volume: Volume | None) -> bool:
+    """A rebuild skips unreadable blocks, of which a kept leg may have the last copy."""
+    status = volume and volume_status(context, volume)
+    return bool(volume and volume.lost_ranges) or bool(status and status.lost is None)
 
 
 def release_leg(context: PlanningContext, volume: Volume, segment: Segment, old: ExtentId) -> None:
@@ -55,7 +61,7 @@ def recovered_kept_at(records: ClusterState, record: ExtentRecord) -> int:
 def release_oldest(context: PlanningContext, volume: Volume, segment: Segment) -> None:
     """Gives up one kept leg for a new one that is in sync. The next rebuild may need its space."""
     for extent in kept_extents(context.records, volume.id):
-        if extent.segment == segment.index:
+        if extent.segment == segment.index and not _has_lost_data(context, volume):
             context.release_extent(extent.id)
             return
 
@@ -71,7 +77,9 @@ def release_kept_legs(context: PlanningContext) -> None:
         for extent in kept_extents(records, volume):
             status = extent_status(context, extent.id)
             is_wiped = status is not None and status.condition in _WIPED
-            if is_wiped or not _lacks_legs(records.volumes.get(volume), extent.segment):
+            owner = records.volumes.get(volume)
+            is_needed = _lacks_legs(owner, extent.segment) or _has_lost_data(context, owner)
+            if is_wiped or not is_needed:
                 context.release_extent(extent.id)
 
 

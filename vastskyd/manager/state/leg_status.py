@@ -83,7 +83,8 @@ def is_ready(context: PlanningContext, extent: ExtentId) -> bool:
 
 def needs_migration(context: PlanningContext, extent: ExtentId) -> bool:
     disk = context.records.disk_of(extent)
-    return disk is not None and context.is_evacuating(disk)
+    found = context.records.extents.get(extent)
+    return disk is not None and (context.is_evacuating(disk) or bool(found and found.damaged))
 
 
 def reachable_spare_legs(

@@ -102,7 +102,7 @@ class ExtentState(StrEnum):
 class Extent(SparseRecord):
     """A range of a disk that is, or was, a leg of a segment."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"kept_at": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"kept_at": 5, "damaged": 5}
 
     id: ExtentId
     disk: DiskId
@@ -115,6 +115,8 @@ class Extent(SparseRecord):
     kept_at: int = 0
     """If it is released but must not be wiped yet (manager/state/kept_legs.py): the first revision
     of its segment without it."""
+    damaged: bool = False
+    """Its leg lacks blocks that another leg has, and is to be moved."""
 
 
 BUSY_REQUESTS_S = 10

@@ -12,6 +12,7 @@ import msgspec
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
 from vastskyd.model.cluster.histories import ForcedAttach, History
 from vastskyd.model.cluster.keys import header_bytes
+from vastskyd.model.cluster.lost_ranges import LostRange
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy
@@ -410,6 +411,7 @@ VOLUME_FIELDS: Final = {
     "created_s": VolumeField(0, Kept.COMPACTED, shown=True),
     "scrub": VolumeField(0, Kept.NEVER),
     "scrubbed": VolumeField(0, Kept.COMPACTED, shown=True),
+    "lost_ranges": VolumeField(5, Kept.NEVER, shown=True),
     "scrub_order": VolumeField(0, Kept.NEVER),
     "scrub_failed_s": VolumeField(0, Kept.COMPACTED),
     "unclean": VolumeField(0, Kept.NEVER),
@@ -483,6 +485,7 @@ class Volume(SparseRecord):
     created_s: PointInTime = 0.0
     scrub: Scrub | None = None
     scrubbed: ScrubResult | None = None
+    lost_ranges: tuple[LostRange, ...] = ()
     scrub_order: int = 0
     """The number of the last request to scrub a segment."""
     scrub_failed_s: PointInTime = 0.0

@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.cluster.flushes import FlushProfile
+from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.cluster.smart import SmartReading
@@ -176,6 +177,7 @@ class LegStatus(SparseRecord):
         "write_back": 2,
         "cache_lost": 2,
         "source_unreadable": 3,
+        "damaged": 5,
     }
 
     extent: ExtentId
@@ -199,6 +201,8 @@ class LegStatus(SparseRecord):
     """It may have lost acknowledged writes, and is not used again before a resync."""
     source_unreadable: bool = False
     """Its rebuild could not read the last in-sync leg, and the array now refuses writes."""
+    damaged: bool = False
+    """It lacks blocks that another leg has, and md has not rewritten them."""
 
 
 class ScrubState(StrEnum):
@@ -328,6 +332,7 @@ class VolumeStatus(SparseRecord):
         "service": 2,
         "revoked": 2,
         "passed": 5,
+        "lost": 5,
     }
 
     id: VolumeId
@@ -350,6 +355,12 @@ class VolumeStatus(SparseRecord):
     """The numbers of the revoked uses whose requests can no longer reach the volume."""
     passed: int = 0
     """While it is being assembled, this grows as long as the head advances with other volumes."""
+    lost: tuple[Located, ...] | None = ()
+    """The ranges that no leg can read; None while they are being located."""
+
+    @property
+    def lacks_blocks(self) -> bool:
+        return bool(self.lost) or any(leg.damaged for each in self.segments for leg in each.legs)
 
 
 class HeadReportedState(SparseRecord):

@@ -26,6 +26,8 @@ class LegSuper:
     write_mostly: bool = False
     level: int = 1
     journal_failed: bool = False
+    bad: frozenset[int] = frozenset()
+    marked: frozenset[int] = frozenset()
 
 
 @dataclass(frozen=True)
@@ -44,7 +46,7 @@ class Member:
     """A leg of the array.
 
     `todo` holds the grains that it still lacks while RECOVERING, and `repairs` the writes to it
-    that bypass md.
+    that bypass md. `bad` are the grains in its bad block log, and `marked` those with a marker.
     """
 
     block: Block
@@ -56,3 +58,5 @@ class Member:
     pending: int = 0
     repairs: int = 0
     write_mostly: bool = False
+    bad: frozenset[int] = frozenset()
+    marked: frozenset[int] = frozenset()

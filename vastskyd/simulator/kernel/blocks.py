@@ -234,6 +234,7 @@ class KernelState:
         self.udev_is_stopped = False
         self.has_raid456 = True
         self.has_dm_integrity = True
+        self.logs_bad_blocks = True  # in the arrays that start from now on
         self.checks_alignment = True
         self.read_error_breaks_raid1 = False
         # The share of time that dm-mirror may spend copying.

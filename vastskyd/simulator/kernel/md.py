@@ -30,7 +30,7 @@ from vastskyd.simulator.kernel.blocks import (
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 from vastskyd.simulator.kernel.journal import JournalSuper, read_journal_super
 from vastskyd.simulator.kernel.parity import ParityArray
-from vastskyd.simulator.kernel.raid1 import BITMAP_GRAIN, Raid1Array
+from vastskyd.simulator.kernel.raid1 import BITMAP_GRAIN, Raid1Array, bad_ranges, still_bad
 
 T = TypeVar("T")
 
@@ -200,6 +200,7 @@ class FakeMd:
         array.running = False
         self._kernel.blocks[array.name] = array
         for leg in legs:
+            bad = await still_bad(leg.block, leg.super)
             await self._kernel.rcu_grace()
             if self._kernel.blocks.get(array.name) is not array:
                 raise DeviceError(f"{array.name} was stopped while it was being assembled")
@@ -210,6 +211,7 @@ class FakeMd:
                 Member(
                     leg.block, leg.super.member, slots[leg.super.member], state,
                     by_bitmap=leg.super.by_bitmap, write_mostly=leg.super.write_mostly,
+                    bad=bad, marked=bad & leg.super.marked,
                 )
             )  # fmt: skip
         if len(array.in_sync()) < array.data_legs:
@@ -346,10 +348,14 @@ class FakeMd:
             array = self._array(device)
             await self._change(array, "thaw", array.locked(array.thaw))
 
-    async def end_bad_block_logs(self, device: str) -> None:
-        """Does nothing: no simulated array has such a log."""
-        async with self._door.step("md.end_bad_block_logs"):
-            self._array(device)
+    async def store_bad_blocks(self, device: str) -> None:
+        async with self._door.step("md.store_bad_blocks"):
+            self._raid1(device).supers_changed()
+
+    async def mark_bad_blocks(self, device: str, leg: str) -> None:
+        async with self._door.step("md.mark_bad_blocks"):
+            array, member = self._raid1(device), self._member_of(leg)
+            await self._kernel.call(f"mark {leg}", array.mark(member), CALL_TIMEOUT_S)
 
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         async with self._door.step("md.set_sync_rate"):
@@ -513,6 +519,7 @@ def _knows(array: Raid1Array, leg: LegSuper) -> bool:
     return (
         leg.array_uuid == array.uuid
         and slot is not None
+        and not leg.bad
         and slot < array.copies
         and leg.events >= array.events_cleared
         and (not leg.recovering or leg.by_bitmap)
@@ -583,4 +590,6 @@ def _describe(array: FakeArray) -> MdArray:
         broken=journal is not None and (array.broken or journal.failed),
         paused=array.paused,
         refuses_writes=journal is None and array.broken and array.clean,
+        bad_blocks={m.block.name: bad_ranges(m) for m in array.members if m.bad},
+        logs_bad_blocks=isinstance(array, Raid1Array) and array.has_log,
     )

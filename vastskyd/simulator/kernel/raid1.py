@@ -7,12 +7,31 @@ the data does.
 import asyncio
 from collections.abc import Callable
 
+from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.device_names import parse_array_uuid
+from vastskyd.model.ranges import Range, merged
+from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.md import MemberState
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
-from vastskyd.simulator.kernel.array_members import LegBitmap, Member
-from vastskyd.simulator.kernel.blocks import Bio, IoError, KernelState, MediumError, Op
+from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
+from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, MediumError, Op
 
 BITMAP_GRAIN = 1
+_MARKER = (1 << 62) - 1
+_LOG_MAX = 512
+
+
+def bad_ranges(member: Member) -> tuple[Range, ...]:
+    starts = ((DATA_GRAIN + grain) * GRAIN_BYTES for grain in member.bad)
+    return merged((start, start + GRAIN_BYTES) for start in starts)
+
+
+async def still_bad(block: Block, found: LegSuper) -> frozenset[int]:
+    """Returns a leg's log as kernel/md/bad_blocks.py prepares it."""
+    marked = sorted(found.marked)
+    return found.bad - {
+        g for g in marked if await block.submit(Bio(Op.READ, DATA_GRAIN + g)) != _MARKER
+    }
 
 
 class Raid1Array(FakeArray):
@@ -27,6 +46,42 @@ class Raid1Array(FakeArray):
         self.events_cleared = 0
         self._bitmap_lock = asyncio.Lock()
         self._turn = 0
+        self.has_log = kernel.logs_bad_blocks and not is_journal(parse_array_uuid(uuid)[1])
+
+    def _log(self, members: list[Member], grain: int) -> bool:
+        """Returns whether the members' logs have taken the grain."""
+        if not self.has_log or any(len(member.bad) >= _LOG_MAX for member in members):
+            return False
+        for member in members:
+            member.bad |= {grain}
+        self.supers_changed()
+        return True
+
+    def _having(self, grain: int) -> list[Member]:
+        return [member for member in self.in_sync() if grain not in member.bad]
+
+    async def _put(self, members: list[Member], bio: Bio) -> list[Member]:
+        """Writes data. Like md, it clears log entries without storing the logs."""
+        written = await self._send(members, bio)
+        for member in written:
+            if member.bad:
+                member.bad -= {bio.grain - DATA_GRAIN}
+        return written
+
+    async def mark(self, member: Member) -> None:
+        member.repairs += 1
+        try:
+            for grain in sorted(bad := member.bad):
+                await member.block.submit(Bio(Op.WRITE, DATA_GRAIN + grain, _MARKER))
+        finally:
+            member.repairs -= 1
+        member.marked = bad
+        self.supers_changed()
+        await self.flush_supers()
+
+    async def _leg_hole(self, grain: int, count: int) -> int:
+        ahead = (bad - grain for member in self.members for bad in member.bad if bad >= grain)
+        return await super()._leg_hole(grain, min([count, *ahead]))
 
     def fault(self, member: Member) -> bool:
         """Returns whether the member was failed. md keeps the last member in sync, but then accepts
@@ -74,7 +129,7 @@ class Raid1Array(FakeArray):
         down = bio.at(DATA_GRAIN + bio.grain)
         targets = [m for m in self.working() if m.state is not MemberState.SPARE]
         whole = self.in_sync()
-        written = await self._send(targets, down)
+        written = await self._put(targets, down)
         await self.flush_supers()
         if not any(member in whole for member in written):
             raise IoError(f"{self.name}: no leg took the write")
@@ -112,7 +167,8 @@ class Raid1Array(FakeArray):
 
     async def _read(self, grain: int) -> object:
         while True:
-            whole = self.in_sync()
+            if not (whole := self._having(grain)):
+                raise IoError(f"{self.name}: grain {grain} is a bad block")
             self._turn += 1
             pending = self.need_resync >> grain & 1
             first = [m for m in whole if not m.write_mostly] or whole
@@ -124,6 +180,10 @@ class Raid1Array(FakeArray):
                     async with self._grain_lock(grain):
                         if (value := await self._correct(member, grain)) is not None:
                             return value
+                        if await self._try(member, Bio(Op.READ, DATA_GRAIN + grain)):
+                            continue  # it was overwritten meanwhile
+                        if self._log([member], grain):
+                            continue
                 if not self.fault_but_last(member):
                     raise
 
@@ -131,14 +191,14 @@ class Raid1Array(FakeArray):
         """Returns another leg's copy, if any is readable, after writing it to the member and
         reading it back (drivers/md/raid1.c, fix_read_error)."""
         read = Bio(Op.READ, DATA_GRAIN + grain)
-        for other in (each for each in self.in_sync() if each is not member):
+        for other in (each for each in self._having(grain) if each is not member):
             try:
                 value = await other.block.submit(read)
             except IoError:
                 continue
             write = Bio(Op.WRITE, read.grain, value)
             is_written = self.writable and await self._send([member], write)
-            if is_written and not await self._try(member, read):
+            if is_written and not await self._try(member, read) and not self._log([member], grain):
                 self.fault_but_last(member)
             return value
         return None
@@ -211,7 +271,8 @@ class Raid1Array(FakeArray):
         """Rewrites unreadable copies, and counts them as mismatches (process_checks)."""
         found, unreadable = [], []
         async with self._grain_lock(grain):
-            for member in self.in_sync():
+            having = self._having(grain)
+            for member in having if len(having) > 1 else ():
                 try:
                     found.append(await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain)))
                 except MediumError:
@@ -245,13 +306,18 @@ class Raid1Array(FakeArray):
                 try:
                     value = await self._read_first(grain)
                 except IoError:
+                    if not self.broken and self._log(self.working(), grain):
+                        await self.flush_supers()
+                        continue
                     self.broken |= self.kernel.read_error_breaks_raid1  # since Linux 7.0
                     if action == "recover":
                         for member in receivers:
                             self.fault(member)
                     return False
                 bio = Bio(Op.WRITE, DATA_GRAIN + grain, value)
-                await self._send(receivers, bio)
+                if action == "resync" and grain in self._source().bad:
+                    receivers = self.in_sync()
+                await self._put(receivers, bio)
                 await self.flush_supers()
                 if action == "resync":
                     self.need_resync &= ~(1 << grain)
@@ -262,12 +328,14 @@ class Raid1Array(FakeArray):
 
     async def _read_first(self, grain: int) -> object:
         while True:
-            source = self._source()
+            source = min(self._having(grain), key=lambda m: m.write_mostly, default=None)
+            if source is None:
+                raise IoError(f"{self.name}: grain {grain} is a bad block")
             try:
                 return await source.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
             except IoError as error:
                 is_medium = isinstance(error, MediumError)
                 if is_medium and (value := await self._correct(source, grain)) is not None:
                     return value
-                if not self.fault_but_last(source):
+                if (is_medium and self.has_log) or not self.fault_but_last(source):
                     raise

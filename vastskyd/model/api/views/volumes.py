@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.api.views.backups import BackupStatus, OriginView, RetainedBackupsView
+from vastskyd.model.cluster.lost_ranges import LostRange
 from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy
 from vastskyd.model.cluster.records import (
     AttachmentState,
@@ -238,6 +239,7 @@ class VolumeView(Record):
         "protected": 4,
         "policies": 4,
         "stopped": 5,
+        "lost_ranges": 5,
     }
 
     id: VolumeId
@@ -271,6 +273,8 @@ class VolumeView(Record):
     """The volume's segments, in order."""
     scrubbed: ScrubResult | None = None
     """The result of the last scrub; none before the first."""
+    lost_ranges: tuple[LostRange, ...] = ()
+    """The first 64 ranges that are known to be unreadable on all copies."""
     sector_bytes: int = 0
     """The size of the device's logical sectors, which never changes; 0 if unknown."""
     created_s: PointInTime = 0.0

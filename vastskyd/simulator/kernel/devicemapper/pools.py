@@ -15,9 +15,11 @@ from vastskyd.kernel.devicemapper.pool_tables import low_water_bytes
 from vastskyd.kernel.queries import Queries
 from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.api.views import ChangedRange
+from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind, snapshot_obstacle
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError
+from vastskyd.model.ranges import Range
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.thin_pools import (
     MAPPED_WINDOW_BYTES,
@@ -242,6 +244,18 @@ class FakeThinPools(FakeDm):
             bits &= (1 << grains(MAPPED_WINDOW_BYTES)) - 1
             bitmap = bits.to_bytes(-(-bits.bit_length() // 8), "little")
             return MappedBlocks(offset_bytes, GRAIN_BYTES, bitmap)
+
+    async def locate(self, name: PoolName, ranges: tuple[Range, ...]) -> tuple[Located, ...]:
+        async with self._door.step("pools.locate"):
+            pool = self._pool(name)
+            await self._in_time(name, pool.commit())
+            blocks = {each for start, end in ranges for each in range(grains(start), grains(end))}
+            return tuple(
+                (number, grain * GRAIN_BYTES, (grain + 1) * GRAIN_BYTES)
+                for number, device in pool.metadata.devices.items()
+                for grain in sorted({*device.blocks, *blocks})
+                if device.block(grain) in blocks
+            )
 
     async def ensure_thin(
         self, name: str, uuid: str, pool: PoolName, device: int, size_bytes: int, *, writable: bool

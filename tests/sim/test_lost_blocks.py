@@ -1,0 +1,139 @@
+"""Tests blocks that no leg can read, and legs that lack blocks."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import APART, SimCluster, data_grain
+from tests.sim.fixtures.replicas import Replica, apart, masks, replicas, unreadable
+from tests.sim.shapes import simulated
+from tests.sim.sharing import SLOW_COPIES
+from vastskyd.head.observer import observe
+from vastskyd.head.planning.observed import LegFailure
+from vastskyd.head.planning.teardown import plan_teardown
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.errors import ConflictError
+from vastskyd.simulator.kernel.raid1 import Raid1Array
+
+BAD = 2
+NAMED = "1.0 MiB at byte 2097152"
+LONG = pytest.mark.long
+
+
+async def shows(cluster: SimCluster, *ranges: str) -> None:
+    async def is_shown() -> bool:
+        return tuple(map(str, (await cluster.volume("v")).lost_ranges)) == ranges
+
+    await cluster.until(f"{ranges} are lost", 90, is_shown)
+
+
+def pull(cluster: SimCluster, leg: Replica) -> None:
+    cluster.world.hosts[leg.disk.node].pull(leg.media.serial)
+
+
+def array(cluster: SimCluster) -> Raid1Array:
+    blocks = cluster.world.hosts["h1"].kernel.blocks.values()
+    return next(each for each in blocks if isinstance(each, Raid1Array))
+
+
+async def lose_a_block(cluster: SimCluster) -> Replica:
+    """Rebuilds from a last leg with a bad sector, and returns that leg."""
+    last, other = await replicas(cluster)
+    last.damage(BAD)
+    pull(cluster, other)
+    await shows(cluster, NAMED)
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
+    return last
+
+
+@simulated(apart)
+async def test_a_rebuild_loses_one_block_until_it_is_overwritten(cluster: SimCluster) -> None:
+    await lose_a_block(cluster)
+    assert await unreadable(cluster) == {BAD}
+    assert NAMED in "".join((await cluster.status()).problems)
+    assert (await cluster.volume("v")).segments[0].kept
+    with pytest.raises(ConflictError, match=NAMED):
+        await cluster.do(requests.SetLayout(volume="v", layout=Layout.MIRROR))
+    await cluster.until("the mask is gone", 10, lambda: not masks(cluster))
+    await cluster.detach()
+    await shows(cluster, NAMED)
+    await cluster.attach("v", "h2")
+    assert await unreadable(cluster, "h2") == {BAD}
+    assert await cluster.checker.write("h2", "v", BAD)
+    assert not await unreadable(cluster, "h2")
+    await shows(cluster)
+    assert (await cluster.events()).count("data-lost") == 1
+    assert not (await cluster.volume("v")).segments[0].kept
+
+
+@simulated(apart)
+async def test_a_pool_names_the_volume_and_its_snapshots(cluster: SimCluster) -> None:
+    await replicas(cluster, thin=True)
+    await cluster.do(requests.CreateSnapshot(volume="v", name="old"))
+    tag = cluster.checker.grain("v", BAD).acked
+    disks = ((host, each) for host in cluster.world.hosts.values() for each in host.media)
+    (_, last), (host, other) = (each for each in disks if tag in each[1].data.values())
+    last.unreadable |= {grain: None for grain, has in last.data.items() if has == tag}
+    host.pull(other.serial)
+    await shows(cluster, NAMED, f"{NAMED} of snapshot old")
+    assert await unreadable(cluster) == {BAD}
+    assert await cluster.checker.write("h1", "v", BAD)
+    await shows(cluster, f"{NAMED} of snapshot old")
+
+
+@simulated(apart)
+async def test_an_overwrite_survives_a_crash(cluster: SimCluster) -> None:
+    await lose_a_block(cluster)
+    await cluster.detach()
+    await cluster.attach("v", "h2")
+    await asyncio.sleep(1)
+    assert await cluster.checker.write("h2", "v", BAD)
+    cluster.world.power_cut("h2")
+    await cluster.do(requests.FailoverVolume(volume="v", head="h1"))
+    assert not await unreadable(cluster)
+
+
+@pytest.mark.parametrize("is_fenced", [True, False])
+@simulated(lambda: SimCluster(1, APART, policy=SLOW_COPIES))
+async def test_a_teardown_records_no_bad_blocks(cluster: SimCluster, is_fenced: bool) -> None:
+    source, other = await replicas(cluster)
+    pull(cluster, other)
+    await cluster.until("it is rebuilding", 90, lambda: array(cluster).sync_action == "recover")
+    kernel, volume = cluster.world.ports("h1").kernel, cluster.state_of("v").id
+    cluster.world.kill_daemon("h1", 60)
+    observed = await observe(kernel)
+    failures = {source.extent.id: LegFailure(False, "no path")}
+    if not is_fenced:
+        await kernel.dm.hold_leg(observed.legs[source.extent.id].name)
+        await kernel.dm.remove(observed.volumes[volume].dm_name)
+    for action in plan_teardown(volume, await observe(kernel), failures, force=is_fenced):
+        await action.run(kernel)
+        await asyncio.sleep(1.5)
+    media = (each for host in cluster.world.hosts.values() for each in host.media)
+    assert not any(getattr(found, "bad", ()) for each in media for found in each.meta.values())
+
+
+@simulated(apart)
+async def test_legs_whose_sectors_stay_bad_are_moved(cluster: SimCluster) -> None:
+    legs = await replicas(cluster)
+    for leg, grain in zip(legs, (1, 3), strict=True):
+        leg.media.worn[data_grain(leg.extent) + grain] = None
+    assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
+    assert not await unreadable(cluster)
+    await cluster.until(
+        "both have moved", 120, lambda: not any(cluster.state().leg_of(leg.extent) for leg in legs)
+    )
+    assert not await unreadable(cluster)
+    assert not {"leg-lost", "data-lost"} & set(await cluster.events())
+
+
+@simulated(apart)
+async def test_a_scrub_never_spreads_a_logged_block(cluster: SimCluster) -> None:
+    kept, other = await replicas(cluster)
+    (member,) = (m for m in array(cluster).members if kept.extent.id in m.block.uuid)
+    member.bad = frozenset({1 + BAD})  # after the guard
+    kept.media.data[data_grain(kept.extent) + BAD] = 999
+    other.media.data[data_grain(other.extent) + 5] = 998
+    await cluster.do(requests.ScrubVolume(volume="v", keep=kept.disk.node))
+    assert not await unreadable(cluster)

@@ -1,0 +1,65 @@
+"""Mutants of the handling of bad sectors."""
+
+from tools.mutants.mutant import Mutant, mutant
+
+_LOST = "tests/sim/test_lost_blocks.py::test_"
+_LOGS = "tests/kernel/test_md_logs.py::test_"
+
+MUTANTS = (
+    mutant(
+        "sectors-masked-without-redundancy",
+        "a bad sector breaks a degraded parity array",
+        "vastskyd/head/planning/masks.py",
+        ("sources >= needed_members(array)", "True"),
+        "tests/sim/test_bad_sectors.py::test_parity_without_redundancy_gets_no_mask",
+    ),
+    mutant(
+        "sectors-logged-by-a-fence",
+        "a fence during a rebuild records healthy sectors as bad",
+        "vastskyd/head/planning/teardown.py",
+        (" or rebuilds:", ":"),
+        _LOST + "a_teardown_records_no_bad_blocks[True]",
+    ),
+    mutant(
+        "sectors-logged-by-a-detach",
+        "a detach releases the source of a rebuild before its target",
+        "vastskyd/head/planning/teardown.py",
+        ("for array in rebuilds)", "for array in ())"),
+        _LOST + "a_teardown_records_no_bad_blocks[False]",
+    ),
+    mutant(
+        "sectors-not-marked",
+        "a crash undoes the overwriting of a lost block",
+        "vastskyd/head/lost_blocks.py",
+        ("known.tries[extent] < _TRIES_MAX", "False"),
+        _LOST + "an_overwrite_survives_a_crash",
+    ),
+    mutant(
+        "sectors-trusted-without-marker",
+        "a lost block returns whatever the disk holds",
+        "vastskyd/kernel/md/bad_blocks.py",
+        ("intersection(logged, marked)", "logged"),
+        _LOGS + "only_a_marked_sector_can_count_as_overwritten",
+    ),
+    mutant(
+        "sectors-refused-unnoticed",
+        "a leg stays in sync although it has refused a write",
+        "vastskyd/kernel/md/attributes.py",
+        ("in refusing:", "in ():"),
+        _LOGS + "a_write_error_fails_a_dispensable_leg",
+    ),
+    mutant(
+        "sectors-stay-damaged",
+        "a block keeps one copy too few",
+        "vastskyd/manager/state/leg_status.py",
+        ("found and found.damaged", "False"),
+        _LOST + "legs_whose_sectors_stay_bad_are_moved",
+    ),
+    Mutant(
+        "sectors-spread-by-a-scrub",
+        "a scrub overwrites the only good copy with a logged block",
+        "vastskyd/head/scrubber.py",
+        (("in scrub.gaps]", "in ()]"), ("_without_logged(found, offset, array)", "found")),
+        (_LOST + "a_scrub_never_spreads_a_logged_block",),
+    ),
+)

@@ -1,0 +1,48 @@
+"""Finds the blocks that a leg lacks, and those that no leg of a segment has."""
+
+from collections.abc import Iterator
+from functools import reduce
+
+from vastskyd.head.planning.observed import ObservedDevices, kernel_name, member_state
+from vastskyd.model.cluster.lost_ranges import IN_METADATA, IN_POOL, IN_VOLUME, Located
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.ranges import Range, difference, intersection, merged, shifted
+from vastskyd.model.segment_layout import GUARD_BYTES
+from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
+from vastskyd.model.units import MD_DATA_OFFSET_BYTES
+from vastskyd.ports.md import MemberState
+
+Gaps = dict[ExtentId, tuple[Range, ...]]
+
+
+def gaps(volume: VolumeSpec, segment: SegmentSpec, observed: ObservedDevices) -> Gaps:
+    """Returns the logged and masked ranges of each complete leg, in bytes of the segment."""
+    array, found = observed.array(volume.id, segment), {}
+    for leg in segment.legs:
+        if (seen := observed.leg(leg.extent, volume.epoch)) is None:
+            continue
+        if array is None:
+            found[leg.extent] = shifted(seen.masked, -GUARD_BYTES)
+        elif member_state(array, seen) is MemberState.IN_SYNC:
+            ranges = merged((*seen.masked, *array.bad_blocks.get(kernel_name(seen.device), ())))
+            found[leg.extent] = shifted(ranges, -GUARD_BYTES - MD_DATA_OFFSET_BYTES)
+    return {leg: difference((0, segment.length_bytes), found[leg], ()) for leg in found}
+
+
+def common(found: Gaps) -> tuple[Range, ...]:
+    return reduce(intersection, found.values()) if found else ()
+
+
+def lost_ranges(volume: VolumeSpec, observed: ObservedDevices) -> Iterator[Located]:
+    """Yields the ranges that no leg has, without consulting a pool's mappings."""
+    place = IN_POOL if volume.pool is not None and volume.pool.mapped else IN_VOLUME
+    data_at = map_at = 0
+    for segment in volume.segments:
+        lost, map_bytes = common(gaps(volume, segment, observed)), segment.map_bytes
+        for each in shifted(difference((0, map_bytes), lost, ()), map_at):
+            yield IN_METADATA, *each
+        data = difference((map_bytes, segment.length_bytes), lost, ())
+        for each in shifted(data, data_at - map_bytes):
+            yield place, *each
+        data_at += segment.length_bytes - map_bytes
+        map_at += map_bytes

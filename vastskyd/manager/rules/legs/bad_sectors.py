@@ -1,0 +1,109 @@
+"""Records the legs that lack blocks, and the ranges that a volume has lost on all legs."""
+
+from collections.abc import Iterator
+
+from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.model.cluster.keys import HEADER_BYTES
+from vastskyd.model.cluster.lost_ranges import (
+    IN_METADATA,
+    IN_POOL,
+    IN_VOLUME,
+    Located,
+    LostPlace,
+    LostRange,
+)
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.errors import ConflictError
+from vastskyd.model.ranges import difference
+from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
+
+LOST_HINT = "overwrite these blocks, or restore the affected files from a backup"
+_OUTSIDE = {IN_METADATA: LostPlace.METADATA, IN_POOL: LostPlace.POOL}
+
+
+def follow_bad_sectors(context: PlanningContext) -> None:
+    for volume in context.volumes():
+        status = volume_status(context, volume)
+        if status is None or status.condition is not VolumeCondition.ACTIVE:
+            continue
+        _follow_legs(context, volume, status)
+        if status.lost is None or not (status.lost or volume.lost_ranges):
+            continue
+        lost = tuple(found for each in status.lost for found in _ranges(volume, each))
+        if lost == volume.lost_ranges:
+            continue
+        after = context.records.update(volume, lost_ranges=lost)
+        if not lost:
+            message = f"volume {volume.name} has no known unreadable blocks any more"
+            context.event(Severity.INFO, "data-readable", volume.id, message)
+        elif not volume.lost_ranges or lost_bytes(after) > lost_bytes(volume):
+            context.event(Severity.ERROR, "data-lost", volume.id, lost_note(after))
+
+
+def _follow_legs(context: PlanningContext, volume: Volume, status: VolumeStatus) -> None:
+    """A leg stays damaged during a move, so that the move drops that one."""
+    for leg in (leg for segment in status.segments for leg in segment.legs):
+        extent = context.records.extents.get(leg.extent)
+        if extent is None or extent.damaged is leg.damaged:
+            continue
+        is_moving = any(
+            s.change or len(s.legs) > volume.copies_of(s) for s in volume.active_segments()
+        )
+        if leg.damaged or (leg.condition is LegCondition.ACTIVE and not is_moving):
+            context.records.update(extent, damaged=leg.damaged)
+        if leg.damaged and (disk := context.records.disk_of(leg.extent)):
+            context.event(
+                Severity.WARNING, "leg-damaged", volume.id, _note(volume, disk_name(disk))
+            )
+
+
+def _ranges(volume: Volume, located: Located) -> Iterator[LostRange]:
+    """Leaves out the devices that only backups and clones use."""
+    device, start, end = located
+    header = HEADER_BYTES if volume.key_id else 0
+    names = {each.device: each.name for each in (volume.pool.snapshots if volume.pool else ())}
+    if device in _OUTSIDE:
+        areas = [(_OUTSIDE[device], 0, end)]
+    elif device == IN_VOLUME:
+        areas = [(LostPlace.HEADER, 0, header), (LostPlace.VOLUME, header, volume.size_bytes)]
+    else:
+        areas = [(LostPlace.SNAPSHOT, header, end)] if device in names else []
+    for place, base, limit in areas:
+        for first, last in difference((base, limit), [(start, end)], ()):
+            yield LostRange(
+                place=place,
+                snapshot=names.get(device, ""),
+                offset_bytes=first - base,
+                length_bytes=last - first,
+            )
+
+
+def lost_bytes(volume: Volume) -> int:
+    return sum(each.length_bytes for each in volume.lost_ranges if not each.snapshot)
+
+
+def lost_note(volume: Volume) -> str:
+    first, *others = volume.lost_ranges
+    more = f"; `vastskyctl volume show {volume.name}` lists {len(others)} more" if others else ""
+    return f"volume {volume.name} has lost {first} to bad sectors{more}"
+
+
+def check_readable(volume: Volume) -> None:
+    """Refuses work that has to read all of the volume's space."""
+    if volume.lost_ranges:
+        raise ConflictError(lost_note(volume), hint=LOST_HINT)
+
+
+def damage_notes(context: PlanningContext, volume: Volume) -> Iterator[str]:
+    for leg in (leg for segment in volume.active_segments() for leg in segment.legs):
+        extent = context.records.extents.get(leg.extent)
+        if extent and extent.damaged and (disk := context.records.disk_of(leg.extent)):
+            yield _note(volume, disk_name(disk))
+
+
+def _note(volume: Volume, disk: str) -> str:
+    return (
+        f"volume {volume.name}: its leg on {disk} lacks blocks that other legs have, and is moved"
+        " as soon as another disk has space"
+    )
