@@ -65,7 +65,7 @@ async def test_a_new_array_has_a_bitmap_and_nobody_writes_to_it_yet(mdadm: Mdadm
     assert "--bitmap=internal" in command, "without it a leg's return is a full copy"
     assert "--readonly" in command
     assert mdadm.config in command, "no line of the host's own configuration has a say"
-    assert Path(mdadm.config.partition("=")[2]).read_text() == "CREATE bbl=yes\n"
+    assert commands.CONFIG.with_stem("mdadm-bbl").read_text() == "CREATE bbl=yes\n"
     assert command[-3:] == [*LEGS, "missing"]
 
 

@@ -3,8 +3,9 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
-from tests.sim.cluster import SimCluster, data_grain
+from tests.sim.cluster import APART, POLICY, SimCluster, data_grain
 from tests.sim.fixtures.replicas import GRAINS, apart, masks, replaced, replicas, unreadable
 from tests.sim.shapes import simulate, simulated
 from vastskyd.model.api import requests
@@ -96,3 +97,16 @@ async def test_parity_without_redundancy_gets_no_mask(cluster: SimCluster) -> No
     assert not read.done()
     second.media.unreadable.clear()
     assert not await read
+
+
+@pytest.mark.parametrize("thin", [False, pytest.param(True, marks=LONG)])
+@simulated(lambda: SimCluster(1, APART, policy=replace(POLICY, scrub_interval_s=900)))
+async def test_a_detached_volume_is_scrubbed(cluster: SimCluster, thin: bool) -> None:
+    leg, _ = await replicas(cluster, thin=thin)
+    await cluster.detach()
+    leg.damage(3)
+    await cluster.until("it is scrubbed", 1300, lambda: cluster.state_of("v").scrubbed)
+    await cluster.until("it is detached", 20, lambda: not cluster.state_of("v").attachment)
+    assert not cluster.state_of("v").scrubbed.skipped
+    assert not leg.media.unreadable
+    assert "volume-mended" not in await cluster.events()

@@ -126,6 +126,9 @@ class Scrubber:
         for key, (volume, segment) in orders.items():
             layout = SEGMENT_LAYOUTS[volume.layout_of(segment)]
             found = layout.comparable(volume, segment, observed)
+            pool = observed.pools.get(volume.id)
+            if volume.pool and volume.pool.mapped and not (pool and pool.made):
+                continue
             if key not in self._scrubs and found is not None and found.array not in self.ending:
                 self._begin(volume, segment, found)
             if key in self._scrubs:

@@ -423,6 +423,7 @@ def _expose(draft: Draft, segments: list[ObservedSegment]) -> None:
     table = pool_table(spec, tuple(devices))
     is_plain = spec.pool is None
     is_used = spec.exposed or bool(draft.observed.snapshots.get(spec.id))
+    is_used |= any(each.scrub for each in spec.segments)  # it compares only mapped blocks
     if spec.pool is not None and (is_used or spec.pool.clones or spec.pool.backup):
         is_plain = plan_pool(draft, spec.pool, table)
     if is_plain and spec.exposed:

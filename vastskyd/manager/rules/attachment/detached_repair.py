@@ -3,7 +3,8 @@ copies are in sync.
 
 Only a head can copy data, through md. So the volume gets a normal attachment with its own epoch and
 full fencing, but no device that anybody could use. The rules for attached volumes do the repair;
-this module starts and ends it. A user's attach always has priority.
+this module starts and ends it. A user's attach always has priority. Scheduled scrubs use the same
+attachment.
 """
 
 from collections import Counter
@@ -22,6 +23,7 @@ from vastskyd.manager.rules.attachment.head_choice import by_load
 from vastskyd.manager.rules.legs.hung_disks import must_leave_head
 from vastskyd.manager.rules.legs.layout_changes import is_copied
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds, is_gone
+from vastskyd.manager.rules.legs.scrub import is_scrub_due
 from vastskyd.manager.state.clones import has_readers, readers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import (
@@ -203,6 +205,7 @@ def repair_note(context: PlanningContext, volume: Volume) -> str:
     if on is not None and on.mending and on.state is not AttachmentState.DETACHING:
         what = f"read by {readers_of(volume)}" if has_readers(volume) else "being repaired"
         what = "a leg is being moved" if has_marks(volume) else what
+        what = "being scrubbed" if volume.scrub or is_scrub_due(context, volume) else what
         return f"{what} on {on.head}"
     if on is None and RepairCheck(context).needs_repair(volume) and not any(ready_heads(context)):
         return "it will be repaired once a head is online"
@@ -229,7 +232,8 @@ def lacks_space(context: PlanningContext, volume: Volume, segment: Segment) -> b
 
 def _start_if_needed(check: RepairCheck, volume: Volume) -> None:
     context = check.context
-    if not check.needs_repair(volume):
+    is_repair = check.needs_repair(volume)
+    if not (is_repair or is_scrub_due(context, volume)):
         context.clear_timers(volume.id, *_CONDITIONS)
     elif not check.is_safe_to_attach(volume):
         context.clear_timers(volume.id, _DEGRADED)
@@ -238,7 +242,7 @@ def _start_if_needed(check: RepairCheck, volume: Volume) -> None:
     ) and not _is_paused(context, volume.id):
         if context.has_started_enough(volume.id):
             return
-        head = _choose_head(context, volume)
+        head = _choose_head(context, volume, is_scrub=not is_repair)
         if head is not None:
             context.started.add(volume.id)
             begin_attachment(context, volume, head, mending=True)
@@ -269,22 +273,30 @@ def ready_heads(context: PlanningContext) -> Iterator[NodeId]:
 
 
 def _choose_head(
-    context: PlanningContext, volume: Volume, excluded: NodeId | None = None
+    context: PlanningContext,
+    volume: Volume,
+    excluded: NodeId | None = None,
+    *,
+    is_scrub: bool = False,
 ) -> NodeId | None:
     """Returns the online head with the fewest volumes. The head where the last repair failed is
     chosen only if there is no other. A backup needs the head that is reserved for it."""
     if (source := volume.backup_source) is not None and source.head != excluded:
         return source.head if source.head in ready_heads(context) else None
-    # Moves can take hours, and must not keep a repair from starting.
-    is_move = has_marks(volume)
-    attachments = [each.attachment for each in context.volumes() if is_move or not has_marks(each)]
+    # Moves and scrubs can take hours, and must not keep a repair from starting.
+    is_move = has_marks(volume) or is_scrub
+    attachments = [
+        each.attachment
+        for each in context.volumes()
+        if is_move or not (has_marks(each) or each.scrub)
+    ]
     mends = Counter(on.head for on in attachments if on is not None and on.mending)
     failed, _ = context.condition_timers.get((volume.id, _FAILED_ON), ("", 0.0))
     free = [
         head
         for head in ready_heads(context)
         if head != excluded
-        and mends[head] < REPAIRS_MAX
+        and mends[head] < (1 if is_scrub else REPAIRS_MAX)
         and context.node_status[head].can_use(volume)
     ]
     return min(by_load(context, free), key=lambda head: head == failed, default=None)
@@ -295,12 +307,13 @@ def _choose_head(
 
 def _follow_repair(check: RepairCheck, volume: Volume, attachment: Attachment) -> None:
     context = check.context
-    if has_readers(volume) or has_marks(volume):
+    scrubs = volume.scrub is not None or is_scrub_due(context, volume)
+    if has_readers(volume) or has_marks(volume) or scrubs:
         context.condition_lasted_s(volume.id, _CLONED)
     away = _is_unreachable(context, attachment.head)
     if attachment.state is AttachmentState.DETACHING:
         _follow_detach(context, volume, attachment, away=away)
-    elif not check.needs_repair(volume):
+    elif not (scrubs or check.needs_repair(volume)):
         _finish(context, volume, attachment)
     elif away or must_leave_head(context, volume):
         other = _choose_head(context, volume, excluded=attachment.head)

@@ -20,6 +20,7 @@ from vastskyd.manager.rules.attachment.hand_over import (
 )
 from vastskyd.manager.rules.attachment.head_choice import can_take_over, next_standby
 from vastskyd.manager.rules.hosts.maintenance import keep_on
+from vastskyd.manager.rules.legs.scrub import is_scrub_due
 from vastskyd.manager.state.absences import is_restarting, stopped_nodes
 from vastskyd.manager.state.clones import (
     has_readers,
@@ -465,7 +466,7 @@ def _announce(context: PlanningContext, volume: Volume, attachment: Attachment) 
     elif has_readers(volume):
         message = f"{what} read by {readers_of(volume)} {where}"
         context.event(Severity.INFO, "volume-read", volume.id, message)
-    else:
+    elif not is_scrub_due(context, volume):
         context.event(Severity.INFO, "volume-mending", volume.id, f"{what} being repaired {where}")
 
 

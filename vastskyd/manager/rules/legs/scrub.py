@@ -17,7 +17,15 @@ from vastskyd.manager.state.support import check_hosts
 from vastskyd.manager.state.waits import Obstacle
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Severity, Volume
+from vastskyd.model.cluster.records import (
+    Attachment,
+    AttachmentState,
+    Role,
+    Segment,
+    Severity,
+    Volume,
+    VolumeState,
+)
 from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
 from vastskyd.model.errors import (
     CancelledError,
@@ -99,21 +107,33 @@ def _order_scrub(context: PlanningContext, volume: Volume, scrub: Scrub) -> None
 def start_due_scrubs(context: PlanningContext) -> None:
     """Scrubs attached volumes whose last scrub is too old and whose legs are all in sync."""
     for volume in context.volumes():
-        if volume.attachment is not None and is_scrub_due(context, volume):
-            begin_scrub(context, volume, volume.attachment)
+        on = volume.attachment
+        if (
+            on is not None
+            and on.state is AttachmentState.ATTACHED
+            and is_scrub_due(context, volume)
+        ):
+            begin_scrub(context, volume, on)
 
 
 def is_scrub_due(context: PlanningContext, volume: Volume) -> bool:
-    attachment = volume.attachment
     return (
-        attachment is not None
-        and attachment.state is AttachmentState.ATTACHED
-        and not attachment.mending
-        and volume.scrub is None
+        volume.scrub is None
         and LAYOUTS[volume.layout].comparable
         and _is_due(context, volume)
         and all(_is_whole(segment) for segment in volume.segments)
+        and (volume.user_attachment() is not None or _may_scrub_detached(context, volume))
     )
+
+
+def _may_scrub_detached(context: PlanningContext, volume: Volume) -> bool:
+    """While the heads have a scrub each, further volumes stay at rest instead of queueing."""
+    if volume.state is not VolumeState.AVAILABLE or volume.restoring:
+        return False
+    heads = sum(Role.HEAD in node.roles for node in context.records.nodes.values())
+    running = len(context.all_running_jobs(JobKind.SCRUB))
+    has_turn = volume.attachment is not None or running < heads
+    return has_turn and all(segment.initialised for segment in volume.segments)
 
 
 def _is_due(context: PlanningContext, volume: Volume) -> bool:
