@@ -9,11 +9,18 @@ from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import AttachmentState, CacheMode, LegState, Segment, Volume
+from vastskyd.model.cluster.records import (
+    AttachmentState,
+    CacheMode,
+    Layout,
+    LegState,
+    Segment,
+    Volume,
+)
 from vastskyd.model.device_names import LegName
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import may_acknowledge
-from vastskyd.model.units import GRAIN_BYTES, MIB
+from vastskyd.model.units import GRAIN_BYTES, MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 from vastskyd.simulator.kernel.devicemapper.pool import FakePool, Mode
 from vastskyd.simulator.kernel.devicemapper.tables import MultipathTable
@@ -154,7 +161,20 @@ class _Situation:
         return (
             self._state.disks[record.disk].state is not DiskState.FAILED
             and self._world.hosts[self._host(extent)].late is None
-            and not any(bad in grains for bad in (*media.bad, *media.unreadable, *media.unwritable))
+            and not any(bad in grains for bad in (*media.bad, *media.unwritable))
+            and all(
+                self._is_maskable(extent, bad - first) for bad in media.unreadable if bad in grains
+            )
+        )
+
+    def _is_maskable(self, extent: ExtentId, grain: int) -> bool:
+        """Returns whether an unreadable grain of the leg may cost no more than itself."""
+        volume = self._volume
+        return (
+            volume.layout in (Layout.RAID1, Layout.LINEAR)
+            and not (volume.cached or any(s.change or s.layout for s in volume.segments))
+            and grain >= MD_DATA_OFFSET_BYTES // GRAIN_BYTES
+            and self._runs(self._host(extent))
         )
 
     def _source_works(self, extent: ExtentId) -> bool:

@@ -64,13 +64,16 @@ async def test_an_only_copy_loses_one_block_until_it_is_overwritten(cluster: Sim
     assert not await unreadable(cluster)
 
 
+@pytest.mark.parametrize("error_s", [pytest.param(2, marks=LONG), 7])
 @simulated(apart)
-async def test_a_leg_returns_with_its_mask_after_a_slow_search(cluster: SimCluster) -> None:
+async def test_a_leg_that_fails_slowly_returns_with_its_mask(
+    cluster: SimCluster, error_s: int
+) -> None:
     slow, _ = await replicas(cluster)
-    slow.media.error_s = 7
+    slow.media.error_s = error_s
     slow.damage(2)
-    assert not await unreadable(cluster, limit_s=15)
-    await cluster.until("it is masked", 60, lambda: masks(cluster))
+    assert not await unreadable(cluster, limit_s=25)
+    await cluster.until("it is masked", 150, lambda: masks(cluster))
     await cluster.until("it is back", 60, cluster.redundant)
     assert not await unreadable(cluster)
     assert cluster.state().leg_of(slow.extent)

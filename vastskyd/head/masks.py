@@ -15,9 +15,10 @@ from msgspec.structs import replace
 from vastskyd.head.planning.actions import SetUpMultipath
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.leg_paths import legs_changed, use_path
-from vastskyd.head.planning.masks import has_io_error, is_logged, may_mask
-from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg
+from vastskyd.head.planning.masks import is_logged, may_mask, path_to_search
+from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
+from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.peer_requests import BadSectors, FindBadSectors
 from vastskyd.model.ranges import Range, difference, total_bytes
@@ -40,16 +41,19 @@ _REPEATS_MAX, _MASKS_MAX, _RECENT_S = 8, 64, 120.0
 
 @dataclass
 class _Search:
-    """`found` awaits its mask until `expires_s`. No search starts before `again_s`."""
+    """`found` awaits its mask until `expires_s`. No search starts before `again_s`. `was_cut`:
+    the leg has lost its connection with requests in flight."""
 
     task: asyncio.Task[tuple[Range, ...]] | None = None
     found: tuple[Range, ...] = ()
     expires_s: float = float("inf")
     again_s: float = 0.0
+    was_cut: bool = False
     recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
 
     def end(self, found: tuple[Range, ...], now_s: float) -> None:
         self.recent = [each for each in self.recent if now_s - each[0] < _RECENT_S]
+        self.was_cut = False
         repeats = sum(ranges == found for _, ranges in self.recent)
         if found and repeats < _REPEATS_MAX and len(self.recent) < _MASKS_MAX:
             self.recent.append((now_s, found))
@@ -127,25 +131,24 @@ class Masks:
         search = self._searches.setdefault(name, _Search())
         if seen is not None and (seen.masked or observed.works(seen)):
             search.reset()
+            search.was_cut = False
             return bool(seen.masked)
         if search.task is not None and search.task.done():
             search.end(search.task.result(), now_s)
-        elif search.task is not None and seen and seen.queues_io and observed.is_disconnected(seen):
+        elif search.task is not None and not observed.live_paths(leg.extent, volume.epoch):
             search.reset()  # the answer may never come
+            search.was_cut = True
+        search.was_cut |= bool(seen and seen.queues_io and observed.is_disconnected(seen))
         if now_s >= search.expires_s:
             search.reset(now_s + _AGAIN_S)
         if search.task or search.found:
             return True
-        if seen is None or leg.condemned or now_s < search.again_s:
-            return False
-        if not (
-            has_io_error(seen, observed)
-            and may_mask(volume, segment, leg.extent, (), observed)
-            and self._kernel.dm.supports_masks()
-        ):
+        path = path_to_search(volume, segment, leg, observed, was_cut=search.was_cut)
+        if path is None or now_s < search.again_s or not self._kernel.dm.supports_masks():
             return False
         if not is_busy:
-            search.task = asyncio.create_task(self._search(leg, seen, observed.paths_of(seen)[0]))
+            held = seen.name if seen and path in observed.paths_of(seen) else None
+            search.task = asyncio.create_task(self._search(leg, held, path))
             search.task.add_done_callback(lambda _: self._changed(leg.extent))
         return True
 
@@ -182,13 +185,13 @@ class Masks:
                 self._changed(leg.extent)
         return plan
 
-    async def _search(self, leg: LegSpec, seen: ObservedLeg, path: LegPath) -> tuple[Range, ...]:
+    async def _search(self, leg: LegSpec, held: LegName | None, path: LegPath) -> tuple[Range, ...]:
         try:
             async with asyncio.timeout(SEARCH_TIMEOUT_S):
-                while not await self._kernel.dm.is_drained(seen.name):
+                while held and not await self._kernel.dm.is_drained(held):
                     await self._clock.sleep(_DRAIN_POLL_S)
                 found = await self._ask(leg, path)
-        except TimeoutError:
+        except (TimeoutError, InvalidError):  # an older release does not know the request
             return ()
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             what = f"search leg {leg.extent} for bad sectors"

@@ -40,11 +40,12 @@ _ENOUGH_S = 0.5
 _MEDIA_ERRORS = (errno.EIO, errno.ENODATA, errno.EILSEQ, errno.EREMOTEIO)
 
 
-async def find(calls: Calls, extent: ExtentId) -> tuple[Range, ...]:
+async def find(calls: Calls, journal: asyncio.Lock, extent: ExtentId) -> tuple[Range, ...]:
     what = f"search extent {extent} for bad sectors"
     for pause_s in (0, _JOURNAL_LAG_S):
         await asyncio.sleep(pause_s)
-        log = (await subprocesses.run(_JOURNAL, _JOURNAL_TIMEOUT_S)).output
+        async with journal:  # one process at a time
+            log = (await subprocesses.run(_JOURNAL, _JOURNAL_TIMEOUT_S)).output
         act = partial(_search, extent, log)
         if found := await calls.call(act, SEARCH_TIMEOUT_S, what, exclusive_key=what):
             break

@@ -2,6 +2,7 @@
 
 from collections.abc import Container
 
+from vastskyd.head.planning.leg_paths import choose_path
 from vastskyd.head.planning.observed import (
     ObservedDevices,
     ObservedLeg,
@@ -12,16 +13,34 @@ from vastskyd.head.planning.observed import (
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range, intersection, without_ranges
-from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
+from vastskyd.model.state.desired_state import LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import MemberState
+from vastskyd.ports.transport import LegPath
 
 
-def has_io_error(leg: ObservedLeg, observed: ObservedDevices) -> bool:
-    """Returns whether the leg holds a request that has failed on a working connection. With
-    write-back it may be a flush, which must not be repeated."""
-    is_held = leg.queues_io and not observed.works(leg)
-    return is_held and not (observed.is_disconnected(leg) or observed.is_cached(leg))
+def path_to_search(
+    volume: VolumeSpec,
+    segment: SegmentSpec,
+    leg: LegSpec,
+    observed: ObservedDevices,
+    *,
+    was_cut: bool,
+) -> LegPath | None:
+    """Returns the connection of a leg that does not work, if a bad sector may be the cause.
+
+    Either a request has failed on that connection, or the leg returns after it `was_cut` off and
+    dropped: a disk may need longer than the timeouts to fail a read. With write-back, the request
+    may be a flush, which must not be repeated.
+    """
+    seen, path = observed.leg(leg.extent, volume.epoch), choose_path(volume, leg, observed)
+    if path is None or path.name.is_cached or leg.condemned:
+        return None
+    if seen is not None and seen.queues_io:
+        is_suspect = path in observed.paths_of(seen)
+    else:
+        is_suspect = was_cut and path in observed.unused_paths and segment.parity is None
+    return path if is_suspect and may_mask(volume, segment, leg.extent, (), observed) else None
 
 
 def is_logged(leg: ObservedLeg, observed: ObservedDevices) -> bool:

@@ -67,6 +67,7 @@ _STAT_WRITTEN = 6  # sectors written: Documentation/block/stat.rst
 class LinuxDeviceMapper:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
+        self._journal = asyncio.Lock()
         # One change at a time per device: two callers would load tables over each other.
         self._locks: dict[str, asyncio.Lock] = {}
 
@@ -98,7 +99,7 @@ class LinuxDeviceMapper:
         return not modules.missing(("dm-integrity", "dm-delay", "loop"))
 
     async def find_bad_sectors(self, extent: ExtentId) -> tuple[Range, ...]:
-        return await bad_sectors.find(self._calls, extent)
+        return await bad_sectors.find(self._calls, self._journal, extent)
 
     async def ensure_mask(
         self, name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int

@@ -80,7 +80,7 @@ class FakeMedia:
     Faults: with `failed`, every access fails. `bad` grains always fail, `unreadable` ones until
     they are written, and `unwritable` ones on writes. `slow_s` is the latency of each access. With
     `unseen`, probing the disk fails. `worn` grains accept writes, but stay unreadable. With
-    `plain_errors` all these give EIO, as on SATA disks. A search takes `error_s` per failed read.
+    `plain_errors` all these give EIO, as on SATA disks. A read takes `error_s` to fail.
     `queue` limits its accesses per second.
 
     `found` is a foreign signature. `done` counts accesses. `cache` is None if every write is
@@ -140,6 +140,9 @@ class FakeMedia:
         if not reads and bio.grain not in self.unwritable:
             self.unreadable.pop(bio.grain, None)  # the disk has reallocated the sector
         return bio.grain in self.bad or bio.grain in at_this or (reads and bio.grain in self.worn)
+
+    def retries_s(self, bio: Bio) -> float:
+        return self.error_s if self.error_s and bio.op is Op.READ and self._is_bad(bio) else 0.0
 
     def access(self, bio: Bio) -> object:
         """Performs the I/O immediately. Raises IoError."""
@@ -225,7 +228,7 @@ class DiskBlock(Block):
         return f"/dev/disk/by-id/{self.media.serial}"
 
     async def submit(self, bio: Bio) -> object:
-        if not self.media.takes_time:
+        if not (self.media.takes_time or self.media.retries_s(bio)):
             return self._access(bio)
         # The disk owns the request now, even if the submitter dies or hangs.
         task = self.kernel.spawn(self._slowly(bio))
@@ -238,7 +241,8 @@ class DiskBlock(Block):
 
     async def _slowly(self, bio: Bio) -> object:
         begun_s = asyncio.get_running_loop().time()
-        await asyncio.sleep(self.media.slow_s + self.media.queue.enter(begun_s))
+        queued_s = self.media.queue.enter(begun_s)
+        await asyncio.sleep(queued_s + self.media.slow_s + self.media.retries_s(bio))
         self.took_s += asyncio.get_running_loop().time() - begun_s
         return self._access(bio)
 
@@ -262,7 +266,7 @@ class DiskBlock(Block):
         bad = [
             grain - extent.start for grain in near & {*media.bad, *media.unreadable, *media.worn}
         ]
-        await asyncio.sleep(0.1 + 3 * media.error_s * bool(bad))
+        await asyncio.sleep((0.1 + 3 * media.error_s) * bool(bad))
         found = merged((grain * GRAIN_BYTES, (grain + 1) * GRAIN_BYTES) for grain in bad)
         return () if self.pulled or media.failed else found[:MASK_RANGES_MAX]
 
