@@ -35,7 +35,7 @@ from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.records import FailureDomain, Layout, Volume
 from vastskyd.model.errors import BusyError, ConflictError, NotFoundError, VastskyError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.units import MIB
+from vastskyd.model.units import GRAIN_BYTES, MIB
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.disks import FakeMedia
 
@@ -375,11 +375,16 @@ class Season:
         for grain in sorted(self.cluster.checker.grains.get(name, {})):
             try:
                 async with asyncio.timeout(60):
-                    if not await self.cluster.checker.read(head, name, grain):
+                    is_read = await self.cluster.checker.read(head, name, grain)
+                    if not (is_read or self._is_lost_to_bad_sectors(name, grain)):
                         raise AssertionError(f"{head}: {name}[{grain}] cannot be read")
             except (AssertionError, TimeoutError):
                 if not self.losses.excuse(volume, grain):
                     raise
+
+    def _is_lost_to_bad_sectors(self, name: str, grain: int) -> bool:
+        lost = self.cluster.state_of(name).lost_ranges if self.accidents.done["bad grains"] else ()
+        return any(0 <= grain * GRAIN_BYTES - r.offset_bytes < r.length_bytes for r in lost)
 
     async def _freed(self, name: str) -> bool:
         if not self.cluster.owner(name):

@@ -138,7 +138,8 @@ class Masks:
         elif search.task is not None and not observed.live_paths(leg.extent, volume.epoch):
             search.reset()  # the answer may never come
             search.was_cut = True
-        search.was_cut |= bool(seen and seen.queues_io and observed.is_disconnected(seen))
+        if seen and seen.queues_io and observed.is_disconnected(seen):
+            search.was_cut, search.again_s = True, 0.0
         if now_s >= search.expires_s:
             search.reset(now_s + _AGAIN_S)
         if search.task or search.found:
@@ -155,7 +156,7 @@ class Masks:
     def amend(
         self, volume: VolumeSpec, plan: Plan, observed: ObservedDevices, failed: Container[ExtentId]
     ) -> Plan:
-        """Returns the plan with the changes of masks. They come first, since md may be waiting."""
+        """Returns the plan with the changes of masks. They precede md's commands, which wait."""
         is_masking = False
         for segment, leg in self._suspects(volume, observed):
             name = LegName(volume.id, segment.index, leg.extent, volume.epoch)
@@ -166,19 +167,19 @@ class Masks:
                 continue
             is_safe = may_mask(volume, segment, leg.extent, ranges, observed, failed)
             step = _path_step(name, leg, plan, observed)
-            rest = tuple(action for action in plan.actions if action != step)
+            rest = tuple(action for action in plan.actions[len(plan.releases) :] if action != step)
             if step is None:
                 continue
             if seen and seen.masked:
                 if not is_safe:  # before another leg is dropped
                     return replace(plan, actions=(step,), releases=())
                 if not observed.works(seen) or is_logged(seen, observed):
-                    plan = replace(plan, actions=(step, *rest))
+                    plan = replace(plan, actions=(*plan.releases, step, *rest))
             elif search.task or is_masking or MaskName.of(name) in self._removals:
-                plan = replace(plan, actions=rest)
+                plan = replace(plan, actions=(*plan.releases, *rest))
             elif is_safe and not (leg.wants_write_back and leg.endpoints):
                 search.expires_s = min(search.expires_s, self._clock.monotonic_s() + _AGAIN_S)
-                plan = replace(plan, actions=(replace(step, mask=ranges), *rest))
+                plan = replace(plan, actions=(*plan.releases, replace(step, mask=ranges), *rest))
                 is_masking = True  # whether another mask is safe depends on this one
             else:
                 search.reset(self._clock.monotonic_s() + _AGAIN_S)

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -29,6 +30,7 @@ from vastskyd.head.planning.actions import (
     FillMirror,
     MapThinVolume,
     MapVolume,
+    SetUpMultipath,
     StopQueueing,
     UnmapSnapshot,
     UnmapVolume,
@@ -132,6 +134,7 @@ class HeadRole:
         self._lost = LostBlocks(kernel, clock, self._start, self._scrubber.run_alone, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
         self._releases, self._assemblies = Releases(kernel), Assemblies()
+        self._repathed: set[LegName] = set()  # may get another path, while their batch continues
         self._uses = Uses(node, addresses, kernel, peers, clock, changed)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
@@ -238,7 +241,8 @@ class HeadRole:
             self._is_first_look = False
         self._uses.begin_pass()
         busy = {v: act for v, act in self._acts.items() if not act.task.done()}
-        self._acts = busy.copy()
+        done, self._repathed = self._repathed, set()
+        self._acts = {v: msgspec.structs.replace(a, legs=a.legs - done) for v, a in busy.items()}
         self._background = {
             what: task for what, task in self._background.items() if not task.done()
         }
@@ -468,6 +472,7 @@ class HeadRole:
         self, volume: VolumeId, releases: list[asyncio.Task[None]], actions: list[DeviceAction]
     ) -> None:
         acted = bool(releases)
+        changes = Counter(leg for each in actions for leg in legs_changed([each]))
         try:
             await self._releases.wait(*releases)
             for action in actions:
@@ -482,6 +487,8 @@ class HeadRole:
                         await self._resyncs.begin(action.extent, action.leg)
                     await action.run(self._kernel)
                     acted = True
+                if isinstance(action, SetUpMultipath) and changes[action.name] == 1:
+                    self._repathed.add(action.name)
                 if isinstance(action, CreateArray | AssembleArray | StartParity):
                     self._syncs.forget(volume)  # the array may have the name of an earlier one
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
