@@ -44,10 +44,12 @@ def test_replaced_leg_keeps_the_only_good_copy(cluster):
     assert " kept " in cluster.ctl("volume show data").stdout
     assert guest.run(read).stdout == before
 
+    cluster.healthy("data")
     guest.heal_sectors(source_disk)
-    cluster.ctl("volume detach data", 60)
-    cluster.ctl("volume attach data", 60)
-    cluster.healthy("data", limit_s=45)
+    (lost,) = cluster.volume("data").lost_ranges
+    assert guest.run(read).stdout == before
+    into = f"dd of=/dev/vastsky/data bs=4096 seek={lost.offset_bytes // 4096} oflag=direct"
+    guest.run(read.replace("sha256sum", into))
     eventually("the leg is wiped", lambda: guest.run(read).stdout != before, 60)
 
 
