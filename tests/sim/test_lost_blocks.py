@@ -137,3 +137,17 @@ async def test_a_scrub_never_spreads_a_logged_block(cluster: SimCluster) -> None
     other.media.data[data_grain(other.extent) + 5] = 998
     await cluster.do(requests.ScrubVolume(volume="v", keep=kept.disk.node))
     assert not await unreadable(cluster)
+
+
+@LONG
+@simulated(apart)
+async def test_a_layout_change_waits_for_a_lost_block(cluster: SimCluster) -> None:
+    for leg in await replicas(cluster):
+        leg.damage(BAD)
+    job = await cluster.start_job(requests.SetLayout(volume="v", layout=Layout.MIRROR))
+    await shows(cluster, NAMED)
+    await asyncio.sleep(10)
+    assert NAMED in (await cluster.ask(requests.ShowJob(job=job.id))).jobs[0].message
+    assert await cluster.checker.write("h1", "v", BAD)
+    assert (await cluster.job(job)).state == "done"
+    assert not await unreadable(cluster)

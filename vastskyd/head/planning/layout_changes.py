@@ -20,6 +20,7 @@ from vastskyd.head.planning.actions import (
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.layouts.md_arrays import journal_answers
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
+from vastskyd.head.planning.lost_blocks import common, gaps
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedCopy,
@@ -191,6 +192,8 @@ def _begin(
         layout.build(target.draft, new)  # md computes the parity of legs that were used before
     elif copy is None:
         draft.actions.append(CopySegment(name, device, "", size_bytes))
+    elif spec.id in observed.with_bad_blocks and common(gaps(spec, segment, observed)):
+        return  # dm-mirror cannot skip a block
     elif not spec.exposed or kernel_name(copy.status.device) in _below(draft):
         draft.actions.append(CopySegment(name, device, target.device, size_bytes))
 

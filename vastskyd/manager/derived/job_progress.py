@@ -13,6 +13,7 @@ from vastskyd.manager.rules.attachment.attach import is_interrupted
 from vastskyd.manager.rules.attachment.states import awaited_source, fenced_legs
 from vastskyd.manager.rules.hosts.maintenance import awaited_return
 from vastskyd.manager.rules.hosts.switch_off import legs_of, obstacles
+from vastskyd.manager.rules.legs.bad_sectors import LOST_HINT, lost_note
 from vastskyd.manager.rules.legs.balance import moves_of
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.legs.scrub import scrub_progress
@@ -230,6 +231,8 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
         many = len(disks) > _DISKS_NAMED_MAX
         where = _hosts(context, running) if many else ", ".join(sorted(disks))
         return Copying(f"copying to {where}")
+    if volume.lost_ranges and any(segment.change for segment in volume.segments):
+        return Obstacle(f"{lost_note(volume)}; {LOST_HINT}")
     if preparing := preparation_note(context, extents):
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):

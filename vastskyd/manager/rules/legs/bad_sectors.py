@@ -13,7 +13,7 @@ from vastskyd.model.cluster.lost_ranges import (
     LostPlace,
     LostRange,
 )
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Layout, Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ranges import difference
 from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
@@ -89,10 +89,12 @@ def lost_note(volume: Volume) -> str:
     return f"volume {volume.name} has lost {first} to bad sectors{more}"
 
 
-def check_readable(volume: Volume) -> None:
-    """Refuses work that has to read all of the volume's space."""
-    if volume.lost_ranges:
+def check_readable(context: PlanningContext, volume: Volume, layout: Layout) -> None:
+    """Refuses to convert lost blocks, and to choose among legs that each lack other blocks."""
+    if volume.lost_ranges and all(volume.layout_of(s) is not layout for s in volume.segments):
         raise ConflictError(lost_note(volume), hint=LOST_HINT)
+    if len(notes := list(damage_notes(context, volume))) > 1:
+        raise ConflictError(notes[0], hint="wait for the move, or enrol a disk for it")
 
 
 def damage_notes(context: PlanningContext, volume: Volume) -> Iterator[str]:
