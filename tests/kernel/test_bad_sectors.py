@@ -1,6 +1,11 @@
 """Tests how the kernel's log and test reads identify bad sectors."""
 
+import itertools
+
+import pytest
+
 from vastskyd.kernel.bad_sectors import confirmed, failed_reads
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MIB
 from vastskyd.ports.devicemapper import MASK_RANGES_MAX
 
@@ -17,9 +22,15 @@ def test_only_reads_of_the_extent_are_hints() -> None:
 
 
 def test_a_failed_write_or_flush_voids_earlier_hints() -> None:
-    for sector, hints in ((1500, []), (0, []), (3000, [4096])):
-        log = line("sda", 1008) + line("sda", sector, "0x1:(WRITE)")
-        assert failed_reads(log, "sda", EXTENT) == hints
+    assert failed_reads(line("sda", 1008) + line("sda", 3000, "0x1:(WRITE)"), "sda", EXTENT)
+    for sector in (1500, 0):
+        with pytest.raises(DeviceError):
+            failed_reads(line("sda", 1008) + line("sda", sector, "0x1:(WRITE)"), "sda", EXTENT)
+
+
+def test_a_slow_disk_confirms_only_the_block_that_was_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("time.monotonic", itertools.count(0, 7).__next__)
+    assert confirmed(lambda *_: True, [8192], MIB) == ((8192, 12288),)
 
 
 def test_a_block_must_fail_twice() -> None:

@@ -25,7 +25,7 @@ async def test_a_scrub_repairs_each_leg_from_the_other(cluster: SimCluster, layo
     await cluster.do(requests.ScrubVolume(volume="v"))
     assert first.media.unreadable == second.media.unreadable == {}
     assert not await unreadable(cluster)
-    assert not {"leg-lost", "leg-behind"} & set(await cluster.events())
+    assert "leg-lost" not in await cluster.events()
     await cluster.until("the masks are gone", 10, lambda: not masks(cluster))
 
 
@@ -113,3 +113,16 @@ async def test_a_detached_volume_is_scrubbed(cluster: SimCluster, thin: bool) ->
     assert not cluster.state_of("v").scrubbed.skipped
     assert not leg.media.unreadable
     assert "volume-mended" not in await cluster.events()
+
+
+@LONG
+@simulated(apart)
+async def test_an_error_that_the_kernel_did_not_log_is_repeated(cluster: SimCluster) -> None:
+    leg, _ = await replicas(cluster)
+    for grain in (0, 1, 2, 7):
+        leg.damage(grain)
+    for _ in range(3):  # it falls behind while it waits, and returns with a mask
+        assert not await unreadable(cluster, limit_s=10)
+        await cluster.until("it is in sync", 30, cluster.redundant)
+    assert not leg.media.unreadable
+    assert "leg-replaced" not in await cluster.events()

@@ -151,3 +151,17 @@ async def test_a_layout_change_waits_for_a_lost_block(cluster: SimCluster) -> No
     assert await cluster.checker.write("h1", "v", BAD)
     assert (await cluster.job(job)).state == "done"
     assert not await unreadable(cluster)
+
+
+@simulated(apart)
+async def test_a_returning_leg_keeps_the_last_good_copy(cluster: SimCluster) -> None:
+    last, away = await replicas(cluster)
+    cluster.world.power_cut(away.disk.node)
+    assert await cluster.checker.write("h1", "v", 7)
+    await array(cluster).set_bits(1 << 1 + BAD)  # md's bitmap is coarse
+    last.damage(BAD)
+    cluster.power_on(away.disk.node)
+    await shows(cluster, NAMED)
+    await cluster.until("it is back", 60, cluster.redundant)
+    assert await unreadable(cluster) == {BAD}
+    assert away.is_intact()

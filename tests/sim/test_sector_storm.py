@@ -42,7 +42,7 @@ async def storm(cluster: SimCluster) -> None:
         await cluster.until("it is attached", 60, lambda: cluster.attached_on("v"))
     await asyncio.sleep(30)
     await cluster.until("it is redundant", 120, cluster.redundant)
-    assert await unreadable(cluster, "h2") <= damaged
+    assert await unreadable(cluster, "h2", 10) <= damaged
     for number in range(GRAINS):
         assert await checker.write("h2", "v", number)
     assert not await unreadable(cluster, "h2")

@@ -7,6 +7,13 @@ _LOGS = "tests/kernel/test_md_logs.py::test_"
 
 MUTANTS = (
     mutant(
+        "sectors-overwritten-on-return",
+        "md writes garbage over the last good copy",
+        "vastskyd/head/planning/actions.py",
+        ("in self.stops:", "in ():"),
+        _LOST + "a_returning_leg_keeps_the_last_good_copy",
+    ),
+    mutant(
         "sectors-masked-without-redundancy",
         "a bad sector breaks a degraded parity array",
         "vastskyd/head/planning/masks.py",

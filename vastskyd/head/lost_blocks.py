@@ -105,7 +105,7 @@ class LostBlocks:
                 known.lacking.pop(extent, None)
             elif now_s - known.lacking.setdefault(extent, now_s) >= DAMAGED_AFTER_S:
                 legs[extent] = replace(legs[extent], damaged=True)
-            is_rebuilt = leg.state in (LegState.BEHIND, LegState.REBUILDING)
+            is_rebuilt = leg.state is LegState.REBUILDING  # a returning leg may still have the data
             if not (is_rebuilt and legs[extent].condition is LegCondition.ACTIVE):
                 known.tries.pop(extent, None)
                 continue
@@ -114,7 +114,7 @@ class LostBlocks:
                 legs[extent] = replace(legs[extent], condition=LegCondition.RECOVERING)
                 mark = partial(self._mark, known, spec, array.device, extent, device)
                 self._run_alone(array.device, mark)
-        return replace(status, legs=tuple(legs.values()))
+        return replace(status, legs=tuple(legs.values()), has_gaps=bool(lost))
 
     async def _store(self, known: _Known, array: MdArray) -> None:
         known.stored[array.uuid] = array.bad_blocks  # one attempt: md stores them later anyway

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from vastskyd.head.planning.actions import SetUpMultipath
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.leg_paths import legs_changed, use_path
-from vastskyd.head.planning.masks import is_logged, may_mask, path_to_search
+from vastskyd.head.planning.masks import endangered, is_logged, may_mask, path_to_search
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
 from vastskyd.model.errors import InvalidError
@@ -33,6 +33,8 @@ from vastskyd.ports.unexpected_errors import as_vastsky_error
 log = logging.getLogger(__name__)
 
 _DRAIN_POLL_S = 0.05
+# A search uses up the kernel's ten messages in five seconds (DEFAULT_RATELIMIT_BURST).
+_UNLOGGED_S = 5.5
 # How long a leg that has stayed failed is not searched again, and a mask may take to appear.
 _AGAIN_S = 20.0
 # Masks do not help a leg that gets the same one this often, or this many, within _RECENT_S.
@@ -42,28 +44,32 @@ _REPEATS_MAX, _MASKS_MAX, _RECENT_S = 8, 64, 120.0
 @dataclass
 class _Search:
     """`found` awaits its mask until `expires_s`. No search starts before `again_s`. `was_cut`:
-    the leg has lost its connection with requests in flight."""
+    the leg has lost its connection with requests in flight. `retry`: the error must be repeated."""
 
-    task: asyncio.Task[tuple[Range, ...]] | None = None
+    task: asyncio.Task[tuple[Range, ...] | None] | None = None
     found: tuple[Range, ...] = ()
     expires_s: float = float("inf")
     again_s: float = 0.0
     was_cut: bool = False
+    retry: bool = False
     recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
 
-    def end(self, found: tuple[Range, ...], now_s: float) -> None:
+    def end(self, found: tuple[Range, ...] | None, now_s: float) -> None:
         self.recent = [each for each in self.recent if now_s - each[0] < _RECENT_S]
         self.was_cut = False
         repeats = sum(ranges == found for _, ranges in self.recent)
         if found and repeats < _REPEATS_MAX and len(self.recent) < _MASKS_MAX:
             self.recent.append((now_s, found))
             self.task, self.found = None, found
+        elif found is None:
+            self.task, self.retry = None, True
         else:
             self.reset(now_s + _AGAIN_S)
 
     def reset(self, again_s: float = 0.0) -> None:
         if self.task is not None:
             self.task.cancel()
+        self.retry = False
         self.task, self.found, self.expires_s, self.again_s = None, (), float("inf"), again_s
 
 
@@ -142,14 +148,18 @@ class Masks:
             search.was_cut, search.again_s = True, 0.0
         if now_s >= search.expires_s:
             search.reset(now_s + _AGAIN_S)
-        if search.task or search.found:
+        if search.task or search.found or search.retry:
             return True
         path = path_to_search(volume, segment, leg, observed, was_cut=search.was_cut)
         if path is None or now_s < search.again_s or not self._kernel.dm.supports_masks():
             return False
         if not is_busy:
             held = seen.name if seen and path in observed.paths_of(seen) else None
-            search.task = asyncio.create_task(self._search(leg, held, path))
+            masked_s = max(
+                (at_s for s in self._searches.values() for at_s, _ in s.recent), default=None
+            )
+            quiet_s = 0.0 if masked_s is None or held is None else masked_s + _UNLOGGED_S - now_s
+            search.task = asyncio.create_task(self._search(leg, held, path, quiet_s))
             search.task.add_done_callback(lambda _: self._changed(leg.extent))
         return True
 
@@ -157,36 +167,38 @@ class Masks:
         self, volume: VolumeSpec, plan: Plan, observed: ObservedDevices, failed: Container[ExtentId]
     ) -> Plan:
         """Returns the plan with the changes of masks. They precede md's commands, which wait."""
-        is_masking = False
         for segment, leg in self._suspects(volume, observed):
             name = LegName(volume.id, segment.index, leg.extent, volume.epoch)
             search = self._searches.get(MaskName.of(name)) or _Search()
             seen = observed.leg(leg.extent, volume.epoch)
             ranges = seen.masked if seen and seen.masked else search.found
-            if not (ranges or search.task):
+            is_open = ranges or search.task or search.retry
+            if not is_open or (step := _path_step(name, leg, plan, observed)) is None:
                 continue
             is_safe = may_mask(volume, segment, leg.extent, ranges, observed, failed)
-            step = _path_step(name, leg, plan, observed)
-            rest = tuple(action for action in plan.actions[len(plan.releases) :] if action != step)
-            if step is None:
-                continue
+            returning = endangered(volume, segment, leg.extent, observed)
             if seen and seen.masked:
-                if not is_safe:  # before another leg is dropped
+                if returning or not is_safe:  # before another leg is added or dropped
                     return replace(plan, actions=(step,), releases=())
                 if not observed.works(seen) or is_logged(seen, observed):
-                    plan = replace(plan, actions=(*plan.releases, step, *rest))
-            elif search.task or is_masking or MaskName.of(name) in self._removals:
-                plan = replace(plan, actions=(*plan.releases, *rest))
+                    plan = _instead(plan, step, step)
+            elif search.task or _has_mask(plan) or MaskName.of(name) in self._removals:
+                plan = _instead(plan, step)
+            elif search.retry:
+                plan, search.retry = _instead(plan, step, replace(step, retry=True)), False
             elif is_safe and not (leg.wants_write_back and leg.endpoints):
                 search.expires_s = min(search.expires_s, self._clock.monotonic_s() + _AGAIN_S)
-                plan = replace(plan, actions=(*plan.releases, replace(step, mask=ranges), *rest))
-                is_masking = True  # whether another mask is safe depends on this one
+                stops = tuple(each.name for each in returning)
+                plan = _instead(plan, step, replace(step, mask=ranges, stops=stops))
             else:
                 search.reset(self._clock.monotonic_s() + _AGAIN_S)
                 self._changed(leg.extent)
         return plan
 
-    async def _search(self, leg: LegSpec, held: LegName | None, path: LegPath) -> tuple[Range, ...]:
+    async def _search(
+        self, leg: LegSpec, held: LegName | None, path: LegPath, quiet_s: float
+    ) -> tuple[Range, ...] | None:
+        """Returns None, after `quiet_s`, if the kernel may have left the error out of its log."""
         try:
             async with asyncio.timeout(SEARCH_TIMEOUT_S):
                 while held and not await self._kernel.dm.is_drained(held):
@@ -198,6 +210,11 @@ class Masks:
             what = f"search leg {leg.extent} for bad sectors"
             log.warning("%s: %s", what, as_vastsky_error(what, raised).message)
             return ()
+        recent = self._searches[MaskName.of(held)].recent if held else []
+        is_stale = sum(ranges == found for _, ranges in recent) >= _REPEATS_MAX // 2
+        if (is_stale or not found) and quiet_s > 0:
+            await self._clock.sleep(quiet_s)
+            return None
         if found := difference((0, leg.length_bytes), found[:MASK_RANGES_MAX], ()):
             what = f"{total_bytes(found)} unreadable bytes, the first at {found[0][0]}"
             log.warning("leg %s on %s has %s", leg.extent, leg.node, what)
@@ -226,6 +243,16 @@ class Masks:
             log.warning("%s", as_vastsky_error(f"remove {name.dm_name()}", raised).message)
         else:
             self._changed(name.extent)
+
+
+def _instead(plan: Plan, old: SetUpMultipath, *new: SetUpMultipath) -> Plan:
+    rest = (action for action in plan.actions[len(plan.releases) :] if action != old)
+    return replace(plan, actions=(*plan.releases, *new, *rest))
+
+
+def _has_mask(plan: Plan) -> bool:
+    """Whether another mask is safe depends on the first."""
+    return any(isinstance(action, SetUpMultipath) and action.mask for action in plan.actions)
 
 
 def _path_step(

@@ -19,7 +19,7 @@ from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper import active_table
 from vastskyd.kernel.direct_io import BLOCK_BYTES
 from vastskyd.model.device_names import extent_dm_name, extent_dm_uuid
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import SLOT_OFFSETS_BYTES
 from vastskyd.model.ranges import Range, merged
@@ -37,6 +37,7 @@ _REQUEST_MAX_BYTES = 4 * MIB
 _PIECE_BYTES = 64 * KIB
 # The volume's writes wait meanwhile. Further blocks are found when they are read.
 _ENOUGH_S = 0.5
+_OLDER_HINTS_S = 1.0
 _MEDIA_ERRORS = (errno.EIO, errno.ENODATA, errno.EILSEQ, errno.EREMOTEIO)
 
 
@@ -69,13 +70,15 @@ def _search(extent: ExtentId, log: str) -> tuple[Range, ...]:
 
 def failed_reads(log: str, disk: str, sectors: range) -> list[int]:
     """Returns the offsets in the extent of the reads that have failed since its last failed write
-    or flush, the newest first. A mask would not help those."""
-    found = []
+    or flush, the newest first. Raises DeviceError if there are none, since no mask would help."""
+    found: list[int] = []
     for name, sector, operation in reversed(_FAILED.findall(log)):
         is_inside = int(sector) in sectors
         if _NVME_CONTROLLER.sub("", name) != disk:
             continue
         if operation != "READ" and (is_inside or operation == "FLUSH" or sector == "0"):
+            if not found:
+                raise DeviceError(f"the last request that failed on {disk} was no read")
             break
         if is_inside:
             found.append((int(sector) - sectors.start) * SECTOR_BYTES)
@@ -88,13 +91,18 @@ def confirmed(
     """Returns the unreadable ranges that requests at the offsets `hints` may have met."""
     found: list[Range] = []
     began_s = time.monotonic()
-    for piece in dict.fromkeys(_pieces(hints[:MASK_RANGES_MAX], size_bytes)):
-        if fails(piece, _PIECE_BYTES):
-            for at in range(piece, piece + _PIECE_BYTES, BLOCK_BYTES):
-                if fails(at, BLOCK_BYTES) and fails(at, BLOCK_BYTES):
-                    found.append((at, at + BLOCK_BYTES))
-        if found and time.monotonic() - began_s > _ENOUGH_S:
+
+    def has_enough() -> bool:
+        return bool(found) and time.monotonic() - began_s > _ENOUGH_S
+
+    for number, piece in enumerate(dict.fromkeys(_pieces(hints[:MASK_RANGES_MAX], size_bytes))):
+        is_older = number * _PIECE_BYTES > _REQUEST_MAX_BYTES
+        if has_enough() or (is_older and time.monotonic() - began_s > _OLDER_HINTS_S):
             break
+        if fails(piece, _PIECE_BYTES):
+            for at in range(piece, min(piece + _PIECE_BYTES, size_bytes), BLOCK_BYTES):
+                if not has_enough() and fails(at, BLOCK_BYTES) and fails(at, BLOCK_BYTES):
+                    found.append((at, at + BLOCK_BYTES))
     return merged(found[: _enough(found)])
 
 
@@ -107,7 +115,7 @@ def _enough(blocks: list[Range]) -> int:
 def _pieces(hints: list[int], size_bytes: int) -> Iterator[int]:
     for hint in hints:
         end = min(size_bytes, hint + _REQUEST_MAX_BYTES)
-        yield from range(align_down(hint, _PIECE_BYTES), end, _PIECE_BYTES)
+        yield from range(align_down(hint, BLOCK_BYTES), end, _PIECE_BYTES)
 
 
 def _fails(fd: int, base_bytes: int, offset_bytes: int, length_bytes: int) -> bool:

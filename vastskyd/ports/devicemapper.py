@@ -132,7 +132,8 @@ class DeviceMapper(Protocol):
 
     async def find_bad_sectors(self, extent: ExtentId) -> tuple[Range, ...]:
         """Reads an extent of this host where reads have failed, and returns up to MASK_RANGES_MAX
-        ranges that still fail. Returns none if the whole disk or a later write has failed."""
+        ranges that still fail. Returns none if the whole disk fails. Raises DeviceError if the last
+        request that failed was a write."""
 
     async def ensure_mask(
         self, name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int

@@ -81,6 +81,10 @@ class SetUpMultipath(DeviceAction, frozen=True):
     split: SplitName | None = None
     extent: str = ""
     mask: tuple[Range, ...] = ()
+    stops: tuple[LegName, ...] = ()
+    """Other legs, whose I/O must fail before the mask takes effect."""
+    retry: bool = False
+    """Reinstates the path, even if the leg has it already."""
 
     async def run(self, kernel: Kernel) -> None:
         dm, paths, size_bytes = kernel.dm, self.paths, self.size_bytes
@@ -91,7 +95,11 @@ class SetUpMultipath(DeviceAction, frozen=True):
                 log.warning("leg %s is read through its export server: %s", self.name.extent, error)
         if self.mask:
             paths = (await dm.ensure_mask(MaskName.of(self.name), paths[0], self.mask, size_bytes),)
+        for other in self.stops:
+            await dm.replace_with_error(other.dm_name())
         await dm.ensure_leg(self.name, paths, size_bytes)
+        if self.retry:
+            await dm.retry_leg(self.name)
 
 
 class StopQueueing(DeviceAction, frozen=True):

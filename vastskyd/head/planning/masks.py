@@ -10,7 +10,7 @@ from vastskyd.head.planning.observed import (
     member_state,
     needed_members,
 )
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import Layout, LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range, intersection, without_ranges
 from vastskyd.model.state.desired_state import LegSpec, SegmentSpec, VolumeSpec
@@ -48,6 +48,24 @@ def is_logged(leg: ObservedLeg, observed: ObservedDevices) -> bool:
     array = observed.array_with(leg)
     logged = () if array is None else array.bad_blocks.get(kernel_name(leg.device), ())
     return not without_ranges(leg.masked, logged)
+
+
+def endangered(
+    volume: VolumeSpec, segment: SegmentSpec, extent: ExtentId, observed: ObservedDevices
+) -> list[ObservedLeg]:
+    """Returns the returning legs of which this leg is the only source. When md logs a block during
+    a rebuild, it also writes garbage there (drivers/md/raid1.c, sync_request_write), over what may
+    be the last good copy. It skips a block that is logged already."""
+    if (array := observed.array(volume.id, segment)) is None:
+        return []
+    whole = (
+        leg for leg in observed.members(array) if member_state(array, leg) is MemberState.IN_SYNC
+    )
+    if [leg.name.extent for leg in whole if leg.queues_io] != [extent]:
+        return []
+    behind = (leg for leg in segment.legs if leg.state is LegState.BEHIND and leg.extent != extent)
+    found = (observed.leg(leg.extent, volume.epoch) for leg in behind)
+    return [leg for leg in found if leg and (leg.queues_io or observed.works(leg))]
 
 
 def may_mask(

@@ -182,7 +182,7 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
     check_copied(context, volume, "change its legs")
     if copies < volume.copies or layout is not volume.layout:
         check_decided(volume)
-        check_readable(context, volume, layout)
+        check_readable(context, volume, layout, copies)
     if copies > 1 and not LAYOUTS[layout].redundant:
         raise ConflictError(
             f"layout {layout} keeps a single copy, and volume {volume.name} has "

@@ -92,6 +92,8 @@ class RestJudge:
         for segment in volume.active_segments():
             if segment.change or (segment.layout and not is_journal(segment.index)):
                 return None
+            if segment.has_gaps:
+                return None
             copies = volume.copies_of(segment)
             if segment.in_doubt or segment.undecided_bytes or len(segment.legs) != copies:
                 return None

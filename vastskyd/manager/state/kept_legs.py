@@ -33,10 +33,12 @@ def _lacks_legs(volume: Volume | None, index: int) -> bool:
     return segment.initialised and len(segment.in_sync()) < volume.copies_of(segment)
 
 
-def _has_lost_data(context: PlanningContext, volume: Volume | None) -> bool:
+def _has_lost_data(context: PlanningContext, volume: Volume | None, index: int) -> bool:
     """A rebuild skips unreadable blocks, of which a kept leg may have the last copy."""
-    status = volume and volume_status(context, volume)
-    return bool(volume and volume.lost_ranges) or bool(status and status.lost is None)
+    if volume is None or index >= len(volume.segments) or not volume.segments[index].has_gaps:
+        return False
+    status = volume_status(context, volume)
+    return bool(volume.lost_ranges) or bool(status and status.lost != ())
 
 
 def release_leg(context: PlanningContext, volume: Volume, segment: Segment, old: ExtentId) -> None:
@@ -61,7 +63,7 @@ def recovered_kept_at(records: ClusterState, record: ExtentRecord) -> int:
 def release_oldest(context: PlanningContext, volume: Volume, segment: Segment) -> None:
     """Gives up one kept leg for a new one that is in sync. The next rebuild may need its space."""
     for extent in kept_extents(context.records, volume.id):
-        if extent.segment == segment.index and not _has_lost_data(context, volume):
+        if extent.segment == segment.index and not _has_lost_data(context, volume, segment.index):
             context.release_extent(extent.id)
             return
 
@@ -78,7 +80,9 @@ def release_kept_legs(context: PlanningContext) -> None:
             status = extent_status(context, extent.id)
             is_wiped = status is not None and status.condition in _WIPED
             owner = records.volumes.get(volume)
-            is_needed = _lacks_legs(owner, extent.segment) or _has_lost_data(context, owner)
+            is_needed = _lacks_legs(owner, extent.segment) or _has_lost_data(
+                context, owner, extent.segment
+            )
             if is_wiped or not is_needed:
                 context.release_extent(extent.id)
 

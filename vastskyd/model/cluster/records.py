@@ -288,6 +288,7 @@ class Segment(SparseRecord):
         "parity": 2,
         "copies": 2,
         "unreadable": 3,
+        "has_gaps": 5,
     }
 
     index: int
@@ -314,6 +315,8 @@ class Segment(SparseRecord):
     uses the volume's."""
     unreadable: bool = False
     """A rebuild could not read its only in-sync leg, and is not repeated automatically."""
+    has_gaps: bool = False
+    """No leg can read some of its blocks, which may be unused."""
 
     def all_legs(self) -> tuple[Leg, ...]:
         """Returns the legs, including the second set during a layout change."""

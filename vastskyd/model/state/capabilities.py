@@ -100,6 +100,7 @@ class Capability(Enum):
         roles=(Role.MANAGER,),
         volumes=lambda volume: volume.pool and volume.pool.group,
     )
+    BAD_SECTORS = Row("the repair of bad sectors", "0.7.0", roles=(Role.HEAD, Role.STORAGE))
     SPLIT_BRAINS = Row(
         "the second volume of a split brain",
         "0.7.0",

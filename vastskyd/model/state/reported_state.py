@@ -230,7 +230,7 @@ class ScrubStatus(SparseRecord):
 class SegmentStatus(SparseRecord):
     """A segment, as its head sees it."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"change": 1, "cached": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"change": 1, "cached": 2, "has_gaps": 5}
 
     index: int
     created: bool
@@ -241,6 +241,8 @@ class SegmentStatus(SparseRecord):
     """The legs to which the segment is copied because its layout changes."""
     cached: bool = False
     """As in the desired state."""
+    has_gaps: bool = False
+    """No leg can read some of its blocks."""
 
 
 class VolumeCondition(StrEnum):
@@ -360,7 +362,9 @@ class VolumeStatus(SparseRecord):
 
     @property
     def lacks_blocks(self) -> bool:
-        return bool(self.lost) or any(leg.damaged for each in self.segments for leg in each.legs)
+        return bool(self.lost) or any(
+            each.has_gaps or any(leg.damaged for leg in each.legs) for each in self.segments
+        )
 
 
 class HeadReportedState(SparseRecord):

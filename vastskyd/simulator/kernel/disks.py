@@ -215,6 +215,7 @@ class DiskBlock(Block):
         self.sequence = next(_SEQUENCE)
         self.took_s = 0.0
         self._taken: dict[asyncio.Task[object], Bio] = {}
+        self._burst = (0.0, 0)
         self._logged = deque[Bio](maxlen=500)  # the failed requests in the kernel's log
         # Slot writes in flight: a power cut loses, completes or tears them.
         self.writing: dict[int, bytes] = {}
@@ -253,20 +254,32 @@ class DiskBlock(Block):
         try:
             return self.media.access(bio)
         except IoError:
-            self._logged.appendleft(bio)
+            if self._may_log():
+                self._logged.appendleft(bio)
             raise
+
+    def _may_log(self, messages: int = 1) -> bool:
+        """The kernel logs ten failed requests in five seconds."""
+        began_s, count = self._burst
+        if self.kernel.loop.time() - began_s > 5:
+            began_s, count = self.kernel.loop.time(), 0
+        self._burst = began_s, count + messages
+        return count < 10
 
     async def find_bad_sectors(self, extent: range) -> tuple[Range, ...]:
         """Does what kernel/bad_sectors.py does."""
-        inside = (bio for bio in self._logged if bio.grain in extent)
+        inside = [bio for bio in self._logged if bio.grain in extent]
         reads = itertools.takewhile(lambda bio: bio.op not in (Op.WRITE, Op.WRITE_META), inside)
         hints = list(reads)[:MASK_RANGES_MAX]
+        if inside and not hints:
+            raise IoError("the last request that failed was no read")
         near = {bio.grain + n for bio in hints for n in range(4) if bio.grain + n in extent}
         media = self.media
         bad = [
             grain - extent.start for grain in near & {*media.bad, *media.unreadable, *media.worn}
         ]
         await asyncio.sleep((0.1 + 3 * media.error_s) * bool(bad))
+        self._may_log(3 * len(bad))
         found = merged((grain * GRAIN_BYTES, (grain + 1) * GRAIN_BYTES) for grain in bad)
         return () if self.pulled or media.failed else found[:MASK_RANGES_MAX]
 

@@ -306,7 +306,10 @@ class Raid1Array(FakeArray):
                 try:
                     value = await self._read_first(grain)
                 except IoError:
+                    is_new = bool(self._having(grain))
                     if not self.broken and self._log(self.working(), grain):
+                        garbage = Bio(Op.WRITE, DATA_GRAIN + grain, _MARKER - 1)
+                        await self._send(receivers if is_new else [], garbage)
                         await self.flush_supers()
                         continue
                     self.broken |= self.kernel.read_error_breaks_raid1  # since Linux 7.0

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.keys import HEADER_BYTES
@@ -16,6 +18,7 @@ from vastskyd.model.cluster.lost_ranges import (
 from vastskyd.model.cluster.records import Layout, Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ranges import difference
+from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
 
 LOST_HINT = "overwrite these blocks, or restore the affected files from a backup"
@@ -23,9 +26,13 @@ _OUTSIDE = {IN_METADATA: LostPlace.METADATA, IN_POOL: LostPlace.POOL}
 
 
 def follow_bad_sectors(context: PlanningContext) -> None:
-    for volume in context.volumes():
-        status = volume_status(context, volume)
-        if status is None or status.condition is not VolumeCondition.ACTIVE:
+    for before in context.volumes():
+        status, on = volume_status(context, before), before.attachment
+        if not (status and on and context.node_status[on.head].has(Capability.BAD_SECTORS)):
+            continue
+        volume = _with_gaps(context, before, status)
+        is_first = bool(status.lost) and not volume.lost_ranges  # even if it is being detached
+        if status.condition is not VolumeCondition.ACTIVE and not is_first:
             continue
         _follow_legs(context, volume, status)
         if status.lost is None or not (status.lost or volume.lost_ranges):
@@ -34,11 +41,20 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         if lost == volume.lost_ranges:
             continue
         after = context.records.update(volume, lost_ranges=lost)
-        if not lost:
-            message = f"volume {volume.name} has no known unreadable blocks any more"
-            context.event(Severity.INFO, "data-readable", volume.id, message)
-        elif not volume.lost_ranges or lost_bytes(after) > lost_bytes(volume):
+        if not volume.lost_ranges or lost_bytes(after) > lost_bytes(volume):
             context.event(Severity.ERROR, "data-lost", volume.id, lost_note(after))
+
+
+def _with_gaps(context: PlanningContext, volume: Volume, status: VolumeStatus) -> Volume:
+    """Only an active volume's report is complete."""
+    reported = {segment.index for segment in status.segments if segment.has_gaps}
+    for segment in volume.segments:
+        has_gaps = segment.index in reported
+        if has_gaps != segment.has_gaps and (
+            has_gaps or status.condition is VolumeCondition.ACTIVE
+        ):
+            volume = context.put_segment(volume, replace(segment, has_gaps=has_gaps))
+    return volume
 
 
 def _follow_legs(context: PlanningContext, volume: Volume, status: VolumeStatus) -> None:
@@ -89,11 +105,11 @@ def lost_note(volume: Volume) -> str:
     return f"volume {volume.name} has lost {first} to bad sectors{more}"
 
 
-def check_readable(context: PlanningContext, volume: Volume, layout: Layout) -> None:
-    """Refuses to convert lost blocks, and to choose among legs that each lack other blocks."""
+def check_readable(context: PlanningContext, volume: Volume, layout: Layout, copies: int) -> None:
+    """Refuses to convert lost blocks, and to drop a leg while another lacks blocks."""
     if volume.lost_ranges and all(volume.layout_of(s) is not layout for s in volume.segments):
         raise ConflictError(lost_note(volume), hint=LOST_HINT)
-    if len(notes := list(damage_notes(context, volume))) > 1:
+    if copies < volume.copies and (notes := list(damage_notes(context, volume))):
         raise ConflictError(notes[0], hint="wait for the move, or enrol a disk for it")
 
 

@@ -133,7 +133,13 @@ def _may_scrub_detached(context: PlanningContext, volume: Volume) -> bool:
     heads = sum(Role.HEAD in node.roles for node in context.records.nodes.values())
     running = len(context.all_running_jobs(JobKind.SCRUB))
     has_turn = volume.attachment is not None or running < heads
-    return has_turn and all(segment.initialised for segment in volume.segments)
+    statuses = (context.node_status[node] for node in context.records.nodes)
+    # With an older release, a scrub can cost a leg for each bad sector.
+    return (
+        has_turn
+        and all(s.has(Capability.BAD_SECTORS) for s in statuses if s.seen)
+        and all(segment.initialised for segment in volume.segments)
+    )
 
 
 def _is_due(context: PlanningContext, volume: Volume) -> bool:
