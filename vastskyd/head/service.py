@@ -51,16 +51,16 @@ from vastskyd.head.snapshot_groups import SnapshotGroups
 from vastskyd.head.stalls import Stalls
 from vastskyd.head.sync_settings import SyncSettings
 from vastskyd.head.turns import Assemblies, Releases
+from vastskyd.head.unmapping import Unmapping
 from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
 from vastskyd.head.volume_server import VolumeServer
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.changes import without
-from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.device_names import LegName, SnapshotDeviceName
-from vastskyd.model.errors import BusyError, LateError, NotFoundError, VastskyError
+from vastskyd.model.errors import NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import HostInventory
@@ -133,15 +133,14 @@ class HeadRole:
         self._masks = Masks(port, kernel, peers, clock, self._wake)
         self._lost = LostBlocks(kernel, clock, self._start, self._scrubber.run_alone, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
-        self._releases, self._assemblies = Releases(kernel), Assemblies()
         self._repathed: set[LegName] = set()  # may get another path, while their batch continues
+        self._releases, self._assemblies = Releases(kernel), Assemblies()
         self._uses = Uses(node, addresses, kernel, peers, clock, changed)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._background: dict[str, asyncio.Task[None]] = {}
         self._waits = LegWaits()
-        self._users: dict[VolumeId, tuple[str, ...]] = {}
-        self._snapshot_users: dict[VolumeId, tuple[str, ...]] = {}
+        self._unmapping = Unmapping(kernel, self._server)
         self._syncs = SyncSettings(kernel.md)
         self._problems: dict[VolumeId, VastskyError] = {}
         self._plan: dict[VolumeId, Memo[..., Plan]] = {}
@@ -171,9 +170,9 @@ class HeadRole:
         for task in tasks:
             task.cancel()
         ended = (
-            self._connections.stop(), self._scrubber.stop(), self._server.stop(),
-            self._changes.stop(), self._uses.stop(), self._exports.stop(), self._stalls.stop(),
-            self._releases.stop(), self._masks.stop(), self._lost.stop(),
+            self._connections.stop(), self._scrubber.stop(), self._server.stop(), self._lost.stop(),
+            self._changes.stop(), self._uses.stop(), self._exports.stop(), self._masks.stop(),
+            self._stalls.stop(), self._releases.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -366,8 +365,8 @@ class HeadRole:
         """Drops the state of an attachment that has ended, and of legs that have left it."""
         if new is None or new.epoch != old.epoch:
             self._waits.forget(old)
-            self._assemblies.turns.pop(old.id, None)
             self._lost.forget(old.id)
+            self._assemblies.turns.pop(old.id, None)
         gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
         self._connections.forget(gone)
         self._masks.forget(gone)
@@ -384,8 +383,8 @@ class HeadRole:
         known, self._plan, self._waits.expiry_s = self._plan, {}, {}
         for spec in desired.volumes:
             if spec.attached:
-                self._users.pop(spec.id, None)
-            users = self._users.get(spec.id, ())
+                self._unmapping.users.pop(spec.id, None)
+            users = self._unmapping.users.get(spec.id, ())
             passed_s = self._assemblies.passed_s(spec.id)
             awaited = self._waits.awaited(spec, observed, connecting, now_s, timeout_s, passed_s)
             plan_spec = self._plan[spec.id] = known.get(spec.id) or Memo(plan_volume)
@@ -396,7 +395,7 @@ class HeadRole:
                 plan = plan_spec(spec, observed, failures, users, awaited=awaited)
             plan = self._masks.amend(spec, plan, observed, failures)
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):
-                self._snapshot_users.pop(spec.id, None)
+                self._unmapping.snapshot_users.pop(spec.id, None)
             gone = not spec.attached and spec.id not in observed.volume_ids()
             plans[spec.id] = Plan((), None) if gone else self._explained(spec, plan)
         return plans
@@ -416,7 +415,7 @@ class HeadRole:
             plan = plan.assembling("its device is being created")
         if act is not None and plan.status and (pool := plan.status.pool):
             plan = plan.with_pool(snapshots=tuple(sorted(set(pool.snapshots) - act.snapshots)))
-        if users := self._snapshot_users.get(spec.id):
+        if users := self._unmapping.snapshot_users.get(spec.id):
             plan = plan.with_pool(users=users)
         problem = self._problems.get(spec.id)
         if problem is None or plan.status is None or plan.status.error_code:
@@ -477,9 +476,9 @@ class HeadRole:
             await self._releases.wait(*releases)
             for action in actions:
                 if isinstance(action, UnmapVolume):
-                    acted |= await self._unmap_volume(volume, action)
+                    acted |= await self._unmapping.unmap_volume(volume, action)
                 elif isinstance(action, ReleaseBase):
-                    acted |= await self._release_base(volume, action)
+                    acted |= await self._unmapping.release_base(volume, action)
                 elif isinstance(action, TakeStep) and action.group:
                     acted |= await self._groups.take(action)
                 else:
@@ -546,60 +545,15 @@ class HeadRole:
                         volume,
                     )
                 self._begin(volume, plan_teardown(volume, observed, failures, force=True), revision)
-        specs = (spec for spec in desired.volumes if spec.attached or self._users.get(spec.id))
+        specs = (
+            spec for spec in desired.volumes if spec.attached or self._unmapping.users.get(spec.id)
+        )
         mapped = (key for key in leg_keys(desired.volumes) if key[0] in observed.legs)
         keep = frozenset((*leg_keys(specs), *mapped))
         for action in plan_orphan_paths(observed, keep):
             self._cut(action)
         for volume, actions in plan_stale_devices(observed).items():
             self._begin(volume, actions, revision)
-
-    # --- volumes with users -------------------------------------------------------------
-
-    async def _release_base(self, volume: VolumeId, action: ReleaseBase) -> bool:
-        """Reports a volume whose writes wait as in use. That ends the hand-over, so that they get
-        their legs or their space as usual. Returns whether anything has changed."""
-        try:
-            await action.run(self._kernel)
-        except LateError:
-            is_new = not self._users.get(volume)
-            self._users[volume] = ("its writes wait for a leg or for space",)
-            return is_new
-        return True
-
-    async def _unmap_volume(self, volume: VolumeId, action: UnmapVolume) -> bool:
-        """Removes the volume's device, or a snapshot's, unless it is in use. Returns whether the
-        device or its users have changed."""
-        is_backup = f"@{SNAPSHOT_PREFIX}" in action.dm_name and not action.force
-        if is_backup and await self._kernel.dm.holders(action.dm_name):
-            return False  # its job is being stopped, which is no reason to refuse a detach
-        if isinstance(action, UnmapSnapshot):
-            if self._server.releases_versions(volume):
-                return False
-            users = () if action.force else await self._kernel.dm.holders(action.dm_name)
-            before, self._snapshot_users[volume] = self._snapshot_users.get(volume, ()), users
-            if users:
-                return users != before
-            await action.run(self._kernel)
-            return True
-        before = self._users.get(volume, ())
-        try:
-            if not action.force:
-                machines = await self._server.users(volume)
-                if not machines and self._server.is_stopping(volume):
-                    return False
-                self._users[volume] = machines or await self._kernel.dm.holders(action.dm_name)
-                if self._users[volume]:
-                    return self._users[volume] != before
-            await action.run(self._kernel)
-        except NotFoundError:
-            return True
-        except BusyError as error:
-            if action.force:
-                raise
-            self._users[volume] = (error.message,)
-            return self._users[volume] != before
-        return True
 
 
 def _exposes(action: DeviceAction) -> bool:
