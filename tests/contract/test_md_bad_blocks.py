@@ -18,7 +18,7 @@ from tests.contract.md_fixtures import (
 )
 from tests.contract.world import World
 from tests.waiting import until
-from vastskyd.kernel.md import bad_blocks, mdadm
+from vastskyd.kernel.md import bad_blocks, mdadm, superblock
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.md import MemberState
@@ -87,7 +87,7 @@ async def make_old(stack: Stack, source: str) -> None:
     stack.array = "/dev/md511"
 
 
-async def with_bad_source(stack: Stack) -> None:
+async def with_bad_source(stack: Stack) -> str:
     """Creates an old array whose leg fails at FAR. It is linear, so that md gets the error."""
     world, name = stack.world, stack.name(0)
     good, bad = await world.make_legs(2, LEG_SIZE)
@@ -102,6 +102,7 @@ async def with_bad_source(stack: Stack) -> None:
     await make_old(stack, leg)
     await world.write(stack.array, FAR, BLOCK * 4)
     await world.fail_path(bad)
+    return bad
 
 
 async def test_a_rebuild_loses_only_the_unreadable_block(stack: Stack) -> None:
@@ -212,8 +213,8 @@ async def test_a_log_that_an_older_release_has_filled_is_emptied(stack: Stack) -
     assert await logs(stack) == [()]
 
 
-async def test_without_a_log_an_array_breaks_only_if_it_says_so(stack: Stack) -> None:
-    """Since Linux 7.0, the rebuild breaks the array."""
+async def test_without_a_log_the_target_shows_the_unreadable_block(stack: Stack) -> None:
+    """Since Linux 7.0, the rebuild also breaks the array."""
     await with_bad_source(stack)
     count = "dmesg | grep -c 'unrecoverable I/O read error' || true"
     before = await aside(count)
@@ -229,5 +230,25 @@ async def test_without_a_log_an_array_breaks_only_if_it_says_so(stack: Stack) ->
             is_broken = False
         while not (shown := await stack.shown()) or shown.refuses_writes != is_broken:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
-    assert not is_broken or (await stack.states())[1] is MemberState.FAULTY
+    target = Path(stack.legs[1]).name
+    assert (shown.bad_blocks, shown.write_mostly) == ({target: at(FAR)}, {target})
+    assert shown.members[target] is not MemberState.FAULTY
     assert is_broken or not os.uname().release.startswith("7.3.")
+
+
+async def test_without_a_log_a_returning_leg_shows_it_too(stack: Stack) -> None:
+    world, md = stack.world, stack.world.kernel.md
+    bad = await with_bad_source(stack)
+    await world.mend_path(bad)
+    await add(stack)
+    await stack.whole()
+    await md.set_write_mostly(stack.array, stack.legs[1], on=False)
+    await md.fail(stack.array, stack.legs[1])
+    await world.write(stack.array, FAR, OTHER)
+    await world.fail_path(bad)
+    before = await world.read(stack.paths[1], superblock.OFFSET_BYTES, len(BLOCK))
+    await md.add(stack.array, stack.legs[1], fresh=False)
+    await until(lambda: bad_blocks.lacks_data(stack.paths[1]))
+    assert (await stack.shown()).write_mostly == {Path(stack.legs[1]).name}
+    after = await world.read(stack.paths[1], superblock.OFFSET_BYTES, len(BLOCK))
+    assert superblock.device_uuid(after) == superblock.device_uuid(before)  # no full rebuild

@@ -55,7 +55,7 @@ def mdadm(monkeypatch: pytest.MonkeyPatch, config: str) -> Mdadm:
     monkeypatch.setattr(sysfs, "kernel_name", lambda device: Path(device).name)
     monkeypatch.setattr(LinuxMd, "arrays", no_arrays)
     monkeypatch.setattr(LinuxMd, "_member", no_member)
-    monkeypatch.setattr(add_leg, "add_new", lambda _, leg: made.added.append(leg))
+    monkeypatch.setattr(add_leg, "add_new", lambda _, leg, **__: made.added.append(leg))
     return made
 
 

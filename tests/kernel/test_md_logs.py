@@ -44,6 +44,18 @@ def test_only_a_marked_sector_can_count_as_overwritten(leg: bytearray) -> None:
     assert prepared(leg) == entry(LOST + 512, 15)
 
 
+def test_a_sector_stays_logged_if_the_legs_differ(
+    leg: bytearray, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The leg got one write, and has refused the next."""
+    bad_blocks.write_markers("leg", ((LOST, LOST + 4096),))
+    leg[LOST : LOST + 4096] = b"1" * 4096
+    images = {"leg": leg, "other": bytes(LOST) + b"2" * 4096}
+    monkeypatch.setattr(direct_io, "read", lambda of, at, n, **_: bytes(images[of][at : at + n]))
+    bad_blocks.prepare(("leg", "other"))
+    assert prepared(leg) == entry(LOST, 16)
+
+
 def test_markers_spare_the_rest_of_a_block(leg: bytearray) -> None:
     leg[LOST : LOST + 4096] = b"d" * 4096
     bad_blocks.write_markers("leg", ((LOST + 512, LOST + 1024),))

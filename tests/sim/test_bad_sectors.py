@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from tests.sim.cluster import APART, POLICY, SimCluster, data_grain
 from tests.sim.fixtures.replicas import GRAINS, apart, masks, replaced, replicas, unreadable
 from tests.sim.shapes import simulate, simulated
+from vastskyd.manager.rules.legs import bad_sectors
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import FailureDomain, Layout, Role
 from vastskyd.model.errors import NotFoundError
@@ -27,6 +28,28 @@ async def test_a_scrub_repairs_each_leg_from_the_other(cluster: SimCluster, layo
     assert not await unreadable(cluster)
     assert "leg-lost" not in await cluster.events()
     await cluster.until("the masks are gone", 10, lambda: not masks(cluster))
+    assert (await cluster.events()).count("sector-repaired") == 2
+
+
+@pytest.mark.parametrize("is_own", [True, pytest.param(False, marks=LONG)])
+def test_a_disk_with_many_bad_sectors_is_evacuated(
+    monkeypatch: pytest.MonkeyPatch, is_own: bool
+) -> None:
+    async def body(cluster: SimCluster) -> None:
+        leg = next(each for each in await replicas(cluster) if (each.disk.node == "n1") is is_own)
+        for grain in (0, 2):
+            assert cluster.state().disks[leg.disk.id].state == "online"
+            leg.damage(grain)
+            if not is_own:  # reads prefer the head's disk
+                await cluster.do(requests.ScrubVolume(volume="v"))
+            assert not await unreadable(cluster, "n1")
+            await asyncio.sleep(65)
+        assert cluster.state().disks[leg.disk.id].reason == "it has had 2 bad sectors"
+        await replaced(cluster, leg)
+        assert "sector-repaired" in await cluster.events()
+
+    monkeypatch.setattr(bad_sectors, "BAD_SECTORS_MAX", 1)
+    simulate(body, lambda: SimCluster(1, {"n1": (tuple(Role), 2), "n2": ((Role.STORAGE,), 2)}))
 
 
 @pytest.mark.parametrize("hosts", [1, pytest.param(2, marks=LONG)])

@@ -4,7 +4,10 @@ import asyncio
 
 import pytest
 
+from tests.sim.backups import BACK_UP, add_target, fails
 from tests.sim.cluster import APART, SimCluster, data_grain
+from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.replicas import Replica, apart, masks, replicas, unreadable
 from tests.sim.shapes import simulated
 from tests.sim.sharing import SLOW_COPIES
@@ -13,7 +16,7 @@ from vastskyd.head.planning.observed import LegFailure
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 BAD = 2
@@ -165,3 +168,44 @@ async def test_a_returning_leg_keeps_the_last_good_copy(cluster: SimCluster) -> 
     await cluster.until("it is back", 60, cluster.redundant)
     assert await unreadable(cluster) == {BAD}
     assert away.is_intact()
+
+
+@simulated(apart)
+async def test_a_database_rebuild_keeps_the_last_good_copy(cluster: SimCluster) -> None:
+    last, old = await replicas(cluster)
+    last.damage(BAD)
+    cluster.world.power_cut(old.disk.node)
+    await shows(cluster, NAMED)
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
+    cluster.power_on(old.disk.node)
+    await cluster.detach()
+    await asyncio.sleep(15)
+    await lose(cluster)
+    await recover(cluster)
+    await cluster.attach("v", "h1")
+    await shows(cluster, NAMED)
+    await asyncio.sleep(5)
+    assert old.is_intact()
+    assert await cluster.checker.write("h1", "v", BAD)
+    await cluster.until("it is wiped", 30, lambda: not old.is_intact())
+
+
+@simulated(apart)
+async def test_lost_blocks_need_an_upgraded_head(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run_older(monkeypatch, ["h2"], "0.6.0")
+    cluster.world.kill_daemon("h2", 1)
+    await asyncio.sleep(10)
+    await lose_a_block(cluster)
+    await cluster.detach()
+    with pytest.raises(ConflictError, match="lack blocks is not supported on h2"):
+        await cluster.attach("v", "h2")
+
+
+@simulated(apart)
+async def test_a_backup_names_the_range_that_it_finds_lost(cluster: SimCluster) -> None:
+    for leg in await replicas(cluster):
+        leg.damage(BAD)
+    await add_target(cluster)
+    assert NAMED in (await fails(cluster, BACK_UP, DeviceError.code)).message

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster, data_grain
+from tests.sim.fixtures.replicas import unreadable
 from tests.sim.parity import fill, hosts_of, parity_cluster
 from tests.sim.refusing import refuse_writes
 from tests.sim.shapes import simulate, simulated
@@ -52,6 +53,7 @@ async def test_the_rebuild_waits_for_the_administrator(
     await cluster.until("it is reported", 90, lambda: shows(cluster, f"only copy, on {head}"))
     if not is_attached:
         await cluster.until("the repair ends", 60, lambda: not cluster.mended_on("v"))
+    await asyncio.sleep(10)  # the array becomes clean
     await cluster.attach("v", head)
     epoch = cluster.state_of("v").epoch
     await cluster.do(requests.SetCopies(volume="v", copies=2))  # as a playbook repeats it
@@ -63,6 +65,32 @@ async def test_the_rebuild_waits_for_the_administrator(
     assert "resumes" in job.message
     await cluster.until("it is rebuilt", 60, cluster.redundant)
     await cluster.checker.read_all(head, "v")
+
+
+@pytest.mark.parametrize("gives_up", [False, pytest.param(True, marks=pytest.mark.long)])
+@simulated(lambda: parity_cluster(0, 2))
+async def test_a_rebuild_that_md_resumes_beyond_the_sector_does_not_count(
+    cluster: SimCluster, gives_up: bool
+) -> None:
+    head, other = await degrade(cluster)
+    host, before = cluster.world.hosts[head], cluster.state_of("v")
+    host.kernel.read_error_breaks_raid1 = False
+    (source,) = before.segments[0].in_sync()
+    host.media[0].unreadable[data_grain(cluster.state().extents[source]) + BAD] = None
+    cluster.power_on(other)
+    await cluster.until("it is reported", 90, lambda: shows(cluster, f"only copy, on {head}"))
+    await asyncio.sleep(10)
+    assert cluster.state_of("v").segments[0].legs == before.segments[0].legs
+    assert cluster.state_of("v").epoch == before.epoch
+    if gives_up:
+        host.kernel.logs_bad_blocks = True
+        await cluster.detach()
+        await cluster.attach("v", head)
+    else:
+        assert await cluster.checker.write(head, "v", BAD)
+    await cluster.do(requests.SetLayout(volume="v", layout=Layout.RAID1))
+    await cluster.until("it is rebuilt", 60, cluster.redundant)
+    assert await unreadable(cluster, head) == ({BAD} if gives_up else set())
 
 
 @simulated(lambda: parity_cluster(0, 2))
@@ -96,7 +124,7 @@ async def test_a_rebuild_onto_another_disk_of_the_head_stays_suspended(cluster: 
     host.pull(state.disks[lost.disk].serial)
     await cluster.until("it is reported", 700, lambda: shows(cluster, "only copy, on n1"))
     await asyncio.sleep(60)
-    assert (await cluster.events()).count("source-unreadable") == 1
+    assert (await cluster.events()).count("source-unreadable") == 2  # suspended; attached again
     job = await cluster.start_job(requests.RetireDisk(disk=source.disk))
     jobs = (await cluster.ask(requests.ListJobs())).jobs
     assert "rebuild is suspended" in next(each.message for each in jobs if each.id == job.id)

@@ -7,6 +7,28 @@ _LOGS = "tests/kernel/test_md_logs.py::test_"
 
 MUTANTS = (
     mutant(
+        "sectors-skipped-unnoticed",
+        "a leg counts as in sync although md has left an area out",
+        "vastskyd/head/leg_monitor.py",
+        ("has_skipped(seen, observed)", "False"),
+        "tests/sim/test_unreadable_sources.py"
+        "::test_a_rebuild_that_md_resumes_beyond_the_sector_does_not_count[False]",
+    ),
+    mutant(
+        "sectors-trusted-although-different",
+        "a block that was logged again returns stale data",
+        "vastskyd/kernel/md/bad_blocks.py",
+        ("for leg in legs}) == 1", "for leg in legs}) >= 1"),
+        _LOGS + "a_sector_stays_logged_if_the_legs_differ",
+    ),
+    mutant(
+        "sectors-wiped-after-recovery",
+        "a rebuild of the database wipes the last good copy",
+        "vastskyd/manager/state/kept_legs.py",
+        (" or (volume and volume.lacks_blocks)", ""),
+        _LOST + "a_database_rebuild_keeps_the_last_good_copy",
+    ),
+    mutant(
         "sectors-overwritten-on-return",
         "md writes garbage over the last good copy",
         "vastskyd/head/planning/actions.py",

@@ -7,6 +7,7 @@ from functools import partial
 import msgspec
 
 from vastskyd.head.planning.backlogs import Stall, other_legs
+from vastskyd.head.planning.lost_blocks import has_skipped
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
@@ -18,7 +19,7 @@ from vastskyd.model.changes import without
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName
-from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.ports.md import MemberState
 from vastskyd.ports.transport import LegPath
@@ -40,6 +41,9 @@ _STEADY_S = 5.0
 # A parity leg that returns after it was dropped is rebuilt whole, so it gets more leg timeouts.
 _PARITY_FACTOR = 2
 _PARITY_MAX_S = 30.0
+_UNREADABLE = LegFailure(
+    False, "the source of its rebuild has an unreadable sector", source_unreadable=True
+)
 
 
 @dataclass
@@ -55,6 +59,7 @@ class _Watched:
     an error. That error is remembered from `refused_s` until the leg has been in sync again for a
     while. `write_back` is the mode that was requested for its path, and `has_failed` says that a
     request has failed in that mode. `aborted`: md failed it during a rebuild from a single leg.
+    `skipped`: its rebuild has left an area out, and the manager has not suspended it yet.
     """
 
     since_s: float | None = None
@@ -75,6 +80,7 @@ class _Watched:
     aborted: bool = False
     stall: Stall | None = None
     masked: bool = False
+    skipped: bool = False
 
     def settle(self) -> None:
         self.since_s, self.steady_s, self.expires_s, self.flaps = None, None, 0.0, False
@@ -109,6 +115,8 @@ class LegMonitor:
         self._history: dict[str, _Watched] = {}  # by UUID, also of the legs that a pass skips
         self.restless: dict[ExtentId, _Watched] = {}
         """The legs that the next pass must examine, because a timer runs or I/O may wait."""
+        self.may_break: dict[VolumeId, float] = {}
+        """Until when a volume's array may turn out to refuse writes, which raises no event."""
         self.excused: Collection[ExtentId] = ()
         """The legs whose I/O errors may be due to bad sectors (head/masks.py)."""
 
@@ -149,7 +157,10 @@ class LegMonitor:
         self._with_parity = _legs(desired, _has_parity)
         self._in_maintenance = _legs(desired, lambda _, __, leg: leg.in_maintenance) - alone - last
         found = self._examine(observed, now_s, lost_caches, alone, last, unassembled)
-        failures = dict(found.failures)
+        failures = {
+            **found.failures,
+            **dict.fromkeys(self._skipped(desired, observed, now_s), _UNREADABLE),
+        }
         dispensable = list(_dispensable(desired, observed, silent))
         self._silent = {leg.extent for leg in dispensable if leg.node in silent}
         for wanted in (leg for leg in dispensable if leg.departing):
@@ -163,6 +174,23 @@ class LegMonitor:
             failures[extent] = LegFailure(True, "its disk is lost", was_lost)
         self._remember(observed, last | unassembled, now_s)
         return Watching(failures, found.cut, found.revive)
+
+    def _skipped(
+        self, desired: HeadDesiredState, observed: ObservedDevices, now_s: float
+    ) -> Iterator[ExtentId]:
+        self.may_break = {
+            volume: end_s for volume, end_s in self.may_break.items() if end_s > now_s
+        }
+        for spec in desired.volumes:
+            for leg in (leg for segment in spec.active_segments() for leg in segment.legs):
+                is_target = leg.state in (LegState.BEHIND, LegState.REBUILDING)
+                if is_target and (seen := observed.leg(leg.extent, spec.epoch)):
+                    watched = self._watched[leg.extent, spec.epoch]
+                    watched.skipped &= bool(leg.local or leg.endpoints or observed.array_with(seen))
+                    watched.skipped |= has_skipped(seen, observed)
+                    if watched.skipped:
+                        self.may_break[spec.id] = now_s + _VERDICT_S
+                        yield leg.extent
 
     def _examine(
         self,
@@ -319,8 +347,7 @@ def _failure(
 ) -> LegFailure | None:
     array = observed.arrays.get((leg.name.volume, leg.name.segment))
     if watched.aborted and array is not None and array.refuses_writes:
-        why = "the source of its rebuild has an unreadable sector"
-        return LegFailure(False, why, source_unreadable=True)
+        return _UNREADABLE
     # An indispensable leg never counts as broken, only as unreachable.
     return LegFailure(not is_last, "its server returns I/O errors") if watched.broken else None
 

@@ -7,7 +7,7 @@ bad sector explains an error, `LegMonitor` judges the leg.
 
 import asyncio
 import logging
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -16,13 +16,14 @@ from vastskyd.head.planning.actions import SetUpMultipath
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.leg_paths import legs_changed, use_path
 from vastskyd.head.planning.masks import endangered, is_logged, may_mask, path_to_search
-from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.peer_requests import BadSectors, FindBadSectors
-from vastskyd.model.ranges import Range, difference, total_bytes
+from vastskyd.model.ranges import Range, difference, merged, total_bytes
 from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
+from vastskyd.model.state.reported_state import LegStatus, VolumeStatus
 from vastskyd.ports.devicemapper import MASK_RANGES_MAX, SEARCH_TIMEOUT_S
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.peers import Peers
@@ -39,12 +40,14 @@ _UNLOGGED_S = 5.5
 _AGAIN_S = 20.0
 # Masks do not help a leg that gets the same one this often, or this many, within _RECENT_S.
 _REPEATS_MAX, _MASKS_MAX, _RECENT_S = 8, 64, 120.0
+_MET_MAX = 512
 
 
 @dataclass
 class _Search:
     """`found` awaits its mask until `expires_s`. No search starts before `again_s`. `was_cut`:
-    the leg has lost its connection with requests in flight. `retry`: the error must be repeated."""
+    the leg has lost its connection with requests in flight. `retry`: the error must be repeated.
+    `met` has the ranges of all its masks, of which writes have ended `rewritten`."""
 
     task: asyncio.Task[tuple[Range, ...] | None] | None = None
     found: tuple[Range, ...] = ()
@@ -53,6 +56,9 @@ class _Search:
     was_cut: bool = False
     retry: bool = False
     recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
+    met: tuple[Range, ...] = ()
+    rewritten: int = 0
+    is_written: bool = False
 
     def end(self, found: tuple[Range, ...] | None, now_s: float) -> None:
         self.recent = [each for each in self.recent if now_s - each[0] < _RECENT_S]
@@ -61,6 +67,7 @@ class _Search:
         if found and repeats < _REPEATS_MAX and len(self.recent) < _MASKS_MAX:
             self.recent.append((now_s, found))
             self.task, self.found = None, found
+            self.met = merged((*self.met, *found))[:_MET_MAX]
         elif found is None:
             self.task, self.retry = None, True
         else:
@@ -84,6 +91,7 @@ class Masks:
         self._peers = peers
         self._clock = clock
         self._changed = changed
+        self._has_met = False
         self._searches: dict[MaskName, _Search] = {}
         self._removals: dict[MaskName, asyncio.Task[None]] = {}
 
@@ -113,6 +121,27 @@ class Masks:
                 self._removals[name] = asyncio.create_task(self._remove(name))
         return excused
 
+    def with_counts(self, status: VolumeStatus, observed: ObservedDevices) -> VolumeStatus:
+        """Adds the bad sectors of each leg, including those that md has met without a mask."""
+
+        def counted(leg: LegStatus, corrected: Mapping[str, int]) -> LegStatus:
+            search = self._searches.get(MaskName(leg.extent, status.epoch)) or _Search()
+            seen, met = observed.legs.get(leg.extent), len(search.met)
+            by_md = corrected.get(kernel_name(seen.device), 0) if seen and not met else 0
+            return replace(
+                leg, bad_sectors=met + by_md, repaired=min(search.rewritten, met) + by_md
+            )
+
+        arrays = (observed.arrays.get((status.id, each.index)) for each in status.segments)
+        found = {name: n for array in arrays if array for name, n in array.corrected.items()}
+        if not (found or self._has_met):
+            return status
+        segments = (
+            replace(each, legs=tuple(counted(leg, found) for leg in each.legs))
+            for each in status.segments
+        )
+        return replace(status, segments=tuple(segments))
+
     def _suspects(
         self, volume: VolumeSpec, observed: ObservedDevices
     ) -> Iterator[tuple[SegmentSpec, LegSpec]]:
@@ -138,9 +167,14 @@ class Masks:
         if seen is not None and (seen.masked or observed.works(seen)):
             search.reset()
             search.was_cut = False
+            if seen.masked and seen.failed and not observed.is_disconnected(seen):
+                search.is_written = True
+            elif search.is_written and observed.works(seen):
+                search.is_written, search.rewritten = False, search.rewritten + 1
             return bool(seen.masked)
         if search.task is not None and search.task.done():
             search.end(search.task.result(), now_s)
+            self._has_met |= bool(search.met)
         elif search.task is not None and not observed.live_paths(leg.extent, volume.epoch):
             search.reset()  # the answer may never come
             search.was_cut = True

@@ -307,13 +307,14 @@ class HeadRole:
         for spec in desired.volumes:
             if (status := plans[spec.id].status) is not None:
                 status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
+                status = self._masks.with_counts(status, observed)
                 status = self._exports.with_revoked(spec, self._lost.look(spec, status, observed))
                 self._statuses[spec.id] = self._server.with_report(spec, status)
         marked = self._observer.changes.marked
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
         marked.update(self._assemblies.to_examine((*restless, *self._waits.expiry_s)))
         marked.update(self._monitor.restless, self._monitor.excused, self._acts)
-        marked.update(self._scrubber.ending, self._server.stalls)
+        marked.update(self._scrubber.ending, self._server.stalls, self._monitor.may_break)
 
     def _follow_uses(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[VolumeId]

@@ -56,7 +56,10 @@ class MdArray(msgspec.Struct, frozen=True):
     bad_blocks: Mapping[str, tuple[Range, ...]] = {}
     """The ranges that members of a raid1 lack, in bytes of the leg. md does not read them."""
     logs_bad_blocks: bool = False
-    """md can record more of them, so a rebuild skips an unreadable block, and all are listed."""
+    """md can record more of them, so a rebuild skips an unreadable block, and all are listed.
+    Otherwise only the rebuild's target records the block, and may lack the area around it."""
+    corrected: Mapping[str, int] = {}
+    """How many blocks of such an array's members md has rewritten after a read, not in a check."""
 
 
 class ParityGeometry(msgspec.Struct, frozen=True):

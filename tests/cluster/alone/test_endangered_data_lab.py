@@ -26,7 +26,6 @@ def cluster(debs):
 
 
 def test_replaced_leg_keeps_the_only_good_copy(cluster):
-    """Fails whenever md skips the bad sector: see docs/reference/known-issues.md."""
     guest, bad_bytes = cluster[MANAGER], 8 * MIB + 16384
     cluster.ctl("volume create data 16M --attach", 120)
     guest.run("dd if=/dev/urandom of=/dev/vastsky/data bs=1M count=16 iflag=fullblock oflag=direct")
@@ -34,7 +33,8 @@ def test_replaced_leg_keeps_the_only_good_copy(cluster):
     source, old = cluster.volume("data").segments[0].legs
     block = (old.offset_bytes + bad_bytes) // 4096
     read = f"dd if={old.disk_path} bs=4096 skip={block} count=1 iflag=direct | sha256sum"
-    before = guest.run(read).stdout
+    written = "dd if=/dev/vastsky/data bs=1M count=8 iflag=direct | sha256sum"
+    before, contents = guest.run(read).stdout, guest.run(written).stdout
 
     guest.fail_sectors(source_disk, [(source.offset_bytes + bad_bytes) // SECTOR_BYTES])
     guest.fail_sectors(old_disk, [(old.offset_bytes + 16 * MIB) // SECTOR_BYTES], writes=True)
@@ -50,6 +50,7 @@ def test_replaced_leg_keeps_the_only_good_copy(cluster):
     assert guest.run(read).stdout == before
     into = f"dd of=/dev/vastsky/data bs=4096 seek={lost.offset_bytes // 4096} oflag=direct"
     guest.run(read.replace("sha256sum", into))
+    assert guest.run(written).stdout == contents
     eventually("the leg is wiped", lambda: guest.run(read).stdout != before, 60)
 
 

@@ -65,7 +65,12 @@ from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
-from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
+from vastskyd.model.state.reported_state import (
+    REFUSES_WRITES,
+    LegCondition,
+    VolumeCondition,
+    VolumeStatus,
+)
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.md import MemberState
 from vastskyd.ports.transport import LegPath
@@ -237,7 +242,7 @@ def _with_failure(
     broken = [
         f"segment {each.spec.index} returns I/O errors: its journal or too many legs have failed"
         if each.array.broken
-        else f"segment {each.spec.index} refuses writes: its last in-sync leg had an I/O error"
+        else f"segment {each.spec.index} {REFUSES_WRITES}"
         for each in segments
         if each.array is not None and (each.array.broken or each.array.refuses_writes)
     ]

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from functools import reduce
 
-from vastskyd.head.planning.observed import ObservedDevices, kernel_name, member_state
+from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name, member_state
 from vastskyd.model.cluster.lost_ranges import IN_METADATA, IN_POOL, IN_VOLUME, Located
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range, difference, intersection, merged, shifted
@@ -27,6 +27,20 @@ def gaps(volume: VolumeSpec, segment: SegmentSpec, observed: ObservedDevices) ->
             ranges = merged((*seen.masked, *array.bad_blocks.get(kernel_name(seen.device), ())))
             found[leg.extent] = shifted(ranges, -GUARD_BYTES - MD_DATA_OFFSET_BYTES)
     return {leg: difference((0, segment.length_bytes), found[leg], ()) for leg in found}
+
+
+def has_skipped(leg: ObservedLeg, observed: ObservedDevices) -> bool:
+    """Returns whether the target of a rebuild may lack more than its log lists.
+
+    If any leg cannot log an unreadable block, md abandons the whole request, but stores a position
+    beyond it (drivers/md/md.c, md_do_sync). It resumes there if the target is too busy to leave its
+    slot (rdev_removeable), and then counts it as in sync. Only the target's own log shows that.
+    """
+    array = observed.array_with(leg)
+    if array is None or array.logs_bad_blocks or not leg.queues_io:
+        return False
+    is_used = member_state(array, leg) is not MemberState.FAULTY
+    return is_used and kernel_name(leg.device) in array.bad_blocks
 
 
 def common(found: Gaps) -> tuple[Range, ...]:

@@ -1,9 +1,9 @@
 """Adds a leg to a running array for a full resync.
 
-`mdadm --add` fails once a bad block log has entries, and gives a log even to the legs that must
-have none, so this module does its work. The leg gets a superblock and a bitmap like
-those of an in-sync leg, but with its own device number and no slot (Manage.c, Manage_add; super1.c,
-write_init_super1). Then it is added to the array. A parity array has no bitmap.
+`mdadm --add` fails once a bad block log has entries, and gives a log to parity legs, so this module
+does its work. The leg gets a superblock and a bitmap like those of an in-sync leg, but with its own
+device number and no slot (Manage.c, Manage_add; super1.c, write_init_super1). Then it is added to
+the array. A parity array has no bitmap.
 """
 
 import fcntl
@@ -20,6 +20,7 @@ from vastskyd.ports.md import MemberState
 _GET_DISK_INFO = 0x80140912
 _ADD_NEW_DISK = 0x40140921
 _DISK_INFO = struct.Struct("<5i")  # number, major, minor, slot, state
+_WRITE_MOSTLY = 1 << 9
 
 # struct bitmap_super_s in drivers/md/md-bitmap.h
 _BITMAP_HEAD_BYTES = 256
@@ -28,7 +29,7 @@ _BITMAP_SIZES_AT = 40
 _BITMAP_PAGE_BYTES = 4096
 
 
-def add_new(array: str, leg: str) -> None:
+def add_new(array: str, leg: str, *, write_mostly: bool = False) -> None:
     """Adds the leg.
 
     `array` is a kernel name. May sleep in the kernel, so run it through kernel/call_client.py.
@@ -55,10 +56,11 @@ def add_new(array: str, leg: str) -> None:
         data_sectors = (size_bytes(leg) - MD_DATA_OFFSET_BYTES) // SECTOR_BYTES
         new = superblock.of_new_leg(block, number, data_sectors, os.urandom(16))
         direct_io.write(leg, superblock.OFFSET_BYTES, new)
-        if superblock.log_place(block):
+        if not superblock.has_journal(block):
             bad_blocks.prepare((leg,))
         major, minor = sysfs.device_number(leg).split(":")
-        fcntl.ioctl(device, _ADD_NEW_DISK, _DISK_INFO.pack(number, int(major), int(minor), -1, 0))
+        info = _DISK_INFO.pack(number, int(major), int(minor), -1, _WRITE_MOSTLY * write_mostly)
+        fcntl.ioctl(device, _ADD_NEW_DISK, info)
     finally:
         os.close(device)
 

@@ -273,16 +273,16 @@ class LinuxMd:
             await self._calls.call(partial(parity.expect_free_slot, array), CALL_TIMEOUT_S, what)
             await self._start_sync(device, what, partial(parity.add, leg=leg))
             return
+        unread = _may_read_gap(await self._array(array))
         if not fresh and not await self._lacks_blocks(leg):
-            found = await self._array(array)
-            await self._prepare((leg,), with_log=found is not None and found.logs_bad_blocks)
+            await self._prepare((leg,), with_log=True)
             with mdadm.name_of(device) as name:
-                again = ["mdadm", "--manage", name, "--re-add", leg]
+                again = ["mdadm", "--manage", name, "--re-add", *["--write-mostly"] * unread, leg]
                 outcome = await subprocesses.run(again, MDADM_TIMEOUT_S, ok=range(256))
             if outcome.status == 0:
                 return
             log.warning("%s needs a full resync: %s", leg, outcome.failure().message)
-        act = partial(add_leg.add_new, array, leg)
+        act = partial(add_leg.add_new, array, leg, write_mostly=unread)
         await self._change(device, f"add {member} to {device}", act)
 
     async def _lacks_blocks(self, leg: str) -> bool:
@@ -539,9 +539,16 @@ class LinuxMd:
 
 
 def _has_log(uuid: str) -> bool:
-    """A journal has no bad block log: its parity array cannot do without any block. With larger
-    pages, md would accept more entries than it stores (MAX_BADBLOCKS)."""
+    """A journal's rebuild must skip no block. With larger pages, md would accept more entries than
+    it stores (MAX_BADBLOCKS)."""
     return mmap.PAGESIZE == direct_io.BLOCK_BYTES and not is_journal(parse_array_uuid(uuid)[1])
+
+
+def _may_read_gap(array: MdArray | None) -> bool:
+    """Returns whether to keep reads off a rebuild's target, of which md may skip an area."""
+    if array is None or array.logs_bad_blocks or is_journal(parse_array_uuid(array.uuid)[1]):
+        return False
+    return not os.uname().release.startswith(attributes.READS_WRONG)
 
 
 async def _systemctl(verb: str, array: str) -> None:

@@ -26,6 +26,7 @@ READ_ONLY = ("readonly", "read-auto")
 SCRUBS = ("check", "repair")
 _NOT_RUNNING = ("clear", "inactive")
 _CACHE_SIZE = 1024
+_PAGE_SECTORS = 8
 # The max_read_errors of an array whose legs have bad block logs, which sysfs does not show
 # otherwise. md's default of 20 would fail a leg for a few bad sectors.
 WITH_LOGS = "512"
@@ -34,7 +35,7 @@ _LOG_TEXT_MAX = 3000
 # With write-mostly members, raid1 in Linux 6.9 and 6.10 reads wrong data from a degraded array.
 # Linux 6.11 has the fixes: "set max_sectors during early return from choose_slow_rdev()" and "Fix
 # data corruption for degraded array with slow disk".
-_READS_WRONG = ("6.9.", "6.10.")
+READS_WRONG = ("6.9.", "6.10.")
 
 
 def directory(kernel_name: str) -> Path:
@@ -91,17 +92,32 @@ def array(kernel_name: str) -> MdArray | None:
     )
     if journal:
         return _with_parity(found, kernel_name, journal)
-    texts = {name: sysfs.attribute(f"{md}/dev-{name}/bad_blocks") or "" for name in ours}
-    is_full = any(len(text) > _LOG_TEXT_MAX for text in texts.values())
     return msgspec.structs.replace(
-        found,
-        bad_blocks={name: _parsed(text) for name, text in texts.items() if _parsed(text)},
-        logs_bad_blocks=not is_full and sysfs.attribute(f"{md}/max_read_errors") == WITH_LOGS,
+        _with_logs(found, kernel_name),
         refuses_writes=state == "broken",
         writes_held=_held_sectors(kernel_name) != (0, 0),
         slow_bitmap=not bitmap.is_coarse(directory(kernel_name)),
         write_mostly=frozenset(name for name in ours if _is_write_mostly(kernel_name, name)),
         quick=frozenset() if _writes_behind(kernel_name) else quick(ours, os.uname().release),
+    )
+
+
+def _with_logs(found: MdArray, array: str) -> MdArray:
+    """The logs are read after the states, so that a leg in sync shows all entries of its rebuild.
+    Failures are read again, so that the entries of a write error show only with that error."""
+    md = str(directory(array))
+    texts = {name: sysfs.attribute(f"{md}/dev-{name}/bad_blocks") or "" for name in found.members}
+    logs = {name: _parsed(text) for name, text in texts.items() if _parsed(text)}
+    later = members_of(array) if logs else {}
+    failed = (name for name in logs if later.get(name) in (None, MemberState.FAULTY))
+    has_logs = sysfs.attribute(f"{md}/max_read_errors") == WITH_LOGS
+    errors = ((name, sysfs.attribute(f"{md}/dev-{name}/errors")) for name in texts if has_logs)
+    return msgspec.structs.replace(
+        found,
+        members={**found.members, **dict.fromkeys(failed, MemberState.FAULTY)},
+        bad_blocks=logs,
+        logs_bad_blocks=has_logs and all(len(text) <= _LOG_TEXT_MAX for text in texts.values()),
+        corrected={name: -(-n // _PAGE_SECTORS) for name, t in errors if (n := first_number(t))},
     )
 
 
@@ -157,7 +173,7 @@ def claimed_slots(array: str) -> int:
 
 def quick(members: Iterable[str], release: str) -> frozenset[str]:
     """Returns the non-rotating members, which may serve all reads; none on kernels with the bug."""
-    if release.startswith(_READS_WRONG):
+    if release.startswith(READS_WRONG):
         return frozenset()
     rotational = (
         (name, sysfs.attribute(f"{sysfs.BLOCK}/{name}/queue/rotational")) for name in members

@@ -3,7 +3,8 @@
 md clears an entry when its sectors are overwritten, but acknowledges the write before it has stored
 that (drivers/md/md.c, rdev_clear_badblocks). After a crash, the block would fail again. A rebuilt
 leg therefore gets a marker in its logged sectors, and then a list of those. A listed sector that
-has lost its marker was overwritten, and leaves the log before the next assembly.
+has lost its marker, and is equal on all legs, was overwritten. It leaves the logs before the next
+assembly. If the legs differ, md may have logged it again, after a write that this leg has missed.
 
 Ranges are in bytes of the leg. These functions may sleep in the kernel, so run them through
 kernel/call_client.py.
@@ -13,6 +14,7 @@ import struct
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice, takewhile
+from typing import NamedTuple
 
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.direct_io import BLOCK_BYTES
@@ -32,20 +34,31 @@ _ENTRY_MAX_BYTES = 512 * SECTOR_BYTES
 _MARKED_MAX = 64
 
 
+class _Leg(NamedTuple):
+    superblock: bytes
+    logged: tuple[Range, ...]
+    marked: tuple[Range, ...]
+    changed: tuple[Range, ...]
+
+
 def prepare(legs: tuple[str, ...]) -> None:
     """Gives each leg of a stopped array a current log. md will leave out one that fails here."""
+    found: dict[str, _Leg] = {}
     for leg in legs:
         with suppress(DeviceError, NotFoundError):
-            _prepare(leg)
+            block = _read(leg, superblock.OFFSET_BYTES)
+            if superblock.details(block) is not None and superblock.is_intact(block):
+                logged, marked = _logged(leg, block), _marked(leg, block)
+                changed = merged(_changed(leg, block, intersection(logged, marked)))
+                found[leg] = _Leg(block, logged, marked, changed)
+    healed = merged(_equal(legs, merged(r for each in found.values() for r in each.changed)))
+    for leg, each in found.items():
+        with suppress(DeviceError, NotFoundError):
+            _write_log(leg, each, without_ranges(each.logged, healed))
 
 
-def _prepare(leg: str) -> None:
-    block = _read(leg, superblock.OFFSET_BYTES)
-    if superblock.details(block) is None or not superblock.is_intact(block):
-        return
-    marked = _marked(leg, block)
-    logged = _logged(leg, block)
-    logged = without_ranges(logged, _overwritten(leg, block, intersection(logged, marked)))
+def _write_log(leg: str, found: _Leg, logged: tuple[Range, ...]) -> None:
+    block, _, marked, changed = found
     at, content = superblock.log_place(block) or _LOG_AT, _encoded(logged)
     if len(content) > BLOCK_BYTES:
         return
@@ -55,7 +68,7 @@ def _prepare(leg: str) -> None:
         direct_io.write(leg, at, content)
     if (new := superblock.with_log(block, at, has_entries=bool(logged))) != block:
         direct_io.write(leg, superblock.OFFSET_BYTES, new)
-    if (left := intersection(marked, logged)) != marked:
+    if (left := without_ranges(intersection(marked, logged), changed)) != marked:
         _write_marked(leg, block, left)
 
 
@@ -95,7 +108,14 @@ def write_markers(leg: str, ranges: tuple[Range, ...]) -> None:
     _write_marked(leg, block, merged((start, end) for _, start, end in pieces))
 
 
-def _overwritten(leg: str, block: bytes, marked: tuple[Range, ...]) -> Iterator[Range]:
+def _equal(legs: tuple[str, ...], ranges: tuple[Range, ...]) -> Iterator[Range]:
+    for at, start, end in _pieces(ranges):
+        with suppress(DeviceError, NotFoundError):
+            if len({_read(leg, at)[start - at : end - at] for leg in legs}) == 1:
+                yield start, end
+
+
+def _changed(leg: str, block: bytes, marked: tuple[Range, ...]) -> Iterator[Range]:
     for at, start, end in _pieces(marked):
         with suppress(DeviceError):
             content = _read(leg, at)

@@ -35,6 +35,7 @@ _FEATURES_AT = 8
 _BITMAP_OFFSET = struct.Struct("<i")  # in sectors, from the superblock
 _BITMAP_OFFSET_AT = 96
 _DATA_SIZE_AT = 136
+_CORRECTED_SECTORS = slice(164, 168)
 _DEVICE_UUID = slice(168, 184)
 # The per-device flags and bad block log, which a new leg must not inherit.
 _OF_THE_LEG = slice(184, 192)
@@ -227,7 +228,9 @@ def log_place(block: bytes) -> int:
 
 
 def with_log(old: bytes, place_bytes: int, *, has_entries: bool) -> bytes:
+    """Also resets the count of corrected read errors, which a new leg would inherit."""
     block = bytearray(old)
+    block[_CORRECTED_SECTORS] = bytes(4)
     sectors = (place_bytes - OFFSET_BYTES) // SECTOR_BYTES
     _LOG.pack_into(block, _LOG_AT, 0, READ_BYTES // SECTOR_BYTES, sectors)
     features = _HEAD.unpack_from(old)[2] & ~_FEATURE_BAD_BLOCKS

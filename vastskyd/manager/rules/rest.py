@@ -69,6 +69,7 @@ class RestJudge:
             or volume.scrub is not None
             or volume.unclean
             or volume.lost_ranges
+            or (volume.lacks_blocks and volume.attachment is not None)
             or volume.id in self._context.records.indexes.kept
             or (volume.split_from and split_brain(self._context.records, volume))
             or volume.growing
@@ -91,8 +92,6 @@ class RestJudge:
         nodes: list[NodeId] = [] if volume.attachment is None else [volume.attachment.head]
         for segment in volume.active_segments():
             if segment.change or (segment.layout and not is_journal(segment.index)):
-                return None
-            if segment.has_gaps:
                 return None
             copies = volume.copies_of(segment)
             if segment.in_doubt or segment.undecided_bytes or len(segment.legs) != copies:
@@ -180,4 +179,4 @@ class RestJudge:
             volume, volume.pool, None if status is None else status.pool
         ):
             return False
-        return is_in_full_use(volume, status) and not (status and status.lacks_blocks)
+        return is_in_full_use(volume, status) and not (status and status.has_bad_sectors)

@@ -14,7 +14,7 @@ from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.records import LegState, Segment, Volume
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
-from vastskyd.model.state.reported_state import ExtentCondition
+from vastskyd.model.state.reported_state import ExtentCondition, VolumeCondition
 
 _WIPED = (ExtentCondition.WIPING, ExtentCondition.GONE)
 
@@ -35,10 +35,12 @@ def _lacks_legs(volume: Volume | None, index: int) -> bool:
 
 def _has_lost_data(context: PlanningContext, volume: Volume | None, index: int) -> bool:
     """A rebuild skips unreadable blocks, of which a kept leg may have the last copy."""
-    if volume is None or index >= len(volume.segments) or not volume.segments[index].has_gaps:
+    if volume is None or index >= len(volume.segments) or not volume.lacks_blocks:
         return False
     status = volume_status(context, volume)
-    return bool(volume.lost_ranges) or bool(status and status.lost != ())
+    if status is None or status.condition is not VolumeCondition.ACTIVE:
+        return True  # a rebuilt database does not know the segments
+    return status.lost != () and any(s.has_gaps for s in status.segments if s.index == index)
 
 
 def release_leg(context: PlanningContext, volume: Volume, segment: Segment, old: ExtentId) -> None:
@@ -56,7 +58,8 @@ def recovered_kept_at(records: ClusterState, record: ExtentRecord) -> int:
     """Returns `Extent.kept_at` for an extent that is found on a disk, but belongs to no leg."""
     has_data = record.state is ExtentRecordState.READY
     has_data = has_data and record.leg_state is not LegState.REBUILDING
-    is_needed = _lacks_legs(records.volumes.get(record.volume), record.segment)
+    volume = records.volumes.get(record.volume)
+    is_needed = _lacks_legs(volume, record.segment) or (volume and volume.lacks_blocks)
     return record.set_revision + 1 if has_data and is_needed else 0
 
 

@@ -182,7 +182,9 @@ class PendingVolumes:
                 self._unsent.volumes[volume] = None  # its leg on the head is no longer expected
             in_use = is_in_full_use(volumes[volume], status.volumes.get(volume))
             confirmed[volume] = in_use and volume in self.unreported and confirmed.get(volume, True)
-            if volumes[volume].pool is not None or (in_use and status.volumes[volume].lacks_blocks):
+            if volumes[volume].pool is not None or (
+                in_use and status.volumes[volume].has_bad_sectors
+            ):
                 self.add([volume])  # nothing was assumed about its pool's steps and free space
         for volume, is_confirmed in confirmed.items():
             if not is_confirmed:

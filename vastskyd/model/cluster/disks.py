@@ -43,6 +43,7 @@ class Disk(SparseRecord):
         "undeleted": 5,
         "overwrites": 5,
         "hung": 5,
+        "bad_sectors": 5,
     }
 
     id: DiskId
@@ -91,6 +92,8 @@ class Disk(SparseRecord):
     """With `wipe`: the id that the device had when the request was checked; empty for none."""
     hung: bool = False
     """It completes no requests, and takes no new extents."""
+    bad_sectors: int = 0
+    """The unreadable ranges that heads have met since it was last evacuated for them."""
 
 
 class ExtentState(StrEnum):
@@ -102,7 +105,12 @@ class ExtentState(StrEnum):
 class Extent(SparseRecord):
     """A range of a disk that is, or was, a leg of a segment."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"kept_at": 5, "damaged": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "kept_at": 5,
+        "damaged": 5,
+        "bad_sectors": 5,
+        "repaired": 5,
+    }
 
     id: ExtentId
     disk: DiskId
@@ -117,6 +125,9 @@ class Extent(SparseRecord):
     of its segment without it."""
     damaged: bool = False
     """Its leg lacks blocks that another leg has, and is to be moved."""
+    bad_sectors: int = 0
+    """This and `repaired` are the counts in its head's last report."""
+    repaired: int = 0
 
 
 BUSY_REQUESTS_S = 10

@@ -288,7 +288,6 @@ class Segment(SparseRecord):
         "parity": 2,
         "copies": 2,
         "unreadable": 3,
-        "has_gaps": 5,
     }
 
     index: int
@@ -315,8 +314,6 @@ class Segment(SparseRecord):
     uses the volume's."""
     unreadable: bool = False
     """A rebuild could not read its only in-sync leg, and is not repeated automatically."""
-    has_gaps: bool = False
-    """No leg can read some of its blocks, which may be unused."""
 
     def all_legs(self) -> tuple[Leg, ...]:
         """Returns the legs, including the second set during a layout change."""
@@ -415,6 +412,7 @@ VOLUME_FIELDS: Final = {
     "scrub": VolumeField(0, Kept.NEVER),
     "scrubbed": VolumeField(0, Kept.COMPACTED, shown=True),
     "lost_ranges": VolumeField(5, Kept.NEVER, shown=True),
+    "lacks_blocks": VolumeField(5, Kept.NEVER, stored=True),
     "scrub_order": VolumeField(0, Kept.NEVER),
     "scrub_failed_s": VolumeField(0, Kept.COMPACTED),
     "unclean": VolumeField(0, Kept.NEVER),
@@ -489,6 +487,8 @@ class Volume(SparseRecord):
     scrub: Scrub | None = None
     scrubbed: ScrubResult | None = None
     lost_ranges: tuple[LostRange, ...] = ()
+    lacks_blocks: bool = False
+    """Some or all legs lack blocks. Its head reports which."""
     scrub_order: int = 0
     """The number of the last request to scrub a segment."""
     scrub_failed_s: PointInTime = 0.0

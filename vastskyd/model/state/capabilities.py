@@ -101,6 +101,12 @@ class Capability(Enum):
         volumes=lambda volume: volume.pool and volume.pool.group,
     )
     BAD_SECTORS = Row("the repair of bad sectors", "0.7.0", roles=(Role.HEAD, Role.STORAGE))
+    LOST_BLOCKS = Row(
+        "a volume whose legs lack blocks",
+        "0.7.0",
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: volume.lacks_blocks,
+    )
     SPLIT_BRAINS = Row(
         "the second volume of a split brain",
         "0.7.0",

@@ -178,6 +178,8 @@ class LegStatus(SparseRecord):
         "cache_lost": 2,
         "source_unreadable": 3,
         "damaged": 5,
+        "bad_sectors": 5,
+        "repaired": 5,
     }
 
     extent: ExtentId
@@ -200,9 +202,13 @@ class LegStatus(SparseRecord):
     cache_lost: bool = False
     """It may have lost acknowledged writes, and is not used again before a resync."""
     source_unreadable: bool = False
-    """Its rebuild could not read the last in-sync leg, and the array now refuses writes."""
+    """Its rebuild could not read the last in-sync leg."""
     damaged: bool = False
     """It lacks blocks that another leg has, and md has not rewritten them."""
+    bad_sectors: int = 0
+    """The unreadable ranges that the head has met. An attachment or a restart resets the count."""
+    repaired: int = 0
+    """How many of those have been rewritten."""
 
 
 class ScrubState(StrEnum):
@@ -243,6 +249,10 @@ class SegmentStatus(SparseRecord):
     """As in the desired state."""
     has_gaps: bool = False
     """No leg can read some of its blocks."""
+
+
+REFUSES_WRITES = "refuses writes: its last in-sync leg had an I/O error"
+"""Ends the message of a volume that has failed for this reason, in all releases."""
 
 
 class VolumeCondition(StrEnum):
@@ -359,6 +369,10 @@ class VolumeStatus(SparseRecord):
     """While it is being assembled, this grows as long as the head advances with other volumes."""
     lost: tuple[Located, ...] | None = ()
     """The ranges that no leg can read; None while they are being located."""
+
+    @property
+    def has_bad_sectors(self) -> bool:
+        return self.lacks_blocks or any(leg.bad_sectors for s in self.segments for leg in s.legs)
 
     @property
     def lacks_blocks(self) -> bool:

@@ -57,6 +57,7 @@ class Member:
     by_bitmap: bool = False
     pending: int = 0
     repairs: int = 0
+    corrected: int = 0
     write_mostly: bool = False
     bad: frozenset[int] = frozenset()
     marked: frozenset[int] = frozenset()

@@ -30,7 +30,7 @@ from vastskyd.simulator.kernel.blocks import (
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 from vastskyd.simulator.kernel.journal import JournalSuper, read_journal_super
 from vastskyd.simulator.kernel.parity import ParityArray
-from vastskyd.simulator.kernel.raid1 import BITMAP_GRAIN, Raid1Array, bad_ranges, still_bad
+from vastskyd.simulator.kernel.raid1 import BITMAP_GRAIN, Raid1Array, bad_ranges, overwritten
 
 T = TypeVar("T")
 
@@ -199,8 +199,9 @@ class FakeMd:
         array.events = freshest.events
         array.running = False
         self._kernel.blocks[array.name] = array
+        healed = await overwritten([(leg.block, leg.super) for leg in legs])
         for leg in legs:
-            bad = await still_bad(leg.block, leg.super)
+            bad = leg.super.bad - healed
             await self._kernel.rcu_grace()
             if self._kernel.blocks.get(array.name) is not array:
                 raise DeviceError(f"{array.name} was stopped while it was being assembled")
@@ -591,5 +592,6 @@ def _describe(array: FakeArray) -> MdArray:
         paused=array.paused,
         refuses_writes=journal is None and array.broken and array.clean,
         bad_blocks={m.block.name: bad_ranges(m) for m in array.members if m.bad},
+        corrected={m.block.name: m.corrected for m in array.members if m.corrected},
         logs_bad_blocks=isinstance(array, Raid1Array) and array.has_log,
     )

@@ -6,6 +6,7 @@ the data does.
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
@@ -26,12 +27,16 @@ def bad_ranges(member: Member) -> tuple[Range, ...]:
     return merged((start, start + GRAIN_BYTES) for start in starts)
 
 
-async def still_bad(block: Block, found: LegSuper) -> frozenset[int]:
-    """Returns a leg's log as kernel/md/bad_blocks.py prepares it."""
-    marked = sorted(found.marked)
-    return found.bad - {
-        g for g in marked if await block.submit(Bio(Op.READ, DATA_GRAIN + g)) != _MARKER
-    }
+async def overwritten(legs: list[tuple[Block, LegSuper]]) -> frozenset[int]:
+    """Returns the grains that kernel/md/bad_blocks.py removes from the logs."""
+    found = set()
+    for grain in sorted({grain for _, each in legs for grain in each.marked}):
+        read, marked = Bio(Op.READ, DATA_GRAIN + grain), (b for b, s in legs if grain in s.marked)
+        with suppress(IoError):
+            value = await next(marked).submit(read)
+            if value != _MARKER and {await block.submit(read) for block, _ in legs} == {value}:
+                found.add(grain)
+    return frozenset(found)
 
 
 class Raid1Array(FakeArray):
@@ -200,6 +205,7 @@ class Raid1Array(FakeArray):
             is_written = self.writable and await self._send([member], write)
             if is_written and not await self._try(member, read) and not self._log([member], grain):
                 self.fault_but_last(member)
+            member.corrected += bool(is_written) and grain not in member.bad
             return value
         return None
 
@@ -312,7 +318,13 @@ class Raid1Array(FakeArray):
                         await self._send(receivers if is_new else [], garbage)
                         await self.flush_supers()
                         continue
+                    resumes = action == "recover" and not self.broken
                     self.broken |= self.kernel.read_error_breaks_raid1  # since Linux 7.0
+                    if resumes:  # beyond the block, which only the targets can log (md_do_sync)
+                        for member in receivers:
+                            member.bad |= {grain}
+                        self.supers_changed()
+                        continue
                     if action == "recover":
                         for member in receivers:
                             self.fault(member)

@@ -31,8 +31,10 @@ from vastskyd.manager.features.backups.state import (
     start_task,
 )
 from vastskyd.manager.features.backups.times import DAY_S, next_time_s
+from vastskyd.manager.rules.legs.bad_sectors import LOST_HINT, lost_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import owner_of
+from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.backups import (
     NAMES_MAX,
     BackupPlan,
@@ -134,6 +136,13 @@ def record_failure(
 
 
 def record_result(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
+    volume = context.records.volumes.get(task.volume)
+    if volume and status.error_code and task.work.operation is Operation.BACK_UP:
+        if (seen := volume_status(context, volume)) and seen.lost is None:
+            return  # its head is locating the lost blocks
+        if volume.lost_ranges:
+            message, hint = f"{status.message}; {lost_note(volume)}", status.hint or LOST_HINT
+            status = msgspec.structs.replace(status, message=message, hint=hint)
     try:
         if task.work.operation in CHECKS and (lost := record_check(context, task, status)):
             raise DamagedError(lost, hint="create a backup, and verify again")

@@ -1,4 +1,4 @@
-"""Handles `raid1` rebuilds whose only source has an unreadable sector.
+"""Handles `raid1` rebuilds whose only source has an unreadable sector, and no usable log.
 
 Since Linux 7.0, md then refuses all writes until the array is assembled again (drivers/md/md.c,
 rdev_set_badblocks). Another rebuild would repeat that, so only an administrator starts it.
@@ -8,29 +8,35 @@ import msgspec
 
 from vastskyd.manager.rules.attachment.attach import attach_on, begin_attachment
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
-from vastskyd.manager.state.leg_status import leg_statuses
+from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, Segment, Severity, Volume
 from vastskyd.model.errors import DeviceError
+from vastskyd.model.state.reported_state import REFUSES_WRITES
 
 
 def suspend_failed_rebuilds(context: PlanningContext) -> None:
-    """Suspends the rebuilds of such a segment, and attaches its volume again."""
+    """Suspends the rebuilds of such a segment, and attaches its volume again if necessary."""
     for volume in context.volumes():
         on = volume.attachment
         if on is None or on.state not in (AttachmentState.ATTACHING, AttachmentState.ATTACHED):
             continue
         head = context.node_status[on.head]
-        statuses = leg_statuses(context, volume) if head.online and head.fresh else {}
+        if not (head.online and head.fresh and (status := volume_status(context, volume))):
+            continue
+        statuses = leg_statuses(context, volume)
         failed = {extent for extent, leg in statuses.items() if leg.source_unreadable}
-        if not failed:
+        if not (failed or any(segment.unreadable for segment in volume.active_segments())):
             continue
         for segment in volume.active_segments():
-            if any(leg.extent in failed for leg in segment.legs):
+            if not segment.unreadable and any(leg.extent in failed for leg in segment.legs):
                 _suspend(context, context.records.volumes[volume.id], segment)
-        if on.mending:
+        if on.mending and failed:
             begin_attachment(context, context.records.volumes[volume.id], on.head, mending=True)
-        else:
+        elif not on.mending and status.message.endswith(REFUSES_WRITES):
+            message = f"volume {volume.name}: writes have failed after a read error, so its writers"
+            message += " are killed and it is attached again"
+            context.event(Severity.ERROR, "source-unreadable", volume.id, message)
             attach_on(context, context.records.volumes[volume.id], on.head)
 
 
@@ -40,7 +46,6 @@ def _suspend(context: PlanningContext, volume: Volume, segment: Segment) -> None
     for job in context.running_jobs(JobKind.REBUILD, JobKind.CHANGE, subject=volume.id):
         if job.kind is JobKind.CHANGE or job.segment == segment.index:
             context.fail_job(job, DeviceError(message))
-    message += ". Writes have failed, so its writers are killed and it is attached again"
     context.event(Severity.ERROR, "source-unreadable", volume.id, message)
 
 
@@ -48,8 +53,9 @@ def suspension_note(context: PlanningContext, volume: Volume, segment: Segment) 
     disks = ", ".join(map(disk_name, filter(None, map(context.records.disk_of, segment.in_sync()))))
     return (
         f"{segment_name(volume, segment)}: its rebuild is suspended, because the only copy, on"
-        f" {disks}, has an unreadable sector; copy the data to a new volume, or overwrite the"
-        f" sector and run `vastskyctl volume set {volume.name} --layout {volume.layout}`"
+        f" {disks}, has an unreadable sector; overwrite it, or detach and attach the volume to"
+        f" give that block up; then run"
+        f" `vastskyctl volume set {volume.name} --layout {volume.layout}`"
     )
 
 

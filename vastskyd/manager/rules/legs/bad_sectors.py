@@ -2,10 +2,9 @@
 
 from collections.abc import Iterator
 
-from msgspec.structs import replace
-
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.cluster.lost_ranges import (
     IN_METADATA,
@@ -19,8 +18,14 @@ from vastskyd.model.cluster.records import Layout, Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ranges import difference
 from vastskyd.model.state.capabilities import Capability
-from vastskyd.model.state.reported_state import LegCondition, VolumeCondition, VolumeStatus
+from vastskyd.model.state.reported_state import (
+    LegCondition,
+    LegStatus,
+    VolumeCondition,
+    VolumeStatus,
+)
 
+BAD_SECTORS_MAX = 64
 LOST_HINT = "overwrite these blocks, or restore the affected files from a backup"
 _OUTSIDE = {IN_METADATA: LostPlace.METADATA, IN_POOL: LostPlace.POOL}
 
@@ -30,9 +35,12 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         status, on = volume_status(context, before), before.attachment
         if not (status and on and context.node_status[on.head].has(Capability.BAD_SECTORS)):
             continue
-        volume = _with_gaps(context, before, status)
+        volume, is_complete = before, status.condition is VolumeCondition.ACTIVE
+        if volume.lacks_blocks is not status.lacks_blocks and (is_complete or status.lacks_blocks):
+            context.records.update(volume, lacks_blocks=status.lacks_blocks)
+            volume = context.records.volumes[volume.id]
         is_first = bool(status.lost) and not volume.lost_ranges  # even if it is being detached
-        if status.condition is not VolumeCondition.ACTIVE and not is_first:
+        if not (is_complete or is_first):
             continue
         _follow_legs(context, volume, status)
         if status.lost is None or not (status.lost or volume.lost_ranges):
@@ -45,21 +53,31 @@ def follow_bad_sectors(context: PlanningContext) -> None:
             context.event(Severity.ERROR, "data-lost", volume.id, lost_note(after))
 
 
-def _with_gaps(context: PlanningContext, volume: Volume, status: VolumeStatus) -> Volume:
-    """Only an active volume's report is complete."""
-    reported = {segment.index for segment in status.segments if segment.has_gaps}
-    for segment in volume.segments:
-        has_gaps = segment.index in reported
-        if has_gaps != segment.has_gaps and (
-            has_gaps or status.condition is VolumeCondition.ACTIVE
-        ):
-            volume = context.put_segment(volume, replace(segment, has_gaps=has_gaps))
-    return volume
+def _count_sectors(context: PlanningContext, volume: Volume, leg: LegStatus) -> None:
+    records = context.records
+    extent = records.extents.get(leg.extent)
+    if extent is None or (extent.bad_sectors, extent.repaired) == (leg.bad_sectors, leg.repaired):
+        return
+    records.update(extent, bad_sectors=leg.bad_sectors, repaired=leg.repaired)
+    if (disk := records.disk_of(leg.extent)) is None:
+        return
+    if leg.repaired > extent.repaired:
+        message = f"volume {volume.name}: a bad sector of its leg on {disk_name(disk)} is rewritten"
+        context.event(Severity.WARNING, "sector-repaired", volume.id, message)
+    total = disk.bad_sectors + max(0, leg.bad_sectors - extent.bad_sectors)
+    if total > BAD_SECTORS_MAX and disk.state is DiskState.ONLINE:
+        reason = f"it has had {total} bad sectors"
+        records.update(disk, bad_sectors=0, state=DiskState.FAILING, reason=reason, reported=reason)
+        message = f"{disk_name(disk)} is failing: {reason}"
+        context.event(Severity.ERROR, "disk-failing", disk.id, message)
+    else:
+        records.update(disk, bad_sectors=total)
 
 
 def _follow_legs(context: PlanningContext, volume: Volume, status: VolumeStatus) -> None:
     """A leg stays damaged during a move, so that the move drops that one."""
     for leg in (leg for segment in status.segments for leg in segment.legs):
+        _count_sectors(context, volume, leg)
         extent = context.records.extents.get(leg.extent)
         if extent is None or extent.damaged is leg.damaged:
             continue
