@@ -50,7 +50,16 @@ def test_no_setting_is_lost_with_the_id() -> None:
         assert isinstance(field.kept, Kept), name
         assert field.kept is not Kept.NEVER or not (field.inherited or field.backed_up), name
     states = {name for name in STORED if VOLUME_FIELDS[name].kept is Kept.NEVER}
-    assert states == {"origin", "store", "cached", "uses", "replaces", "deleting", "split_from"}
+    assert states == {
+        "origin",
+        "store",
+        "cached",
+        "uses",
+        "replaces",
+        "deleting",
+        "split_from",
+        "lacks_blocks",
+    }
 
 
 @pytest.mark.parametrize("name", STORED)
