@@ -87,8 +87,8 @@ MUTANTS = (
     _shared(
         "late-flush-awaited",
         "a hand-over waits forever for a leg that the leaving head does not reconnect",
-        "vastskyd/head/service.py",
-        ('self._users[volume] = ("its writes wait for a leg or for space",)', "raise"),
+        "vastskyd/head/unmapping.py",
+        ('self.users[volume] = ("its writes wait for a leg or for space",)', "raise"),
         f"{_FAULTS}legs_fail_during_a_hand_over[linear-disk-pulled-dm.flush]",
     ),
     _shared(
