@@ -15,7 +15,7 @@ from vastskyd.head.observer import observe
 from vastskyd.head.planning.observed import LegFailure
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.simulator.kernel.raid1 import Raid1Array
 
@@ -158,7 +158,10 @@ async def test_a_layout_change_waits_for_a_lost_block(cluster: SimCluster) -> No
 
 @simulated(apart)
 async def test_a_returning_leg_keeps_the_last_good_copy(cluster: SimCluster) -> None:
-    last, away = await replicas(cluster)
+    await return_to_a_bad_sector(cluster, *await replicas(cluster))
+
+
+async def return_to_a_bad_sector(cluster: SimCluster, last: Replica, away: Replica) -> None:
     cluster.world.power_cut(away.disk.node)
     assert await cluster.checker.write("h1", "v", 7)
     await array(cluster).set_bits(1 << 1 + BAD)  # md's bitmap is coarse
@@ -168,6 +171,14 @@ async def test_a_returning_leg_keeps_the_last_good_copy(cluster: SimCluster) -> 
     await cluster.until("it is back", 60, cluster.redundant)
     assert await unreadable(cluster) == {BAD}
     assert away.is_intact()
+
+
+@pytest.mark.parametrize("is_sata", [False, pytest.param(True, marks=LONG)])
+@simulated(lambda: SimCluster(1, {"h1": (tuple(Role), 1), "s1": ((Role.STORAGE,), 1)}))
+async def test_the_heads_own_disk_spares_it_too(cluster: SimCluster, is_sata: bool) -> None:
+    last, away = sorted(await replicas(cluster), key=lambda leg: leg.disk.node)
+    last.media.plain_errors = is_sata
+    await return_to_a_bad_sector(cluster, last, away)
 
 
 @simulated(apart)

@@ -7,6 +7,13 @@ _LOGS = "tests/kernel/test_md_logs.py::test_"
 
 MUTANTS = (
     mutant(
+        "sectors-source-not-read",
+        "a media error of the head's own disk destroys the last good copy",
+        "vastskyd/head/source_checks.py",
+        ("if not check.task.done():", "if False:"),
+        _LOST + "the_heads_own_disk_spares_it_too[False]",
+    ),
+    mutant(
         "sectors-skipped-unnoticed",
         "a leg counts as in sync although md has left an area out",
         "vastskyd/head/leg_monitor.py",

@@ -32,6 +32,7 @@ from vastskyd.kernel.md import (
     parity,
     portable,
     scrub,
+    sources,
     windows,
 )
 from vastskyd.kernel.md import superblock as md_superblock
@@ -40,7 +41,14 @@ from vastskyd.model.device_names import parse_array_uuid
 from vastskyd.model.errors import BusyError, DeviceError, LateError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
-from vastskyd.ports.md import CheckStatus, MdArray, MemberState, ParityGeometry, Superblock
+from vastskyd.ports.md import (
+    CheckStatus,
+    MdArray,
+    MemberState,
+    ParityGeometry,
+    SourceRead,
+    Superblock,
+)
 
 T = TypeVar("T")
 
@@ -49,6 +57,7 @@ log = logging.getLogger(__name__)
 MDADM_TIMEOUT_S = 30.0
 CALL_TIMEOUT_S = 10.0
 READ_TIMEOUT_S = 5.0
+_BAD_READ_S = 30.0
 SYSTEMD_TIMEOUT_S = 30.0
 # A replay writes 4 KiB at a time. It is given up only when it has made no progress for this long.
 REPLAY_STALL_S = 30.0
@@ -350,6 +359,15 @@ class LinuxMd:
         member, what = os.path.basename(leg), f"mark the bad blocks of {leg}"
         act = partial(bad_blocks.mark, os.path.basename(device), member)
         await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_repair_lane(member))
+
+    async def read_source(self, device: str, leg: str, path: str, to: str, at: int) -> SourceRead:
+        act = partial(sources.read, os.path.basename(device), os.path.basename(leg), path, to, at)
+        return await self._calls.call(act, _BAD_READ_S, f"read {leg}", exclusive_key=f"read:{leg}")
+
+    async def log_unreadable(self, device: str, leg: str, path: str, at: int) -> None:
+        member, what = os.path.basename(leg), f"log a bad block of {leg}"
+        act = partial(sources.log, os.path.basename(device), member, path, at)
+        await self._calls.call(act, _BAD_READ_S, what, exclusive_key=_repair_lane(member))
 
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         # In md a higher minimum overrides the maximum. Its default of 1000 KiB/s would make a
