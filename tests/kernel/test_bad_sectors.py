@@ -28,9 +28,10 @@ def test_a_failed_write_or_flush_voids_earlier_hints() -> None:
             failed_reads(line("sda", 1008) + line("sda", sector, "0x1:(WRITE)"), "sda", EXTENT)
 
 
-def test_a_slow_disk_confirms_only_the_block_that_was_read(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_slow_disk_confirms_more_with_more_effort(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("time.monotonic", itertools.count(0, 7).__next__)
-    assert confirmed(lambda *_: True, [8192], MIB) == ((8192, 12288),)
+    assert confirmed(lambda *_: True, [8192], MIB, 0.5) == ((8192, 12288),)
+    assert confirmed(lambda at, _: at < 16384, [0], MIB, 120) == ((0, 16384),)
 
 
 def test_a_block_must_fail_twice() -> None:
@@ -41,9 +42,9 @@ def test_a_block_must_fail_twice() -> None:
         failures.update({at: failures[at] - 1 for at in hit})
         return bool(hit)
 
-    assert confirmed(fails, [4096], 8 * MIB) == ((MIB, MIB + 4096),)
+    assert confirmed(fails, [4096], 8 * MIB, 10) == ((MIB, MIB + 4096),)
 
 
 def test_the_ranges_of_the_newest_hint_fit_into_a_mask() -> None:
-    found = confirmed(lambda offset, _: offset % 8192 == 0, [6 * MIB, 0], 8 * MIB)
+    found = confirmed(lambda offset, _: offset % 8192 == 0, [6 * MIB, 0], 8 * MIB, 10)
     assert (len(found), found[0][0]) == (MASK_RANGES_MAX, 6 * MIB)

@@ -1,12 +1,14 @@
 """Tests the bad block log on a leg's image, and how md's attributes show it."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.kernel.device_fixtures import CAPTURED
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.md import attributes, bad_blocks, superblock
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MIB
 
 LOG, LOST = 12288, 5 * MIB
@@ -80,3 +82,12 @@ def test_a_write_error_fails_a_dispensable_leg(
         for file, value in zip(("state", "slot", "bad_blocks"), values, strict=True):
             (member / file).write_text(value)
     assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
+
+
+def test_a_leg_that_gets_no_log_is_reported(
+    leg: bytearray, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert bad_blocks.prepare(("leg",))
+    leg[4096 : 4096 + len(CAPTURED)] = CAPTURED
+    monkeypatch.setattr(direct_io, "write", Mock(side_effect=DeviceError("I/O error")))
+    assert not bad_blocks.prepare(("leg",))

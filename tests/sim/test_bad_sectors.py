@@ -76,7 +76,7 @@ async def test_an_only_copy_loses_one_block_until_it_is_overwritten(cluster: Sim
         while not read.done():
             assert await cluster.checker.write("h1", "v", GRAINS - 1)
     assert await unreadable(cluster) == {2}
-    asked = FindBadSectors(extent=leg.extent.id, epoch=cluster.state_of("v").epoch)
+    asked = FindBadSectors(extent=leg.extent.id, epoch=cluster.state_of("v").epoch, effort_s=1)
     with pytest.raises(NotFoundError):
         await cluster.members[leg.disk.node]._route("h2", asked)
     await cluster.detach()
@@ -87,13 +87,10 @@ async def test_an_only_copy_loses_one_block_until_it_is_overwritten(cluster: Sim
     assert not await unreadable(cluster)
 
 
-@pytest.mark.parametrize("error_s", [pytest.param(2, marks=LONG), 7])
 @simulated(apart)
-async def test_a_leg_that_fails_slowly_returns_with_its_mask(
-    cluster: SimCluster, error_s: int
-) -> None:
+async def test_a_leg_that_fails_slowly_returns_with_its_mask(cluster: SimCluster) -> None:
     slow, _ = await replicas(cluster)
-    slow.media.error_s = error_s
+    slow.media.error_s = 7
     slow.damage(2)
     assert not await unreadable(cluster, limit_s=25)
     await cluster.until("it is masked", 150, lambda: masks(cluster))
@@ -149,3 +146,14 @@ async def test_an_error_that_the_kernel_did_not_log_is_repeated(cluster: SimClus
         await cluster.until("it is in sync", 30, cluster.redundant)
     assert not leg.media.unreadable
     assert "leg-replaced" not in await cluster.events()
+
+
+@simulated(apart)
+async def test_a_leg_stays_in_sync_during_a_slow_search(cluster: SimCluster) -> None:
+    slow, _ = await replicas(cluster)
+    slow.media.error_s = 2
+    slow.damage(2)
+    revision = cluster.state_of("v").segments[0].revision
+    assert not await unreadable(cluster, limit_s=12)
+    assert not slow.media.unreadable
+    assert cluster.state_of("v").segments[0].revision == revision

@@ -8,7 +8,7 @@ from tests.sim.backups import BACK_UP, add_target, fails
 from tests.sim.cluster import APART, SimCluster, data_grain
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
-from tests.sim.fixtures.replicas import Replica, apart, masks, replicas, unreadable
+from tests.sim.fixtures.replicas import Replica, apart, masks, replaced, replicas, unreadable
 from tests.sim.shapes import simulated
 from tests.sim.sharing import SLOW_COPIES
 from vastskyd.head.observer import observe
@@ -17,11 +17,17 @@ from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import ConflictError, DeviceError
+from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 BAD = 2
 NAMED = "1.0 MiB at byte 2097152"
 LONG = pytest.mark.long
+
+
+def without_spare() -> SimCluster:
+    store = ((Role.STORAGE,), 1)
+    return SimCluster(1, {"h1": APART["h1"], "s1": store, "s2": store})
 
 
 async def shows(cluster: SimCluster, *ranges: str) -> None:
@@ -131,9 +137,10 @@ async def test_legs_whose_sectors_stay_bad_are_moved(cluster: SimCluster) -> Non
     assert not {"leg-lost", "data-lost"} & set(await cluster.events())
 
 
-@simulated(apart)
+@simulated(without_spare)
 async def test_a_scrub_never_spreads_a_logged_block(cluster: SimCluster) -> None:
     kept, other = await replicas(cluster)
+    await cluster.create("filler", 96 * MIB)  # no leg can move
     (member,) = (m for m in array(cluster).members if kept.extent.id in m.block.uuid)
     member.bad = frozenset({1 + BAD})  # after the guard
     kept.media.data[data_grain(kept.extent) + BAD] = 999
@@ -220,3 +227,47 @@ async def test_a_backup_names_the_range_that_it_finds_lost(cluster: SimCluster) 
         leg.damage(BAD)
     await add_target(cluster)
     assert NAMED in (await fails(cluster, BACK_UP, DeviceError.code)).message
+
+
+@simulated(apart)
+async def test_a_move_keeps_the_last_good_copy(cluster: SimCluster) -> None:
+    last, away = await replicas(cluster)
+    await return_to_a_bad_sector(cluster, last, away)
+    await cluster.start_job(requests.RetireDisk(disk=away.disk.id))
+    await replaced(cluster, away)
+    await asyncio.sleep(15)
+    assert away.is_intact()
+
+
+@simulated(apart)
+async def test_a_scrub_continues_beyond_a_lost_block(cluster: SimCluster) -> None:
+    first, second = await replicas(cluster)
+    for leg, grain in ((first, BAD), (second, BAD), (first, 7)):
+        leg.damage(grain)
+    await cluster.do(requests.ScrubVolume(volume="v"))
+    assert len(first.media.unreadable) == 1
+    await shows(cluster, NAMED)
+
+
+@simulated(without_spare)
+async def test_a_damaged_leg_is_no_copy_for_maintenance(cluster: SimCluster) -> None:
+    worn, whole = await replicas(cluster)
+    await cluster.create("filler", 96 * MIB)  # no leg can move
+    worn.media.worn[data_grain(worn.extent) + BAD] = None
+    assert not await unreadable(cluster)
+    await cluster.until("it is damaged", 5, lambda: cluster.state().extents[worn.extent.id].damaged)
+    job = await cluster.start_job(requests.MaintainNode(node=whole.disk.node))
+    await asyncio.sleep(5)
+    (job,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert "no other complete copy" in job.message
+
+
+@simulated(apart)
+async def test_an_only_copy_still_names_the_block_that_was_not_written(cluster: SimCluster) -> None:
+    (leg,) = await replicas(cluster, copies=1)
+    for grain in (BAD, 7):
+        leg.media.unreadable[data_grain(leg.extent, with_array=False) + grain] = None
+    assert await unreadable(cluster, limit_s=10) == {BAD, 7}
+    assert await cluster.checker.write("h1", "v", 7)
+    await shows(cluster, NAMED)
+    assert "sector-repaired" not in await cluster.events()

@@ -119,6 +119,8 @@ class LegMonitor:
         """Until when a volume's array may turn out to refuse writes, which raises no event."""
         self.excused: Collection[ExtentId] = ()
         """The legs whose I/O errors may be due to bad sectors (head/masks.py)."""
+        self.searched: Container[ExtentId] = ()
+        """Those of them whose timeout does not run yet."""
 
     def _timeout_s(self, extent: ExtentId) -> float:
         """Returns how long a leg may have no path."""
@@ -256,6 +258,8 @@ class LegMonitor:
                     watched.lost_s = min(stall.at_s, stall.since_s)
         if extent in self._silent:  # there is nothing to drain
             watched.since_s = min(watched.since_s, watched.lost_s)
+        elif extent in self.searched:
+            watched.since_s = now_s
         patience_s = self._timeout_s(extent)
         watched.expires_s = watched.since_s + patience_s
         has_expired = watched.steady_s is None and now_s >= watched.expires_s

@@ -99,11 +99,13 @@ class LostBlocks:
             self._start(f"logs of {array.device}", partial(self._store, known, array))
         found, now_s = gaps(volume, spec, observed), self._clock.monotonic_s()
         lost, legs = common(found), {leg.extent: leg for leg in status.legs}
+        # md rewrites no logged block. A leg with a mask or without a path may yet get the entry.
+        is_final = all(observed.works(leg) and not leg.masked for leg in observed.members(array))
         for leg in spec.legs:
             extent = leg.extent
             if found.get(extent, lost) == lost:
                 known.lacking.pop(extent, None)
-            elif now_s - known.lacking.setdefault(extent, now_s) >= DAMAGED_AFTER_S:
+            elif now_s - known.lacking.setdefault(extent, now_s) >= DAMAGED_AFTER_S or is_final:
                 legs[extent] = replace(legs[extent], damaged=True)
             is_rebuilt = leg.state is LegState.REBUILDING  # a returning leg may still have the data
             if not (is_rebuilt and legs[extent].condition is LegCondition.ACTIVE):

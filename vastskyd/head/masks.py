@@ -8,6 +8,7 @@ bad sector explains an error, `LegMonitor` judges the leg.
 import asyncio
 import logging
 from collections.abc import Callable, Container, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
@@ -16,16 +17,17 @@ from vastskyd.head.planning.actions import SetUpMultipath
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.leg_paths import legs_changed, use_path
 from vastskyd.head.planning.masks import endangered, is_logged, may_mask, path_to_search
-from vastskyd.head.planning.observed import ObservedDevices, kernel_name
+from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name
 from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
-from vastskyd.model.errors import InvalidError
+from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.peer_requests import BadSectors, FindBadSectors
 from vastskyd.model.ranges import Range, difference, merged, total_bytes
 from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.model.state.reported_state import LegStatus, VolumeStatus
-from vastskyd.ports.devicemapper import MASK_RANGES_MAX, SEARCH_TIMEOUT_S
+from vastskyd.ports.devicemapper import MASK_RANGES_MAX, SEARCH_EFFORTS_S, SEARCH_TIMEOUT_S
 from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.md import MemberState
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.transport import LegPath
@@ -41,13 +43,17 @@ _AGAIN_S = 20.0
 # Masks do not help a leg that gets the same one this often, or this many, within _RECENT_S.
 _REPEATS_MAX, _MASKS_MAX, _RECENT_S = 8, 64, 120.0
 _MET_MAX = 512
+# The leg timeout waits this long for a search: a leg that falls behind can supply no block.
+_PATIENCE_S = 10.0
+_REREAD_AFTER_S = 5.0
 
 
 @dataclass
 class _Search:
     """`found` awaits its mask until `expires_s`. No search starts before `again_s`. `was_cut`:
     the leg has lost its connection with requests in flight. `retry`: the error must be repeated.
-    `met` has the ranges of all its masks, of which writes have ended `rewritten`."""
+    `met` has the ranges of all its masks, of which writes have ended `rewritten`. `ended` are those
+    of a mask whose path has failed."""
 
     task: asyncio.Task[tuple[Range, ...] | None] | None = None
     found: tuple[Range, ...] = ()
@@ -58,7 +64,9 @@ class _Search:
     recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
     met: tuple[Range, ...] = ()
     rewritten: int = 0
-    is_written: bool = False
+    ended: tuple[Range, ...] = ()
+    reread: asyncio.Task[None] | None = None
+    began_s: float = 0.0
 
     def end(self, found: tuple[Range, ...] | None, now_s: float) -> None:
         self.recent = [each for each in self.recent if now_s - each[0] < _RECENT_S]
@@ -72,6 +80,10 @@ class _Search:
             self.task, self.retry = None, True
         else:
             self.reset(now_s + _AGAIN_S)
+
+    def stop_reading(self) -> None:
+        if self.reread is not None:
+            self.reread.cancel()
 
     def reset(self, again_s: float = 0.0) -> None:
         if self.task is not None:
@@ -96,12 +108,14 @@ class Masks:
         self._removals: dict[MaskName, asyncio.Task[None]] = {}
 
     async def stop(self) -> None:
-        searches = (each.task for each in self._searches.values() if each.task)
+        searches = (t for each in self._searches.values() for t in (each.task, each.reread) if t)
         await cancel_all(*searches, *self._removals.values())
 
     def forget(self, keys: list[tuple[ExtentId, int]]) -> None:
         for key in keys:
-            self._searches.pop(MaskName(*key), _Search()).reset()
+            if search := self._searches.pop(MaskName(*key), None):
+                search.reset()
+                search.stop_reading()
 
     def look(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[ExtentId]
@@ -120,6 +134,11 @@ class Masks:
             if not ((seen and seen.masked) or (search and search.found) or name.extent in busy):
                 self._removals[name] = asyncio.create_task(self._remove(name))
         return excused
+
+    def searching(self) -> set[ExtentId]:
+        """Returns the legs whose timeout must not run yet."""
+        since_s = self._clock.monotonic_s() - _PATIENCE_S
+        return {n.extent for n, s in self._searches.items() if s.task and s.began_s > since_s}
 
     def with_counts(self, status: VolumeStatus, observed: ObservedDevices) -> VolumeStatus:
         """Adds the bad sectors of each leg, including those that md has met without a mask."""
@@ -167,10 +186,7 @@ class Masks:
         if seen is not None and (seen.masked or observed.works(seen)):
             search.reset()
             search.was_cut = False
-            if seen.masked and seen.failed and not observed.is_disconnected(seen):
-                search.is_written = True
-            elif search.is_written and observed.works(seen):
-                search.is_written, search.rewritten = False, search.rewritten + 1
+            self._follow_write(search, seen, observed)
             return bool(seen.masked)
         if search.task is not None and search.task.done():
             search.end(search.task.result(), now_s)
@@ -193,9 +209,29 @@ class Masks:
                 (at_s for s in self._searches.values() for at_s, _ in s.recent), default=None
             )
             quiet_s = 0.0 if masked_s is None or held is None else masked_s + _UNLOGGED_S - now_s
-            search.task = asyncio.create_task(self._search(leg, held, path, quiet_s))
+            search.stop_reading()
+            search.began_s = now_s if held else -_PATIENCE_S
+            search.task = asyncio.create_task(self._search(search, leg, held, path, quiet_s))
             search.task.add_done_callback(lambda _: self._changed(leg.extent))
         return True
+
+    def _follow_write(self, search: _Search, seen: ObservedLeg, observed: ObservedDevices) -> None:
+        """A write ends the whole mask. Without redundancy, its other ranges are still lost."""
+        if seen.masked and seen.failed and not observed.is_disconnected(seen):
+            search.ended = seen.masked
+        elif search.ended and observed.works(seen):
+            ranges, search.ended = search.ended, ()
+            array = observed.array_with(seen)
+            if array and list(array.members.values()).count(MemberState.IN_SYNC) > 1:
+                search.rewritten += 1
+            elif not seen.masked:
+                search.stop_reading()
+                search.reread = asyncio.create_task(self._reread(seen.device, ranges))
+
+    async def _reread(self, device: str, ranges: tuple[Range, ...]) -> None:
+        await self._clock.sleep(_REREAD_AFTER_S)
+        with suppress(VastskyError):
+            await self._kernel.md.reread(device, ranges)
 
     def amend(
         self, volume: VolumeSpec, plan: Plan, observed: ObservedDevices, failed: Container[ExtentId]
@@ -230,21 +266,22 @@ class Masks:
         return plan
 
     async def _search(
-        self, leg: LegSpec, held: LegName | None, path: LegPath, quiet_s: float
+        self, search: _Search, leg: LegSpec, held: LegName | None, path: LegPath, quiet_s: float
     ) -> tuple[Range, ...] | None:
         """Returns None, after `quiet_s`, if the kernel may have left the error out of its log."""
+        recent = search.recent
+        count = sum(self._clock.monotonic_s() - at_s < _RECENT_S for at_s, _ in recent)
         try:
             async with asyncio.timeout(SEARCH_TIMEOUT_S):
                 while held and not await self._kernel.dm.is_drained(held):
                     await self._clock.sleep(_DRAIN_POLL_S)
-                found = await self._ask(leg, path)
+                found = await self._ask(leg, path, SEARCH_EFFORTS_S[: count + 1][-1])
         except (TimeoutError, InvalidError):  # an older release does not know the request
             return ()
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             what = f"search leg {leg.extent} for bad sectors"
             log.warning("%s: %s", what, as_vastsky_error(what, raised).message)
             return ()
-        recent = self._searches[MaskName.of(held)].recent if held else []
         is_stale = sum(ranges == found for _, ranges in recent) >= _REPEATS_MAX // 2
         if (is_stale or not found) and quiet_s > 0:
             await self._clock.sleep(quiet_s)
@@ -254,9 +291,9 @@ class Masks:
             log.warning("leg %s on %s has %s", leg.extent, leg.node, what)
         return found
 
-    async def _ask(self, leg: LegSpec, path: LegPath) -> tuple[Range, ...]:
+    async def _ask(self, leg: LegSpec, path: LegPath, effort_s: float) -> tuple[Range, ...]:
         if path.name.network < 0:
-            return await self._kernel.dm.find_bad_sectors(leg.extent)
+            return await self._kernel.dm.find_bad_sectors(leg.extent, effort_s)
         paths = await self._kernel.initiator.paths({leg.extent})
         if not (leg.endpoints and any(each.alive and each.name == path.name for each in paths)):
             return ()  # an aborted write may still reach the disk
@@ -264,7 +301,7 @@ class Masks:
             leg.node,
             tuple(endpoint.address for endpoint in leg.endpoints),
             leg.port or self._port,
-            FindBadSectors(extent=leg.extent, epoch=path.name.epoch),
+            FindBadSectors(extent=leg.extent, epoch=path.name.epoch, effort_s=effort_s),
             SEARCH_TIMEOUT_S,
         )
         return answer.ranges if isinstance(answer, BadSectors) else ()

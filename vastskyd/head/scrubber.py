@@ -26,7 +26,7 @@ from vastskyd.head.pool_scrub import MappedSpace, Scope
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.ranges import Range, difference, shifted
+from vastskyd.model.ranges import Range, difference, merged, shifted, without_ranges
 from vastskyd.model.segment_layout import GUARD_BYTES, guarded_length
 from vastskyd.model.state.desired_state import HeadDesiredState, SegmentSpec, VolumeSpec
 from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, VolumeStatus
@@ -43,6 +43,7 @@ REGION_BYTES = MIB
 _HOLD_MAX_S = 10.0
 _LOOK_S = 1.0
 _READ_TRIES = 8
+_CHECK_REQUEST_BYTES = 64 * KIB
 
 _Key = tuple[VolumeId, int]
 _Run = tuple[PoolName, int]
@@ -212,7 +213,7 @@ class Scrubber:
     async def _run(self, key: _Key, scrub: _Scrub) -> None:
         where = f"scrub of volume {key[0]}, segment {key[1]}"
         try:
-            mismatch_bytes = await self._check(scrub)
+            mismatch_bytes = await self._check_past_gaps(scrub)
             if scrub.segment.parity is not None:
                 await self._require_in_sync(scrub.segment)  # md needs all legs to compare a row
                 counter = "repaired_bytes" if scrub.rewrite_parity else "undecided_bytes"
@@ -235,8 +236,23 @@ class Scrubber:
             scrub.update(state=ScrubState.DONE, done_bytes=scrub.segment.length_bytes, message="")
         self._changed()
 
-    async def _check(self, scrub: _Scrub) -> int:
-        """Lets md compare all legs. Returns about how many bytes differ."""
+    async def _check_past_gaps(self, scrub: _Scrub) -> int:
+        """md ends a check where all legs fail, and logs nothing (drivers/md/raid1.c,
+        sync_request_write). After a read of that area, the next check gets past it."""
+        known: tuple[Range, ...] = ()
+        for _ in range(_READ_TRIES):
+            if (mismatch_bytes := await self._check(scrub)) is not None:
+                return mismatch_bytes
+            if scrub.segment.parity or not (new := without_ranges(scrub.gaps, known)):
+                break
+            await self._require_in_sync(scrub.segment)
+            known, step = (*known, *new), _CHECK_REQUEST_BYTES
+            areas = merged((align_down(a, step) - step, align_up(b, step) + step) for a, b in new)
+            await self._md.reread(scrub.segment.array, shifted(areas, GUARD_BYTES))
+        raise DeviceError("md's check of the array was interrupted")
+
+    async def _check(self, scrub: _Scrub) -> int | None:
+        """Lets md compare all legs. Returns about how many bytes differ, unless it stops early."""
         array, parity = scrub.segment.array, scrub.segment.parity
         start = self._md.start_repair if scrub.rewrite_parity else self._md.start_check
         while True:
@@ -250,9 +266,7 @@ class Scrubber:
             done_bytes = status.done_bytes * (1 if parity is None else parity.data_legs)
             scrub.update(done_bytes=min(done_bytes, scrub.segment.length_bytes), message="")
             await self._clock.sleep(_LOOK_S)
-        if not status.complete:
-            raise DeviceError("md's check of the array was interrupted")
-        return status.mismatch_bytes
+        return status.mismatch_bytes if status.complete else None
 
     # --- finding and repairing differences ------------------------------------------------
 

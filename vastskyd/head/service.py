@@ -263,6 +263,7 @@ class HeadRole:
         busy = {leg.extent for act in self._acts.values() for leg in act.legs}
         busy |= {e for e, leg in observed.legs.items() if leg.name.dm_name() in self._background}
         self._monitor.excused = self._masks.look(desired, observed, busy)
+        self._monitor.searched = self._masks.searching()
         lost = self._connections.lost_caches(observed)
         stalled = self._stalls.look(desired, observed, self._monitor.leg_timeout_s)
         stalls, now_s = self._stalls.backlogs.stalls, self._clock.monotonic_s()

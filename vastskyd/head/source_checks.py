@@ -67,7 +67,8 @@ class SourceChecks:
         before, checks = self.checks.get(volume.id, {}), {}
         for add in (each for each in plan.actions if isinstance(each, AddMember)):
             if resync := unmasked_resync(volume, add, observed):
-                check = checks[add.extent] = before.pop(add.extent, None) or self._begin(resync)
+                known = before.pop(add.extent, None)
+                check = checks[add.extent] = known or self._begin(resync)
                 if not check.task.done():
                     plan = replace(plan, actions=tuple(a for a in plan.actions if a is not add))
         self.forget(volume.id)

@@ -24,7 +24,7 @@ from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import SLOT_OFFSETS_BYTES
 from vastskyd.model.ranges import Range, merged
 from vastskyd.model.units import KIB, MIB, SECTOR_BYTES, align_down
-from vastskyd.ports.devicemapper import MASK_RANGES_MAX, SEARCH_TIMEOUT_S
+from vastskyd.ports.devicemapper import MASK_RANGES_MAX, SEARCH_EFFORTS_S, SEARCH_TIMEOUT_S
 
 # ProtectKernelLogs= denies /dev/kmsg.
 _JOURNAL = ("journalctl", "--dmesg", "--priority=err", "--lines=500", "--output=cat", "--quiet")
@@ -35,25 +35,29 @@ _FAILED = re.compile(r" error, dev (\S+), sector (\d+) op 0x\w+:\((\w+)\)")
 _NVME_CONTROLLER = re.compile(r"(?<=\d)c\d+(?=n\d+$)")
 _REQUEST_MAX_BYTES = 4 * MIB
 _PIECE_BYTES = 64 * KIB
-# The volume's writes wait meanwhile. Further blocks are found when they are read.
-_ENOUGH_S = 0.5
 _OLDER_HINTS_S = 1.0
 _MEDIA_ERRORS = (errno.EIO, errno.ENODATA, errno.EILSEQ, errno.EREMOTEIO)
 
 
-async def find(calls: Calls, journal: asyncio.Lock, extent: ExtentId) -> tuple[Range, ...]:
+async def find(
+    calls: Calls, journal: asyncio.Lock, extent: ExtentId, effort_s: float
+) -> tuple[Range, ...]:
     what = f"search extent {extent} for bad sectors"
     for pause_s in (0, _JOURNAL_LAG_S):
         await asyncio.sleep(pause_s)
         async with journal:  # one process at a time
             log = (await subprocesses.run(_JOURNAL, _JOURNAL_TIMEOUT_S)).output
-        act = partial(_search, extent, log)
-        if found := await calls.call(act, SEARCH_TIMEOUT_S, what, exclusive_key=what):
-            break
-    return found
+        act = partial(_search, extent, log, min(effort_s, SEARCH_EFFORTS_S[-1]))
+        try:
+            if found := await calls.call(act, SEARCH_TIMEOUT_S, what, exclusive_key=what):
+                return found
+        except DeviceError:
+            if pause_s:
+                raise
+    return ()
 
 
-def _search(extent: ExtentId, log: str) -> tuple[Range, ...]:
+def _search(extent: ExtentId, log: str, effort_s: float) -> tuple[Range, ...]:
     try:
         (row,) = active_table.read_own(extent_dm_name(extent), extent_dm_uuid(extent))
     except OSError as error:
@@ -64,7 +68,7 @@ def _search(extent: ExtentId, log: str) -> tuple[Range, ...]:
     hints = failed_reads(log, sysfs.whole(device).name, range(first, first + row.length_sectors))
     with direct_io.opened(f"/dev/{device.name}", os.O_RDONLY | os.O_DIRECT) as fd:
         fails = partial(_fails, fd, int(start) * SECTOR_BYTES)
-        found = confirmed(fails, hints, row.length_sectors * SECTOR_BYTES)
+        found = confirmed(fails, hints, row.length_sectors * SECTOR_BYTES, effort_s)
         return () if not found or _fails(fd, 0, SLOT_OFFSETS_BYTES[0], BLOCK_BYTES) else found
 
 
@@ -86,14 +90,14 @@ def failed_reads(log: str, disk: str, sectors: range) -> list[int]:
 
 
 def confirmed(
-    fails: Callable[[int, int], bool], hints: list[int], size_bytes: int
+    fails: Callable[[int, int], bool], hints: list[int], size_bytes: int, effort_s: float
 ) -> tuple[Range, ...]:
     """Returns the unreadable ranges that requests at the offsets `hints` may have met."""
     found: list[Range] = []
     began_s = time.monotonic()
 
     def has_enough() -> bool:
-        return bool(found) and time.monotonic() - began_s > _ENOUGH_S
+        return bool(found) and time.monotonic() - began_s > effort_s
 
     for number, piece in enumerate(dict.fromkeys(_pieces(hints[:MASK_RANGES_MAX], size_bytes))):
         is_older = number * _PIECE_BYTES > _REQUEST_MAX_BYTES

@@ -436,7 +436,9 @@ class ClusterNode:
             )
             return peer_requests.Flushed(cache=cache)
         if isinstance(request, peer_requests.FindBadSectors):
-            found = await self._storage.find_bad_sectors(peer, request.extent, request.epoch)
+            found = await self._storage.find_bad_sectors(
+                peer, request.extent, request.epoch, request.effort_s
+            )
             return peer_requests.BadSectors(ranges=found)
         if peer not in self.managers.hosts:
             raise DeniedError(f"{peer} is not the manager")

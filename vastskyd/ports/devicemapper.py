@@ -14,6 +14,9 @@ from vastskyd.model.ranges import Range
 MASK_RANGES_MAX = 64
 # A hard disk takes several seconds for each read that fails.
 SEARCH_TIMEOUT_S = 180.0
+# Writes wait for a search. But a request gets a media error only if all its bad blocks are masked
+# (drivers/md/dm.c, __dm_io_complete), so each of a leg's successive searches may take longer.
+SEARCH_EFFORTS_S = (0.5, 10.0, 120.0)
 
 
 class LinearTarget(msgspec.Struct, frozen=True):
@@ -130,10 +133,10 @@ class DeviceMapper(Protocol):
     def supports_masks(self) -> bool:
         """Returns whether the kernel has the modules for `ensure_mask`, or can load them."""
 
-    async def find_bad_sectors(self, extent: ExtentId) -> tuple[Range, ...]:
+    async def find_bad_sectors(self, extent: ExtentId, effort_s: float) -> tuple[Range, ...]:
         """Reads an extent of this host where reads have failed, and returns up to MASK_RANGES_MAX
         ranges that still fail. Returns none if the whole disk fails. Raises DeviceError if the last
-        request that failed was a write."""
+        request that failed was a write. After `effort_s`, one block is enough."""
 
     async def ensure_mask(
         self, name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int

@@ -244,6 +244,10 @@ class Md(Protocol):
         """Adds the block to the leg's log if it still has a media error. Use it only while
         hold_writes holds the whole array."""
 
+    async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
+        """Reads whole blocks of an array or a leg, and ignores errors. Unlike a check, that makes
+        md rewrite or log each unreadable block."""
+
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         """Sets the rate of a resync: `min_kib_s` while the array is in use, otherwise up to
         `max_kib_s`. If the maximum is lower, it applies in both cases."""

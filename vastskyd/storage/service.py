@@ -360,12 +360,12 @@ class StorageRole:
         return await measure_progress(mapped, self._disks, self._kernel.statistics, self._clock)
 
     async def find_bad_sectors(
-        self, head: NodeId, extent: ExtentId, epoch: int
+        self, head: NodeId, extent: ExtentId, epoch: int, effort_s: float
     ) -> tuple[Range, ...]:
         exports = await self._exports.exports()
         if (head, extent, epoch) not in ((e.head, e.extent, e.epoch) for e in exports):
             raise NotFoundError(f"extent {extent} is not exported to {head} in epoch {epoch}")
-        return await self._kernel.dm.find_bad_sectors(extent)
+        return await self._kernel.dm.find_bad_sectors(extent, effort_s)
 
     async def _stop_stuck_servers(self) -> None:
         servers = await self._exports.servers()

@@ -69,12 +69,12 @@ def blocks(cluster: Cluster, volume: str, verb: str = "read") -> list[int]:
     return [int(word) for word in said.split()]
 
 
-def damage(cluster: Cluster, volume: str, disk: str, block: int) -> None:
+def damage(cluster: Cluster, volume: str, disk: str, block: int, count: int = 1) -> None:
     store = cluster[STORE]
     read = f"dd if={store.disk_link(disk)} iflag=direct"
     find = f"import sys; print(sys.stdin.buffer.read().index(b'<{volume} {block}>'))"
     offset = int(store.run(f'{read} bs=1M | python3 -c "{find}"', 60).stdout)
-    store.fail_sectors(disk, [offset // SECTOR_BYTES + 1])
+    store.fail_sectors(disk, [(offset + n * 4096) // SECTOR_BYTES + 1 for n in range(count)])
 
 
 def lost(cluster: Cluster, volume: str) -> list[str]:
@@ -114,3 +114,12 @@ def test_a_rebuild_loses_only_the_bad_block_of_the_last_leg(cluster, volume):
     finally:
         cluster[STORE].plug_disk(other)
     eventually("it is back", lambda: cluster.disk_of(STORE, other).state == "online", 60)
+
+
+@pytest.mark.parametrize("volume", ["plain"], indirect=True)
+def test_a_check_passes_adjacent_blocks_that_no_leg_can_read(cluster, volume):
+    for _, disk in cluster.leg_disks(volume):
+        damage(cluster, volume, disk, 37, 2)
+    assert "no difference" in cluster.ctl(f"volume scrub {volume} --json", 90).stdout
+    assert lost(cluster, volume) == [f"8.0 KiB at byte {37 * 4096}"]
+    assert blocks(cluster, volume) == [37, 38]

@@ -26,6 +26,8 @@ def gaps(volume: VolumeSpec, segment: SegmentSpec, observed: ObservedDevices) ->
             continue
         if array is None:
             found[leg.extent] = shifted(seen.masked, -GUARD_BYTES)
+        elif kernel_name(seen.device) in observed.members_without_io(array):
+            continue
         elif member_state(array, seen) is MemberState.IN_SYNC:
             ranges = merged((*seen.masked, *array.bad_blocks.get(kernel_name(seen.device), ())))
             found[leg.extent] = shifted(ranges, -GUARD_BYTES - MD_DATA_OFFSET_BYTES)

@@ -98,8 +98,8 @@ class LinuxDeviceMapper:
     def supports_masks(self) -> bool:
         return not modules.missing(("dm-integrity", "dm-delay", "loop"))
 
-    async def find_bad_sectors(self, extent: ExtentId) -> tuple[Range, ...]:
-        return await bad_sectors.find(self._calls, self._journal, extent)
+    async def find_bad_sectors(self, extent: ExtentId, effort_s: float) -> tuple[Range, ...]:
+        return await bad_sectors.find(self._calls, self._journal, extent, effort_s)
 
     async def ensure_mask(
         self, name: MaskName, path: str, ranges: tuple[Range, ...], size_bytes: int

@@ -56,8 +56,8 @@ def add_new(array: str, leg: str, *, write_mostly: bool = False) -> None:
         data_sectors = (size_bytes(leg) - MD_DATA_OFFSET_BYTES) // SECTOR_BYTES
         new = superblock.of_new_leg(block, number, data_sectors, os.urandom(16))
         direct_io.write(leg, superblock.OFFSET_BYTES, new)
-        if not superblock.has_journal(block):
-            bad_blocks.prepare((leg,))
+        if not superblock.has_journal(block) and not bad_blocks.prepare((leg,)):
+            raise DeviceError(f"the bad block log of {leg} cannot be written")
         major, minor = sysfs.device_number(leg).split(":")
         info = _DISK_INFO.pack(number, int(major), int(minor), -1, _WRITE_MOSTLY * write_mostly)
         fcntl.ioctl(device, _ADD_NEW_DISK, info)

@@ -40,6 +40,7 @@ from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
 from vastskyd.model.errors import BusyError, DeviceError, LateError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.ranges import Range
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import (
     CheckStatus,
@@ -127,21 +128,20 @@ class LinuxMd:
         await self._rewrite(portable.mark_as_used, legs)
         return await self.assemble(uuid, name, legs)
 
-    async def _rewrite(self, act: Callable[[tuple[str, ...]], None], legs: tuple[str, ...]) -> None:
+    async def _rewrite(self, act: Callable[[tuple[str, ...]], T], legs: tuple[str, ...]) -> T:
         what = f"update the superblocks of {', '.join(legs)}"
-        await self._calls.call(partial(act, legs), CALL_TIMEOUT_S, what, exclusive_key=what)
+        return await self._calls.call(partial(act, legs), CALL_TIMEOUT_S, what, exclusive_key=what)
 
     async def assemble(self, uuid: str, name: str, legs: tuple[str, ...]) -> str:
         if (have := await self._with_uuid(uuid)) is not None:
             return have.device
-        await self._prepare(legs, with_log=_has_log(uuid))
+        with_log = await self._prepare(legs, with_log=_has_log(uuid))
         how = ["--assemble", f"--uuid={mdadm.uuid(uuid)}", "--readonly", "--run", "--quiet"]
-        return await self._make(how, list(legs), with_log=_has_log(uuid))
+        return await self._make(how, list(legs), with_log=with_log)
 
-    async def _prepare(self, legs: tuple[str, ...], *, with_log: bool) -> None:
+    async def _prepare(self, legs: tuple[str, ...], *, with_log: bool) -> bool:
         await self._rewrite(portable.clear_block_size, legs)
-        if with_log:
-            await self._rewrite(bad_blocks.prepare, legs)
+        return with_log and await self._rewrite(bad_blocks.prepare, legs)
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
         await self._rewrite(partial(identity.set_uuid, uuid), legs)
@@ -283,8 +283,8 @@ class LinuxMd:
             await self._start_sync(device, what, partial(parity.add, leg=leg))
             return
         unread = _may_read_gap(await self._array(array))
-        if not fresh and not await self._lacks_blocks(leg):
-            await self._prepare((leg,), with_log=True)
+        fresh = fresh or await self._lacks_blocks(leg)
+        if not fresh and await self._prepare((leg,), with_log=True):
             with mdadm.name_of(device) as name:
                 again = ["mdadm", "--manage", name, "--re-add", *["--write-mostly"] * unread, leg]
                 outcome = await subprocesses.run(again, MDADM_TIMEOUT_S, ok=range(256))
@@ -368,6 +368,10 @@ class LinuxMd:
         member, what = os.path.basename(leg), f"log a bad block of {leg}"
         act = partial(sources.log, os.path.basename(device), member, path, at)
         await self._calls.call(act, _BAD_READ_S, what, exclusive_key=_repair_lane(member))
+
+    async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
+        act, what = partial(sources.reread, device, ranges), f"read bad blocks of {device}"
+        await self._calls.call(act, _BAD_READ_S, what, exclusive_key=what)
 
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         # In md a higher minimum overrides the maximum. Its default of 1000 KiB/s would make a

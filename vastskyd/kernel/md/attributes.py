@@ -109,14 +109,15 @@ def _with_logs(found: MdArray, array: str) -> MdArray:
     texts = {name: sysfs.attribute(f"{md}/dev-{name}/bad_blocks") or "" for name in found.members}
     logs = {name: _parsed(text) for name, text in texts.items() if _parsed(text)}
     later = members_of(array) if logs else {}
-    failed = (name for name in logs if later.get(name) in (None, MemberState.FAULTY))
+    failed = [name for name in logs if later.get(name) in (None, MemberState.FAULTY)]
+    is_full = any(len(texts[name]) > _LOG_TEXT_MAX for name in texts if name not in failed)
     has_logs = sysfs.attribute(f"{md}/max_read_errors") == WITH_LOGS
     errors = ((name, sysfs.attribute(f"{md}/dev-{name}/errors")) for name in texts if has_logs)
     return msgspec.structs.replace(
         found,
         members={**found.members, **dict.fromkeys(failed, MemberState.FAULTY)},
         bad_blocks=logs,
-        logs_bad_blocks=has_logs and all(len(text) <= _LOG_TEXT_MAX for text in texts.values()),
+        logs_bad_blocks=has_logs and not is_full,
         corrected={name: -(-n // _PAGE_SECTORS) for name, t in errors if (n := first_number(t))},
     )
 

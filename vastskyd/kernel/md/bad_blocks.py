@@ -41,9 +41,10 @@ class _Leg(NamedTuple):
     changed: tuple[Range, ...]
 
 
-def prepare(legs: tuple[str, ...]) -> None:
-    """Gives each leg of a stopped array a current log. md will leave out one that fails here."""
+def prepare(legs: tuple[str, ...]) -> bool:
+    """Gives each leg of a stopped array a current log. Returns whether all have got one."""
     found: dict[str, _Leg] = {}
+    done = 0
     for leg in legs:
         with suppress(DeviceError, NotFoundError):
             block = _read(leg, superblock.OFFSET_BYTES)
@@ -51,10 +52,14 @@ def prepare(legs: tuple[str, ...]) -> None:
                 logged, marked = _logged(leg, block), _marked(leg, block)
                 changed = merged(_changed(leg, block, intersection(logged, marked)))
                 found[leg] = _Leg(block, logged, marked, changed)
+            else:
+                done += 1  # md does not accept it
     healed = merged(_equal(legs, merged(r for each in found.values() for r in each.changed)))
     for leg, each in found.items():
         with suppress(DeviceError, NotFoundError):
             _write_log(leg, each, without_ranges(each.logged, healed))
+            done += 1
+    return done == len(legs)
 
 
 def _write_log(leg: str, found: _Leg, logged: tuple[Range, ...]) -> None:
@@ -64,7 +69,7 @@ def _write_log(leg: str, found: _Leg, logged: tuple[Range, ...]) -> None:
         return
     # Even an empty log is written: md may store the superblock that refers to it first, and does
     # not accept a leg whose log has zeros.
-    if _read(leg, at) != (content := content.ljust(BLOCK_BYTES, b"\xff")):
+    if _read_or_empty(leg, at) != (content := content.ljust(BLOCK_BYTES, b"\xff")):
         direct_io.write(leg, at, content)
     if (new := superblock.with_log(block, at, has_entries=bool(logged))) != block:
         direct_io.write(leg, superblock.OFFSET_BYTES, new)
@@ -137,7 +142,7 @@ def _marker(block: bytes) -> bytes:
 
 
 def _marked(leg: str, block: bytes) -> tuple[Range, ...]:
-    content = _read(leg, _MARKED_AT)
+    content = _read_or_empty(leg, _MARKED_AT)
     return (
         _decoded(content[SECTOR_BYTES:][:SECTOR_BYTES])
         if content.startswith(_marker(block))
@@ -169,6 +174,13 @@ def _encoded(ranges: Iterable[Range]) -> bytes:
         for start, end in ranges
         for at in range(start, end, _ENTRY_MAX_BYTES)
     )
+
+
+def _read_or_empty(leg: str, offset_bytes: int) -> bytes:
+    try:
+        return _read(leg, offset_bytes)
+    except DeviceError:
+        return b""
 
 
 def _read(leg: str, offset_bytes: int) -> bytes:

@@ -13,7 +13,7 @@ from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.direct_io import BLOCK_BYTES
 from vastskyd.kernel.md import attributes, bad_blocks, lost_writes, scrub
 from vastskyd.model.errors import DeviceError
-from vastskyd.model.ranges import difference, shifted
+from vastskyd.model.ranges import Range, difference, shifted
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
 from vastskyd.ports.md import SourceRead
 
@@ -48,6 +48,15 @@ def log(array: str, member: str, path: str, at: int) -> None:
         if found.logs_bad_blocks and _fails(fd, at):
             entry = f"{at // SECTOR_BYTES} {BLOCK_BYTES // SECTOR_BYTES}"
             sysfs.write_attribute(attributes.member_directory(array, member) / "bad_blocks", entry)
+
+
+def reread(device: str, ranges: tuple[Range, ...]) -> None:
+    """md logs only the first lost block of a request (fix_read_error), so single blocks follow."""
+    with direct_io.opened(device, os.O_RDONLY | os.O_DIRECT) as fd:
+        for size in (MIB, BLOCK_BYTES):
+            for start, end in ranges:
+                for at in range(start, end, size):
+                    _fails(fd, at, min(size, end - at))
 
 
 def _fails(fd: int, at: int, length_bytes: int = BLOCK_BYTES) -> bool:

@@ -162,9 +162,11 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
     if names := sorted(context.records.volumes[each].name for each in in_too_few_racks(context)):
         hint = "separate them: `vastskyctl cluster rebalance`"
         yield problem("rack-shared", f"legs of {join_names(names)} share a rack", hint)
-    kept = filter(None, map(context.records.volumes.get, context.records.indexes.kept))
+    kept = [*filter(None, map(context.records.volumes.get, context.records.indexes.kept))]
     if names := sorted(each.name for each in kept if has_kept_legs(context, each.id)):
         message = f"replaced legs of {join_names(names)} are kept until the new ones are in sync"
+        if any(each.lacks_blocks for each in kept):
+            message += " and complete; they may have the last copy of a lost block"
         hint = f"only if a rebuild or a volume needs their space: {discard_command(names[0])}"
         yield problem("legs-kept", message, hint, Severity.INFO)
     if crowded := managers_in_one_rack(context):

@@ -50,7 +50,8 @@ def release_leg(context: PlanningContext, volume: Volume, segment: Segment, old:
     if extent is None or extent.disk not in context.records.disks:
         return
     has_data = not any(leg.is_new for leg in segment.legs if leg.extent == old)
-    if has_data and _lacks_legs(volume, segment.index):
+    index = segment.index
+    if has_data and (_lacks_legs(volume, index) or _has_lost_data(context, volume, index)):
         context.records.update(extent, kept_at=segment.revision + 1)
 
 

@@ -110,6 +110,7 @@ class FindBadSectors(Record):
 
     extent: ExtentId
     epoch: int
+    effort_s: float
 
 
 class BadSectors(Record):

@@ -266,19 +266,20 @@ class DiskBlock(Block):
         self._burst = began_s, count + messages
         return count < 10
 
-    async def find_bad_sectors(self, extent: range) -> tuple[Range, ...]:
+    async def find_bad_sectors(self, extent: range, effort_s: float) -> tuple[Range, ...]:
         """Does what kernel/bad_sectors.py does."""
         inside = [bio for bio in self._logged if bio.grain in extent]
         reads = itertools.takewhile(lambda bio: bio.op not in (Op.WRITE, Op.WRITE_META), inside)
         hints = list(reads)[:MASK_RANGES_MAX]
         if inside and not hints:
             raise IoError("the last request that failed was no read")
-        near = {bio.grain + n for bio in hints for n in range(4) if bio.grain + n in extent}
+        near = dict.fromkeys(bio.grain + n for bio in hints for n in range(4))
         media = self.media
-        bad = [
-            grain - extent.start for grain in near & {*media.bad, *media.unreadable, *media.worn}
-        ]
-        await asyncio.sleep((0.1 + 3 * media.error_s) * bool(bad))
+        defects = {*media.bad, *media.unreadable, *media.worn}
+        bad = [grain - extent.start for grain in near if grain in defects and grain in extent]
+        if media.error_s:
+            del bad[1 + int(effort_s / 3 / media.error_s) :]
+        await asyncio.sleep(0.1 * bool(bad) + 3 * media.error_s * len(bad))
         self._may_log(3 * len(bad))
         found = merged((grain * GRAIN_BYTES, (grain + 1) * GRAIN_BYTES) for grain in bad)
         return () if self.pulled or media.failed else found[:MASK_RANGES_MAX]

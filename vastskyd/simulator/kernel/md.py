@@ -11,6 +11,7 @@ from vastskyd.kernel.md.arrays import MDADM_TIMEOUT_S
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.ranges import Range
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState, SourceRead, Superblock
 from vastskyd.simulator.faults import Door
@@ -30,7 +31,13 @@ from vastskyd.simulator.kernel.blocks import (
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
 from vastskyd.simulator.kernel.journal import JournalSuper, read_journal_super
 from vastskyd.simulator.kernel.parity import ParityArray
-from vastskyd.simulator.kernel.raid1 import BITMAP_GRAIN, Raid1Array, bad_ranges, overwritten
+from vastskyd.simulator.kernel.raid1 import (
+    BITMAP_GRAIN,
+    Raid1Array,
+    bad_ranges,
+    overwritten,
+    reread,
+)
 
 T = TypeVar("T")
 
@@ -367,6 +374,11 @@ class FakeMd:
         async with self._door.step("md.log_unreadable"):
             work = self._raid1(device).log_unreadable(self._member_of(leg), path, at)
             await self._kernel.call(f"log {leg}", work, CALL_TIMEOUT_S)
+
+    async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
+        async with self._door.step("md.reread"):
+            work = reread(self._kernel.find(device), ranges)
+            await self._kernel.call(f"read {device}", work, CALL_TIMEOUT_S)
 
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         async with self._door.step("md.set_sync_rate"):

@@ -47,6 +47,13 @@ async def overwritten(legs: list[tuple[Block, LegSuper]]) -> frozenset[int]:
     return frozenset(found)
 
 
+async def reread(block: Block, ranges: tuple[Range, ...]) -> None:
+    for start, end in ranges:
+        for grain in range(start // GRAIN_BYTES, -(-end // GRAIN_BYTES)):
+            with suppress(IoError):
+                await block.submit(Bio(Op.READ, grain))
+
+
 class Raid1Array(FakeArray):
     def __init__(
         self, kernel: KernelState, name: str, uuid: str, size_bytes: int, copies: int

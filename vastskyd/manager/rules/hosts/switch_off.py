@@ -305,7 +305,8 @@ def _complete_legs(
     """Returns the in-sync legs. A head drops a leg with parity before the manager knows, so those
     count only if the head uses them, or has detached the volume cleanly."""
     if segment.parity is None or not segment.initialised:
-        return segment.in_sync()
+        extents = context.records.extents
+        return (e for e in segment.in_sync() if not (e in extents and extents[e].damaged))
     if volume.attachment is None:
         return () if volume.unclean else segment.in_sync()
     statuses = leg_statuses(context, volume).values()

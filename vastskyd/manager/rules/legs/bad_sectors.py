@@ -26,7 +26,7 @@ from vastskyd.model.state.reported_state import (
 )
 
 BAD_SECTORS_MAX = 64
-LOST_HINT = "overwrite these blocks, or restore the affected files from a backup"
+LOST_HINT = "overwrite these blocks from a backup, or from a kept leg, which is wiped afterwards"
 _OUTSIDE = {IN_METADATA: LostPlace.METADATA, IN_POOL: LostPlace.POOL}
 
 

@@ -404,13 +404,13 @@ class FakeDm:
     def supports_masks(self) -> bool:
         return self._kernel.has_dm_integrity
 
-    async def find_bad_sectors(self, extent: ExtentId) -> tuple[Range, ...]:
+    async def find_bad_sectors(self, extent: ExtentId, effort_s: float) -> tuple[Range, ...]:
         async with self._door.step("dm.find_bad_sectors"):
             table = self._present(extent_dm_name(extent)).table
             assert isinstance(table, LinearTable)
             ((disk, first, count),) = table.ranges
             assert isinstance(disk, DiskBlock)
-            work = disk.find_bad_sectors(range(first, first + count))
+            work = disk.find_bad_sectors(range(first, first + count), effort_s)
             return await self._kernel.call(f"search {extent}", work, SEARCH_TIMEOUT_S)
 
     async def ensure_mask(
