@@ -163,9 +163,13 @@ async def test_an_overwrite_survives_a_crash_only_with_a_guard(stack: Stack, gua
     await stack.end_without_stop()
     await stack.assemble(0, 1)
     await md.make_writable(stack.array)
-    await stack.whole()
+    await asyncio.wait_for(stack.whole(), 20)
     expected = [None if guard == "none" else OTHER, BLOCK, None]
     assert [await read(stack, FAR + n) for n in (0, 4096, 8192)] == expected
+    assert (await stack.shown()).skips_bad_blocks
+    await md.store_bad_blocks(stack.array)
+    await stack.world.write(stack.array, FAR + 8192, OTHER)
+    assert await read(stack, FAR + 8192) == OTHER
 
 
 async def test_a_leg_that_refuses_a_write_is_out_and_returns_complete(stack: Stack) -> None:

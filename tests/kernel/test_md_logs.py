@@ -67,10 +67,10 @@ def test_markers_spare_the_rest_of_a_block(leg: bytearray) -> None:
 @pytest.mark.parametrize(
     ("state", "own", "other", "expected"),
     [
-        ("in_sync,write_error", "9000 8", "", "faulty"),
-        ("in_sync,write_error", "9000 8", "9000 8", "in-sync"),
-        ("in_sync,write_error", "9000 8", "9900 8", "in-sync"),
-        ("in_sync", "9000 8", "", "in-sync"),
+        ("in_sync,write_error,want_replacement", "9000 8", "", "faulty"),
+        ("in_sync,write_error,want_replacement", "9000 8", "9000 8", "in-sync"),
+        ("in_sync,write_error,want_replacement", "9000 8", "9900 8", "in-sync"),
+        ("in_sync,write_error", "9000 8", "", "in-sync"),
     ],
 )
 def test_a_write_error_fails_a_dispensable_leg(

@@ -140,7 +140,7 @@ async def test_legs_whose_sectors_stay_bad_are_moved(cluster: SimCluster) -> Non
 @simulated(without_spare)
 async def test_a_scrub_never_spreads_a_logged_block(cluster: SimCluster) -> None:
     kept, other = await replicas(cluster)
-    await cluster.create("filler", 96 * MIB)  # no leg can move
+    await cluster.create("filler", 79 * MIB)  # no leg can move
     (member,) = (m for m in array(cluster).members if kept.extent.id in m.block.uuid)
     member.bad = frozenset({1 + BAD})  # after the guard
     kept.media.data[data_grain(kept.extent) + BAD] = 999
@@ -252,7 +252,7 @@ async def test_a_scrub_continues_beyond_a_lost_block(cluster: SimCluster) -> Non
 @simulated(without_spare)
 async def test_a_damaged_leg_is_no_copy_for_maintenance(cluster: SimCluster) -> None:
     worn, whole = await replicas(cluster)
-    await cluster.create("filler", 96 * MIB)  # no leg can move
+    await cluster.create("filler", 79 * MIB)  # no leg can move
     worn.media.worn[data_grain(worn.extent) + BAD] = None
     assert not await unreadable(cluster)
     await cluster.until("it is damaged", 5, lambda: cluster.state().extents[worn.extent.id].damaged)
@@ -271,3 +271,14 @@ async def test_an_only_copy_still_names_the_block_that_was_not_written(cluster: 
     assert await cluster.checker.write("h1", "v", 7)
     await shows(cluster, NAMED)
     assert "sector-repaired" not in await cluster.events()
+
+
+@simulated(apart)
+async def test_a_rebuild_is_repeated_if_md_has_logged_a_block_twice(cluster: SimCluster) -> None:
+    worn, other = await replicas(cluster)
+    (member,) = (m for m in array(cluster).members if worn.extent.id in m.block.uuid)
+    member.bad = frozenset({1 + BAD})
+    other.damage(BAD)
+    await cluster.start_job(requests.RetireDisk(disk=worn.disk.id))
+    await replaced(cluster, worn)
+    assert await unreadable(cluster) == {BAD}

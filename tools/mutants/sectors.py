@@ -7,6 +7,13 @@ _LOGS = "tests/kernel/test_md_logs.py::test_"
 
 MUTANTS = (
     mutant(
+        "sectors-logged-twice",
+        "a rebuilt leg lacks the area around a block that one source had logged",
+        "vastskyd/head/leg_monitor.py",
+        ("_is_doubtful(watched, seen, observed)", "False"),
+        _LOST + "a_rebuild_is_repeated_if_md_has_logged_a_block_twice",
+    ),
+    mutant(
         "sectors-source-not-read",
         "a media error of the head's own disk destroys the last good copy",
         "vastskyd/head/source_checks.py",

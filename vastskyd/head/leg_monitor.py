@@ -7,7 +7,7 @@ from functools import partial
 import msgspec
 
 from vastskyd.head.planning.backlogs import Stall, other_legs
-from vastskyd.head.planning.lost_blocks import has_skipped
+from vastskyd.head.planning.lost_blocks import has_skipped, partly_logged
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
@@ -20,6 +20,7 @@ from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.ranges import Range, intersection, merged, without_ranges
 from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
 from vastskyd.ports.md import MemberState
 from vastskyd.ports.transport import LegPath
@@ -81,6 +82,7 @@ class _Watched:
     stall: Stall | None = None
     masked: bool = False
     skipped: bool = False
+    partly_logged: tuple[Range, ...] = ()
 
     def settle(self) -> None:
         self.since_s, self.steady_s, self.expires_s, self.flaps = None, None, 0.0, False
@@ -159,10 +161,7 @@ class LegMonitor:
         self._with_parity = _legs(desired, _has_parity)
         self._in_maintenance = _legs(desired, lambda _, __, leg: leg.in_maintenance) - alone - last
         found = self._examine(observed, now_s, lost_caches, alone, last, unassembled)
-        failures = {
-            **found.failures,
-            **dict.fromkeys(self._skipped(desired, observed, now_s), _UNREADABLE),
-        }
+        failures = {**found.failures, **dict(self._skipped(desired, observed, now_s))}
         dispensable = list(_dispensable(desired, observed, silent))
         self._silent = {leg.extent for leg in dispensable if leg.node in silent}
         for wanted in (leg for leg in dispensable if leg.departing):
@@ -179,7 +178,7 @@ class LegMonitor:
 
     def _skipped(
         self, desired: HeadDesiredState, observed: ObservedDevices, now_s: float
-    ) -> Iterator[ExtentId]:
+    ) -> Iterator[tuple[ExtentId, LegFailure]]:
         self.may_break = {
             volume: end_s for volume, end_s in self.may_break.items() if end_s > now_s
         }
@@ -192,7 +191,9 @@ class LegMonitor:
                     watched.skipped |= has_skipped(seen, observed)
                     if watched.skipped:
                         self.may_break[spec.id] = now_s + _VERDICT_S
-                        yield leg.extent
+                        yield leg.extent, _UNREADABLE
+                    elif _is_doubtful(watched, seen, observed):
+                        yield leg.extent, LegFailure(False, "its rebuild must be repeated")
 
     def _examine(
         self,
@@ -324,6 +325,17 @@ class LegMonitor:
             watched.broken = True
             return cut
         return cut + [paths[name].device for name in live]
+
+
+def _is_doubtful(watched: _Watched, target: ObservedLeg, observed: ObservedDevices) -> bool:
+    array = observed.arrays.get((target.name.volume, target.name.segment))
+    if array is None or not array.bad_blocks:
+        return False
+    name = kernel_name(target.device)
+    before = watched.partly_logged if name in array.members else ()
+    own = array.bad_blocks.get(name, ())
+    watched.partly_logged = merged((*before, *without_ranges(partly_logged(array), own)))
+    return bool(intersection(own, watched.partly_logged))
 
 
 def _lost_cache(

@@ -95,7 +95,7 @@ class LostBlocks:
         array = observed.array(volume.id, spec)
         if array is None or array.read_only or not array.running:
             return status
-        if known.stored.get(array.uuid, {}) != array.bad_blocks:
+        if known.stored.get(array.uuid, {}) != array.bad_blocks or array.skips_bad_blocks:
             self._start(f"logs of {array.device}", partial(self._store, known, array))
         found, now_s = gaps(volume, spec, observed), self._clock.monotonic_s()
         lost, legs = common(found), {leg.extent: leg for leg in status.legs}

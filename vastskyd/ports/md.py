@@ -58,6 +58,8 @@ class MdArray(msgspec.Struct, frozen=True):
     logs_bad_blocks: bool = False
     """md can record more of them, so a rebuild skips an unreadable block, and all are listed.
     Otherwise only the rebuild's target records the block, and may lack the area around it."""
+    skips_bad_blocks: bool = False
+    """They cannot be overwritten before store_bad_blocks, although the resync has ended."""
     corrected: Mapping[str, int] = {}
     """How many blocks of such an array's members md has rewritten after a read, not in a check."""
 

@@ -9,11 +9,11 @@ from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel
 from vastskyd.model.cluster.lost_ranges import IN_METADATA, IN_POOL, IN_VOLUME, Located
 from vastskyd.model.cluster.records import LegState, Transport
 from vastskyd.model.ids import ExtentId
-from vastskyd.model.ranges import Range, difference, intersection, merged, shifted
+from vastskyd.model.ranges import Range, difference, intersection, merged, shifted, without_ranges
 from vastskyd.model.segment_layout import GUARD_BYTES, guarded_length
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES
-from vastskyd.ports.md import MemberState
+from vastskyd.ports.md import MdArray, MemberState
 
 Gaps = dict[ExtentId, tuple[Range, ...]]
 
@@ -46,6 +46,14 @@ def has_skipped(leg: ObservedLeg, observed: ObservedDevices) -> bool:
         return False
     is_used = member_state(array, leg) is not MemberState.FAULTY
     return is_used and kernel_name(leg.device) in array.bad_blocks
+
+
+def partly_logged(array: MdArray) -> tuple[Range, ...]:
+    """Returns the ranges that only some in-sync legs log. If the others fail there in a rebuild,
+    Linux 6.12 cannot log them again (block/badblocks.c, _badblocks_set); see `has_skipped`."""
+    whole = (name for name, state in array.members.items() if state is MemberState.IN_SYNC)
+    logs = [array.bad_blocks.get(name, ()) for name in whole] or [()]
+    return without_ranges(sum(logs, ()), reduce(intersection, logs))
 
 
 class Resync(NamedTuple):

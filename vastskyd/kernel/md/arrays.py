@@ -259,6 +259,9 @@ class LinuxMd:
             return
         if attributes.journal_of(os.path.basename(device)):
             await self._scrub("sync", f"limit the sync of {device}", device, parity.confine)
+        else:
+            what = f"prepare the resync of {device}"
+            await self._scrub("log", what, device, bad_blocks.skip_in_resync)
         delay = str(SAFE_MODE_DELAY_S)
         await self._write(device, directory / "safe_mode_delay", delay, "set safe_mode_delay of")
         await self._write(device, directory / "array_state", "active", "make writable")

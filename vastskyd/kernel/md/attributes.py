@@ -27,6 +27,7 @@ SCRUBS = ("check", "repair")
 _NOT_RUNNING = ("clear", "inactive")
 _CACHE_SIZE = 1024
 _PAGE_SECTORS = 8
+_REFUSED = frozenset(("write_error", "want_replacement"))
 # The max_read_errors of an array whose legs have bad block logs, which sysfs does not show
 # otherwise. md's default of 20 would fail a leg for a few bad sectors.
 WITH_LOGS = "512"
@@ -117,6 +118,7 @@ def _with_logs(found: MdArray, array: str) -> MdArray:
         found,
         members={**found.members, **dict.fromkeys(failed, MemberState.FAULTY)},
         bad_blocks=logs,
+        skips_bad_blocks=bool(logs and needlessly_skipping(array)),
         logs_bad_blocks=has_logs and not is_full,
         corrected={name: -(-n // _PAGE_SECTORS) for name, t in errors if (n := first_number(t))},
     )
@@ -280,13 +282,21 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
         state, slot = sysfs.attribute(f"{member}/state"), sysfs.attribute(f"{member}/slot")
         if state is not None and slot is not None:  # otherwise it has just left
             found[device] = member_state(state, slot)
-            refusing += [device] if "write_error" in state.split(",") else []
+            refusing += [device] if _REFUSED.issubset(state.split(",")) else []
     for device in refusing:
         own = logged(kernel_name, device)
         whole = (logged(kernel_name, name) for name in found if found[name] is MemberState.IN_SYNC)
         if any(other != own and not without_ranges(other, own) for other in whole):
             found[device] = MemberState.FAULTY
     return found
+
+
+def needlessly_skipping(array: str) -> list[str]:
+    """Returns the members that keep the flag of bad_blocks.skip_in_resync after that resync."""
+    if sysfs.attribute(directory(array) / "resync_start") != "none":
+        return []
+    states = {m: sysfs.attribute(member_directory(array, m) / "state") for m in members(array)}
+    return [m for m in states if _REFUSED & {*(states[m] or "").split(",")} == {"write_error"}]
 
 
 def in_sync(array: str) -> list[str]:

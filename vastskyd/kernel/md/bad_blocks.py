@@ -82,12 +82,31 @@ def lacks_data(leg: str) -> bool:
     return bool(_logged(leg, _read(leg, superblock.OFFSET_BYTES)))
 
 
+def skip_in_resync(array: str) -> None:
+    """Keeps all writes off the logged blocks, until `store` is called after the pending resync.
+
+    A resync logs a lost block again on the legs that it may write to. Linux 6.12 takes that for a
+    failure (block/badblocks.c, _badblocks_set), and restarts the resync there forever.
+    """
+    if sysfs.attribute(attributes.directory(array) / "resync_start") != "none":
+        members = attributes.members(array)
+        if any(attributes.logged(array, member) for member in members):
+            for member in members:
+                _set_state(array, member, "write_error")
+
+
+def _set_state(array: str, member: str, word: str) -> None:
+    sysfs.write_attribute(attributes.member_directory(array, member) / "state", word)
+
+
 def store(array: str) -> None:
     """Makes md write the logs of a running array, given by its kernel name."""
+    for member in attributes.needlessly_skipping(array):
+        _set_state(array, member, "-write_error")
     logs = {member: attributes.logged(array, member) for member in attributes.in_sync(array)}
     for member in islice(logs, 1):
         # No leg has this flag, but state_store writes all superblocks.
-        sysfs.write_attribute(attributes.member_directory(array, member) / "state", "-failfast")
+        _set_state(array, member, "-failfast")
     for member, logged in logs.items():
         block = _read(leg := f"/dev/{member}", superblock.OFFSET_BYTES)
         marked = _marked(leg, block)

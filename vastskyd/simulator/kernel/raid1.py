@@ -341,7 +341,10 @@ class Raid1Array(FakeArray):
         from."""
         self._begin(action)
         self.kernel.notify()
+        skipped = None
         async for grain in self._walk(mask):
+            if grain == skipped:
+                continue
             receivers = [m for m in targets() if m.state is not MemberState.FAULTY]
             if not receivers:
                 return True
@@ -350,6 +353,8 @@ class Raid1Array(FakeArray):
                     value = await self._read_first(grain)
                 except IoError:
                     is_new = bool(self._having(grain))
+                    if is_new and action == "recover" and self._having(grain) != self.in_sync():
+                        skipped = grain + 1  # Linux 6.12 abandons the request
                     if not self.broken and self._log(self.working(), grain):
                         garbage = Bio(Op.WRITE, DATA_GRAIN + grain, _MARKER - 1)
                         await self._send(receivers if is_new else [], garbage)

@@ -24,7 +24,7 @@ from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.segment_layout import guarded_length
 from vastskyd.model.state.quorum import may_acknowledge
-from vastskyd.ports.md import MdArray
+from vastskyd.ports.md import MdArray, MemberState
 
 
 class Raid1(MdLayout):
@@ -75,6 +75,8 @@ def _add_legs(draft: Draft, segment: ObservedSegment, array: MdArray) -> None:
     """
     spec, observed = draft.spec, draft.observed
     waiting = legs_to_rebuild(draft, segment, array)
+    if array.bad_blocks and set(array.members.values()) != {MemberState.IN_SYNC}:
+        waiting = []  # md would start over, and Linux 6.12 fails to log a block a second time
     members, most = len(array.members), max(spec.copies_of(segment.spec), len(segment.spec.legs))
     if waiting and members < min(array.raid_devices, most):
         draft.actions.append(add_member(segment, array, waiting[0]))
