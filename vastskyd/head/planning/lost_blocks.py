@@ -53,7 +53,8 @@ def partly_logged(array: MdArray) -> tuple[Range, ...]:
     Linux 6.12 cannot log them again (block/badblocks.c, _badblocks_set); see `has_skipped`."""
     whole = (name for name, state in array.members.items() if state is MemberState.IN_SYNC)
     logs = [array.bad_blocks.get(name, ()) for name in whole] or [()]
-    return without_ranges(sum(logs, ()), reduce(intersection, logs))
+    everywhere = reduce(intersection, logs)
+    return without_ranges(sum(logs, ()), everywhere)
 
 
 class Resync(NamedTuple):

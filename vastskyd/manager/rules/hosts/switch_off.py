@@ -278,8 +278,10 @@ def _missing_copies(context: PlanningContext, node: Node, plan: Maintenance) -> 
         lacks.append(f"no other complete copy of {list_names(mirrored)} is reachable yet")
     if striped := {name for name, segment in exposed if segment.parity is not None}:
         lacks.append(f"too few other legs of {list_names(striped)} are in sync and reachable")
-    extents = (leg.extent for _, segment in exposed for leg in segment.all_legs())
+    extents = [leg.extent for _, segment in exposed for leg in segment.all_legs()]
     cause = waiting_for_disks(context, extents)
+    if not cause and any(e.damaged for e in map(context.records.extents.get, extents) if e):
+        cause = Lack("a leg lacks blocks after bad sectors, and needs space for its move")
     yield joined(Waiting(", and ".join(lacks)), cause and ": ", cause)
 
 
