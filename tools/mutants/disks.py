@@ -110,7 +110,7 @@ MUTANTS = (
         "kept-leg-unbounded",
         "failed replacements are kept too, and fill the disks",
         _KEEPING,
-        ("if has_data and _lacks_legs", "if _lacks_legs"),
+        ("if has_data and (_lacks_legs", "if (_lacks_legs"),
         f"{_KEPT}::test_failed_replacements_are_not_kept",
     ),
     mutant(

@@ -17,7 +17,7 @@ MUTANTS = (
         "sectors-source-not-read",
         "a media error of the head's own disk destroys the last good copy",
         "vastskyd/head/source_checks.py",
-        ("if not check.task.done():", "if False:"),
+        ("unmasked_resync(volume, add, observed)", "None"),
         _LOST + "the_heads_own_disk_spares_it_too[False]",
     ),
     mutant(

@@ -110,7 +110,7 @@ class FindBadSectors(Record):
 
     extent: ExtentId
     epoch: int
-    effort_s: float
+    effort_s: Duration
 
 
 class BadSectors(Record):
