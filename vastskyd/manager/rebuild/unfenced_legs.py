@@ -15,7 +15,6 @@ from vastskyd.model.cluster.records import Layout, LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord
 from vastskyd.model.protocol.host_inventory import ArrayMember
-from vastskyd.model.state.quorum import write_quorum
 
 _Members = Mapping[ExtentId, ArrayMember]
 
@@ -46,13 +45,18 @@ def has_continued(forced: ForcedAttach, records: list[ExtentRecord], members: _M
 def _has_run_alone(forced: ForcedAttach, records: list[ExtentRecord], members: _Members) -> bool:
     newest = max(records, key=lambda each: each.set_revision)
     current = [leg for leg in newest.legs if leg.state in CURRENT]
-    fenced = [leg for leg in current if leg.disk not in forced.disks]
-    if newest.layout is not Layout.RAID1 or len(current) - len(fenced) < write_quorum(len(current)):
+    omitted = sum(leg.disk in forced.disks for leg in current)
+    # The head may have known a smaller set than these disks, but no leg is a quorum of several.
+    if newest.layout is not Layout.RAID1 or omitted < (2 if len(current) > 1 else 1):
         return False
-    read = [members[each.id] for each in records if each.id in members]
+    read = {each.id: members[each.id] for each in records if each.id in members}
     if not read:
         return newest.initialised
-    # A leg that was not read may have any number.
-    unread = sum(leg.state is not LegState.FAILED for leg in newest.legs) - len(fenced) - len(read)
-    numbers = {each.number for each in read}
-    return any(len(set(each.working) - numbers) <= max(0, unread) for each in read)
+    # A leg that was not read may have any number. Only those in sync had to be fenced.
+    unread = sum(
+        leg.disk in forced.disks or leg.state is not LegState.IN_SYNC
+        for leg in newest.legs
+        if leg.state is not LegState.FAILED and leg.extent not in read
+    )
+    numbers = {each.number for each in read.values()}
+    return any(len(set(each.working) - numbers) <= unread for each in read.values())
