@@ -1,5 +1,6 @@
 """Lists this host's disks and exports for a rebuild of the manager's database."""
 
+import asyncio
 from contextlib import suppress
 
 import msgspec
@@ -15,6 +16,9 @@ from vastskyd.model.protocol.peer_requests import ReadSuperblocks, Superblocks
 from vastskyd.ports.disks import Disks
 from vastskyd.ports.transport import Target
 from vastskyd.storage.enrolled_disks import EnrolledDisks
+
+# Less than the manager waits, so that one slow disk does not fail its host's whole inventory.
+_SUPERBLOCKS_S = 15.0
 
 
 async def with_storage(
@@ -53,8 +57,11 @@ async def superblocks(
     disk, members = enrolled.all().get(request.disk), {}
     if disk is None:
         raise NotFoundError(f"disk {request.disk} is no longer in this host")
-    for record in (each for each in disk.description.extents if each.volume == request.volume):
-        with suppress(DeviceError):
-            if member := await disks.read_member(disk.path, record.offset_bytes):
-                members[record.id] = member
+    records = [each for each in disk.description.extents if each.volume == request.volume]
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_SUPERBLOCKS_S):
+            for record in records:
+                with suppress(DeviceError):
+                    if member := await disks.read_member(disk.path, record.offset_bytes):
+                        members[record.id] = member
     return Superblocks(members=members)

@@ -29,6 +29,7 @@ from vastskyd.udev import parent_disk, removable_media, udev_names, write_cache
 from vastskyd.udev.change_detection import WriteCounters, write_counters
 
 CALL_TIMEOUT_S = 20.0
+_SUPERBLOCK_TIMEOUT_S = 10.0  # ends before its caller's limit, so that further reads are refused
 WIPE_TIMEOUT_S = 120.0
 TOOL_TIMEOUT_S = 20.0
 
@@ -99,7 +100,8 @@ class LinuxDisks:
     async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
         at = offset_bytes + superblock.OFFSET_BYTES
         act = partial(direct_io.read, path, at, superblock.READ_BYTES)
-        block = await self._calls.call(act, CALL_TIMEOUT_S, f"read a superblock on {path}")
+        what = f"read a superblock on {path}"
+        block = await self._calls.call(act, _SUPERBLOCK_TIMEOUT_S, what, exclusive_key=what)
         found = superblock.details(block)
         if found is None or not superblock.is_intact(block):
             return None
