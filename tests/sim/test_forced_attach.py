@@ -1,6 +1,9 @@
 """A forced attach omits a write quorum of legs, on which the former head may continue."""
 
+import asyncio
+
 import pytest
+from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.majorities import (
@@ -14,20 +17,22 @@ from tests.sim.fixtures.majorities import (
     written,
 )
 from tests.sim.fixtures.managers import new_cluster
-from tests.sim.shapes import all_roles, simulated
+from tests.sim.shapes import INSTANT, LARGE_POLICY, LARGE_TUNING, all_roles, simulated
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import JOINING_ROLES
+from vastskyd.model.cluster.records import JOINING_ROLES, LegState
 from vastskyd.model.errors import DeviceError, InvalidError
-from vastskyd.model.units import MIB
+from vastskyd.model.units import MIB, TIB
+from vastskyd.simulator.kernel.array_members import LegBitmap
 from vastskyd.simulator.kernel.disks import FakeDisks
 from vastskyd.simulator.reinstallation import join, reinstall
 from vastskyd.storage.service import StorageRole
 
 
-def five_hosts(seed: int = 1, disks: int = 1) -> SimCluster:
+def five_hosts(seed: int = 1, disks: int = 1, *, more: int = 0, **options) -> SimCluster:
     """Of the managers n1 to n3, only n1 has disks."""
-    shape = dict(all_roles(5, disks))
-    return new_cluster(shape | {name: (shape[name][0], 0) for name in ("n2", "n3")}, seed)
+    shape = dict(all_roles(5 + more, disks))
+    shape |= {name: (shape[name][0], 0) for name in ("n2", "n3")}
+    return new_cluster(shape, seed, **options)
 
 
 async def force(cluster):
@@ -112,10 +117,11 @@ async def test_head_that_was_off_causes_no_split_brain(cluster, after):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cause", ["older", "unreadable"])
+@pytest.mark.parametrize("cause", ["older", "unreadable", "slow"])
 @simulated(five_hosts)
 async def test_legs_are_kept_if_their_superblocks_are_unknown(cluster, monkeypatch, cause):
     async def refuse(*_):
+        await asyncio.sleep(20 if cause == "slow" else 0)
         raise InvalidError("unknown method") if cause == "older" else DeviceError("I/O error")
 
     where = (StorageRole, "superblocks") if cause == "older" else (FakeDisks, "read_member")
@@ -177,3 +183,64 @@ async def test_segments_return_disk_by_disk(cluster):
     late.unseen = False
     cluster.power_on("n5")
     await check_both(cluster)
+
+
+@simulated(lambda: five_hosts(more=1))
+async def test_leg_that_was_being_resynced_brings_no_writes_of_the_former_head(cluster):
+    def legs(state):
+        return len(cluster.state_of("v").segments[0].in_state(state))
+
+    def is_clean():
+        stored = cluster.world.hosts["n1"].media[0].meta.values()
+        return not any(each.bits for each in stored if isinstance(each, LegBitmap))
+
+    await written(cluster, "n5", copies=4)
+    await cluster.until("md clears the new bitmap", 900, is_clean)
+    power_cut(cluster, "n6")
+    await write(cluster, "n5", 1)
+    await cluster.until("n6 is behind", 60, lambda: legs(LegState.BEHIND) == 1)
+    cluster.power_on("n6")
+    async with asyncio.timeout(60):
+        while not legs(LegState.JOINING):  # noqa: ASYNC110
+            await asyncio.sleep(0.002)
+    cluster.world.partition("n4", "n5", "n6")
+    await force(cluster)
+    await cluster.world.hosts["n5"].write("v", 7, 3)
+    power_cut(cluster, "n4", "n5")
+    cluster.world.heal()
+    await cluster.until("n6 is in sync", 200, lambda: legs(LegState.IN_SYNC) == 2)
+    await cluster.detach()
+    await cluster.attach(head="n6")
+    assert {await cluster.world.hosts["n6"].read("v", 7) for _ in range(6)} == {0}
+
+
+def large_hosts() -> SimCluster:
+    policy = replace(LARGE_POLICY, segment_max_bytes=2 * TIB)
+    return five_hosts(disk_bytes=40 * TIB, hardware=INSTANT, policy=policy, tuning=LARGE_TUNING)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("count", "size_bytes"), [(100, 8 * MIB), (1, 16 * TIB)], ids=["many", "large"]
+)
+@simulated(large_hosts)
+async def test_large_cluster_keeps_both_histories(cluster, count, size_bytes):
+    names = [f"v{number}" for number in range(count)]
+    names, detached = names[:10], names[10:]
+    for name in names:
+        await written(cluster, "n5", name, size_bytes=size_bytes, copies=3)
+    for name in detached:
+        await cluster.create(name, size_bytes, copies=3)
+    cluster.world.partition("n4", "n5")
+    await cluster.until("n5 is unreachable", 60, lambda: is_offline(cluster, "n5"))
+    for name in names:
+        await cluster.attach(name, "n1", force=True)
+        await write(cluster, "n1", 2, name)
+        await write(cluster, "n5", 3, name)
+    cluster.world.heal()
+    await become_whole(cluster, "split-brain")
+    others = {each.split_from: each.name for each in cluster.state().volumes.values()}
+    for name in names:
+        other = others[cluster.state_of(name).id]
+        await cluster.attach(other, "n2")
+        assert (await read(cluster, "n1", name), await read(cluster, "n2", other)) == ({2}, {3})

@@ -13,7 +13,7 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.histories import ForcedAttach
-from vastskyd.model.cluster.records import Layout, Segment, Volume
+from vastskyd.model.cluster.records import Layout, LegState, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 from vastskyd.model.state.quorum import recovery_set, write_quorum
 from vastskyd.model.state.reported_state import DiskCondition
@@ -26,20 +26,33 @@ def forced_attaches(records: ClusterState) -> tuple[ForcedAttach, ...]:
     return next((each.forced_attaches for each in records.cluster.values()), ())
 
 
+def _has_quorum(volume: Volume, segment: Segment, omitted: Collection[ExtentId]) -> bool:
+    legs = recovery_set(segment)
+    is_md = volume.layout_of(segment) is Layout.RAID1
+    return is_md and sum(leg in omitted for leg in legs) >= write_quorum(len(legs))
+
+
+def tainted_legs(volume: Volume, segment: Segment, omitted: Collection[ExtentId]) -> list[ExtentId]:
+    """Returns the legs that may have writes which the fenced legs' bitmap does not cover.
+
+    The former head also writes to a leg that it is resyncing. md would take that leg back without a
+    full resync, even with a higher event count (drivers/md/md.c, super_1_validate).
+    """
+    if not _has_quorum(volume, segment, omitted):
+        return list(omitted)
+    others = segment.in_state(LegState.BEHIND, LegState.REBUILDING, LegState.JOINING)
+    return [*omitted, *(leg for leg in others if leg not in recovery_set(segment))]
+
+
 def note_unfenced(records: Transaction, volume: Volume, omitted: Collection[ExtentId]) -> None:
     """Notes the disks of the omitted legs, if those of any segment are a write quorum."""
-
-    def has_quorum(segment: Segment) -> bool:
-        legs = recovery_set(segment)
-        is_md = volume.layout_of(segment) is Layout.RAID1
-        return is_md and sum(leg in omitted for leg in legs) >= write_quorum(len(legs))
 
     def disks_of(legs: Collection[ExtentId]) -> set[DiskId]:
         return {records.extents[leg].disk for leg in legs if leg in records.extents}
 
     used = [leg for each in volume.segments for leg in recovery_set(each) if leg not in omitted]
     disks = sorted(records.disks.keys() & disks_of(omitted) - disks_of(used))
-    if not (disks and any(map(has_quorum, volume.segments))):
+    if not (disks and any(_has_quorum(volume, each, omitted) for each in volume.segments)):
         return
     cluster = records.the_cluster()
     unseen = (each for each in map(records.disks.__getitem__, disks) if _is_unseen(each))

@@ -12,7 +12,7 @@ from vastskyd.manager.rules.attachment.attach import (
     with_unclean_head,
 )
 from vastskyd.manager.rules.attachment.detached_repair import finish_detach
-from vastskyd.manager.rules.attachment.forced_attaches import note_unfenced
+from vastskyd.manager.rules.attachment.forced_attaches import note_unfenced, tainted_legs
 from vastskyd.manager.rules.attachment.hand_over import (
     continue_hand_over,
     fall_back,
@@ -370,8 +370,9 @@ def _fail_unfenced_legs(context: PlanningContext, volume: Volume, attachment: At
         if segment.parity is not None:
             continue
         fenced = fenced_legs(context, segment, attachment.epoch)
-        lost = {leg: LegState.FAILED for leg in recovery_set(segment) if leg not in fenced}
-        volume = context.put_segment(volume, context.with_leg_states(segment, lost))
+        lost = [leg for leg in recovery_set(segment) if leg not in fenced]
+        failed = dict.fromkeys(tainted_legs(volume, segment, lost), LegState.FAILED)
+        volume = context.put_segment(volume, context.with_leg_states(segment, failed))
         omitted.update(lost)
     note_unfenced(context.records, before, omitted)
     return volume
