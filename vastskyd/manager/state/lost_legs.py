@@ -22,6 +22,7 @@ from vastskyd.model.state.quorum import (
 )
 
 _RESTORE = "restore the missing hosts or disks; or, if they are permanently lost,"
+_POWER_OFF = "power off any unreachable head of the volume"
 
 
 def _reachable_legs(context: PlanningContext, segment: Segment) -> int:
@@ -55,7 +56,8 @@ def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> 
     risk = "the possible loss of the last writes"
     if any(is_journal(each.index) for each in short):
         risk = "that data which was being written may be damaged"
-    return f"{_RESTORE} accept {risk}: `vastskyctl volume attach {volume.name} {head} --force`"
+    command = f"`vastskyctl volume attach {volume.name} {head} --force`"
+    return f"{_RESTORE} {_POWER_OFF} and accept {risk}: {command}"
 
 
 def _found_legs(records: ClusterState, segment: Segment) -> int:
@@ -111,8 +113,9 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     on = volume.user_attachment()
     head = on.head if on and context.node_status[on.head].online else "HEAD"
     return (
-        "disks that the recovery did not find may have later writes. Start their hosts, or accept"
-        f" the loss of those writes: `vastskyctl volume attach {volume.name} {head} --force`"
+        "disks that the recovery did not find may have later writes. Start their hosts, or"
+        f" {_POWER_OFF} and accept the loss of those writes:"
+        f" `vastskyctl volume attach {volume.name} {head} --force`"
     )
 
 
