@@ -4,6 +4,7 @@ from tools.cluster.checks import require
 from tools.cluster.cluster import Cluster, Writer, clock_offset_s, eventually
 from tools.cluster.writer import BLOCK_BYTES
 from tools.lab.guest import Guest
+from tools.lab.kernels import DEFAULT_KERNEL, STABLE
 from vastskyd.model.api import views
 from vastskyd.model.cluster.serving import ServiceState
 
@@ -14,6 +15,11 @@ NFS, SMB = "/mnt/nfs", "/mnt/smb"
 BOTH = f"--nfs {NETWORK} --smb"
 # A writer needs minutes to reuse a slot, so a later write does not hide a lost one.
 SLOTS = 2048
+RECOMMENDED = "hard,nostrictsync"
+IMMEDIATE_CLOSE = f"{RECOMMENDED},closetimeo=0"
+# Linux closes a file a second after the program does. If the head fails in between, Linux 7.3 with
+# one CPU hangs (docs/reference/known-issues.md).
+SMB_OPTIONS = RECOMMENDED if DEFAULT_KERNEL == STABLE else IMMEDIATE_CLOSE
 
 
 class LabShare:
@@ -71,8 +77,8 @@ def mount_nfs(client: Guest, address: str, path: str) -> None:
     client.run(f"mkdir -p {path} && mount -t nfs {address}:/ {path}", 120)
 
 
-def mount_smb(client: Guest, source: str, path: str) -> None:
-    options = f"hard,nostrictsync,username={USER},password={PASSWORD}"
+def mount_smb(client: Guest, source: str, path: str, options: str = SMB_OPTIONS) -> None:
+    options += f",username={USER},password={PASSWORD}"
     client.run(f"mkdir -p {path} && mount -t cifs -o {options} {source} {path}", 120)
 
 

@@ -14,7 +14,15 @@ from tests.transports.served.domain_fixtures import (
 )
 from tools.cluster.cluster import Writer, eventually
 from tools.cluster.hosts import MANAGER
-from tools.cluster.shares import ADDRESS, SLOTS, SMB, LabShare, resumption_s, wait_until_served
+from tools.cluster.shares import (
+    ADDRESS,
+    SLOTS,
+    SMB,
+    SMB_OPTIONS,
+    LabShare,
+    resumption_s,
+    wait_until_served,
+)
 from tools.cluster.writer import BLOCK_BYTES
 from tools.lab.guest import Guest
 from tools.lab.host import run_host
@@ -47,7 +55,7 @@ def mount(dc: Controller, client: Guest) -> None:
     client.run(f"modprobe cifs && mkdir -p {SMB} && echo {PASSWORD} | kinit alice", 120)
     has_kerberos = "SPNEGO" in client.run("cat /proc/fs/cifs/DebugData").stdout
     login = "sec=krb5" if has_kerberos else f"username=alice,domain=AD,password={PASSWORD}"
-    client.run(f"mount -t cifs -o hard,nostrictsync,{login} //docs.ad.test/docs {SMB}", 120)
+    client.run(f"mount -t cifs -o {SMB_OPTIONS},{login} //docs.ad.test/docs {SMB}", 120)
     print(f"mounted with {login}")
 
 
