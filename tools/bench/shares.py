@@ -13,6 +13,7 @@ from tools.bench.jobs import run_fio
 from tools.cluster.cluster import make_cluster
 from tools.cluster.deviations import for_benchmark
 from tools.cluster.shares import (
+    IMMEDIATE_CLOSE,
     NETWORK,
     NFS,
     PASSWORD,
@@ -31,6 +32,8 @@ NAME = "bench"
 FILES = f"/srv/vastsky/{NAME}/files"
 REFERENCE = "/mnt/reference"
 RUN_S, FILE_MIB, SMALL_FILES = 4, 16, 40
+# Creating the files takes a fraction of a second, which is too short for a whole round.
+SMALL_FILE_TURNS = 8
 
 NFS_SERVER = f"""\
 set -e
@@ -53,6 +56,7 @@ cd $(mktemp -d -p {{directory}})
 begun=$EPOCHREALTIME
 for n in $(seq {SMALL_FILES}); do echo $n >$n; done
 echo $begun $EPOCHREALTIME
+rm $(seq {SMALL_FILES})
 """
 
 
@@ -82,9 +86,13 @@ def measure(protocol: str, client: Guest, mount: str, rounds: int) -> None:
         client.run(f"dd if=/dev/zero of={directory}/data bs=1M count={FILE_MIB} conv=fsync", 240)
     for what, job in JOBS.items():
         speeds: dict[str, list[float]] = {mount: [], REFERENCE: []}
-        for number in range(rounds):
+        turns = SMALL_FILE_TURNS if job is _create_files else 1
+        for number in range(rounds * turns):
             for directory in (REFERENCE, mount) if number % 2 else (mount, REFERENCE):
                 speeds[directory].append(job(client, directory))
+        for path, found in speeds.items():
+            starts = range(0, len(found), turns)
+            speeds[path] = [statistics.harmonic_mean(found[at : at + turns]) for at in starts]
         ratios = [ours / theirs for ours, theirs in zip(*speeds.values(), strict=True)]
         each = ", ".join(f"{ratio:.2f}" for ratio in ratios)
         print(
@@ -121,6 +129,7 @@ def run(debs: Sequence[Path], rounds: int) -> None:
         cluster.ctl(f"share set {NAME} --no-nfs --smb", 180)
         share.set_password("add", USER, PASSWORD)
         head.run(SMB_SERVER, 120)
-        share.mount_smb(client)
-        mount_smb(client, f"//{head.address()}/{NAME}", REFERENCE)
+        # A deferred close would not be timed, or would delay the other server's turn.
+        for address, path in ((share.address, SMB), (head.address(), REFERENCE)):
+            mount_smb(client, f"//{address}/{NAME}", path, IMMEDIATE_CLOSE)
         measure("SMB", client, SMB, rounds)
