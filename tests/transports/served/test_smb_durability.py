@@ -11,6 +11,7 @@ CHANGES = {
     "create": "f = open('a')",
     "write": "smb.write(f, b'x' * 9000, 0)",
     "overwrite": "smb.write(f, b'y', 0)",
+    "append after a hole": "smb.write(f, b'z', 70000)",
     "shrink": "smb.close(f); close = resize('a', 5)",
     "extend and close": "close(); close = resize('a', 1 << 20); close()",
     "mkdir": "smb.mkdir('d')",
@@ -50,3 +51,17 @@ def test_a_closed_file_keeps_its_modification_time() -> None:
         client = Client(server.host, "alice%first")
         assert client.do("f = open('a'); smb.write(f, b'x', 0); smb.close(f)") == "OK"
         assert is_durable(server, "", "stat -c %y a")
+
+
+@pytest.mark.parametrize(
+    ("stream", "size"), [("small", 10), ("large", 9000), ("AFP_Resource", 9000)]
+)
+def test_a_write_to_an_open_stream_survives(stream: str, size: int) -> None:
+    attributes = "import os; print([os.getxattr('a', name) for name in sorted(os.listxattr('a'))])"
+    with serving(shared(ALICE, streams=True)) as server:
+        server.host.sh(f"mount -o remount,sync,commit=600 {server.device} {FILES}/..")
+        client = Client(server.host, "alice%first")
+        assert client.do(f"smb.close(open('a')); f = open('a:{stream}')") == "OK"
+        for letter in "xy":
+            assert client.do(f"smb.write(f, b'{letter}' * {size}, 0)") == "OK"
+            assert is_durable(server, "", f'{CONTENTS}; /usr/bin/python3 -c "{attributes}"')
