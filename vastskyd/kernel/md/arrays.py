@@ -6,7 +6,6 @@ superblock to a leg that queues I/O, so every call has a timeout.
 """
 
 import asyncio
-import errno
 import fcntl
 import logging
 import mmap
@@ -32,22 +31,25 @@ from vastskyd.kernel.md import (
     parity,
     portable,
     scrub,
-    sources,
     windows,
 )
 from vastskyd.kernel.md import superblock as md_superblock
+from vastskyd.kernel.md.array_calls import (
+    CALL_TIMEOUT_S,
+    READ_TIMEOUT_S,
+    translate_errors,
+)
+from vastskyd.kernel.md.repairs import Repairs
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
 from vastskyd.model.errors import BusyError, DeviceError, LateError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.ranges import Range
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import (
     CheckStatus,
     MdArray,
     MemberState,
     ParityGeometry,
-    SourceRead,
     Superblock,
 )
 
@@ -56,9 +58,6 @@ T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 MDADM_TIMEOUT_S = 30.0
-CALL_TIMEOUT_S = 10.0
-READ_TIMEOUT_S = 5.0
-_BAD_READ_S = 30.0
 SYSTEMD_TIMEOUT_S = 30.0
 # A replay writes 4 KiB at a time. It is given up only when it has made no progress for this long.
 REPLAY_STALL_S = 30.0
@@ -77,9 +76,9 @@ SAFE_MODE_DELAY_S = 5
 _STOP_ARRAY = 0x932
 
 
-class LinuxMd:
+class LinuxMd(Repairs):
     def __init__(self, calls: Calls) -> None:
-        self._calls = calls
+        super().__init__(calls)
         # Held from choosing a free number until the array with that number exists.
         self._numbering = asyncio.Lock()
         self._starting: set[str] = set()
@@ -156,7 +155,7 @@ class LinuxMd:
     async def adopt_bitmap(self, device: str, leg: str) -> bool:
         what = f"add the bitmap of {leg} to {device}"
         act = partial(lost_writes.adopt_bitmap, sysfs.kernel_name(device), leg)
-        translated = partial(_translate_errors, what, act)
+        translated = partial(translate_errors, what, act)
         key = f"md:{device}"
         return bool(await self._calls.call(translated, CALL_TIMEOUT_S, what, exclusive_key=key))
 
@@ -355,27 +354,6 @@ class LinuxMd:
             # mdadm thaws only arrays that the same process froze (sysfs_freeze_array).
             await self._write(device, action, "idle", "thaw")
 
-    async def store_bad_blocks(self, device: str) -> None:
-        await self._scrub("log", f"store the bad blocks of {device}", device, bad_blocks.store)
-
-    async def mark_bad_blocks(self, device: str, leg: str) -> None:
-        member, what = os.path.basename(leg), f"mark the bad blocks of {leg}"
-        act = partial(bad_blocks.mark, os.path.basename(device), member)
-        await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_repair_lane(member))
-
-    async def read_source(self, device: str, leg: str, path: str, to: str, at: int) -> SourceRead:
-        act = partial(sources.read, os.path.basename(device), os.path.basename(leg), path, to, at)
-        return await self._calls.call(act, _BAD_READ_S, f"read {leg}", exclusive_key=f"read:{leg}")
-
-    async def log_unreadable(self, device: str, leg: str, path: str, at: int) -> None:
-        member, what = os.path.basename(leg), f"log a bad block of {leg}"
-        act = partial(sources.log, os.path.basename(device), member, path, at)
-        await self._calls.call(act, _BAD_READ_S, what, exclusive_key=_repair_lane(member))
-
-    async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
-        act, what = partial(sources.reread, device, ranges), f"read bad blocks of {device}"
-        await self._calls.call(act, _BAD_READ_S, what, exclusive_key=what)
-
     async def set_sync_rate(self, device: str, min_kib_s: int, max_kib_s: int) -> None:
         # In md a higher minimum overrides the maximum. Its default of 1000 KiB/s would make a
         # rebuild under load last for weeks. It refuses a minimum of 0.
@@ -385,12 +363,6 @@ class LinuxMd:
 
     async def set_bitmap_delay(self, device: str, delay_s: int) -> None:
         await self._tune(device, "bitmap/time_base", delay_s)
-
-    async def _tune(self, device: str, name: str, value: int) -> None:
-        """Sets an attribute that needs no lock in md, even while another call is blocked."""
-        what, array = f"set {name} of {device}", attributes.directory(os.path.basename(device))
-        act = partial(sysfs.write_attribute, array / name, str(value))
-        await self._calls.call(partial(_translate_errors, what, act), CALL_TIMEOUT_S, what)
 
     async def start_check(self, device: str) -> None:
         if attributes.journal_of(os.path.basename(device)):
@@ -421,58 +393,6 @@ class LinuxMd:
             else scrub.stop_check
         )
         await self._scrub("check", f"stop the check of {device}", device, act)
-
-    async def hold_writes(self, device: str, offset_bytes: int, length_bytes: int) -> None:
-        self._expect_settled(device)
-        act = partial(scrub.hold_writes, offset_bytes=offset_bytes, length_bytes=length_bytes)
-        await self._scrub("hold", f"hold writes to {device}", device, act)
-
-    async def release_writes(self, device: str) -> None:
-        self._expect_settled(device)
-        for member in attributes.members(os.path.basename(device)):
-            if self._calls.at_work(_repair_lane(member)):
-                raise BusyError(f"a write to {member} is in flight")
-        await self._scrub("hold", f"release writes to {device}", device, scrub.release_writes)
-
-    def _expect_settled(self, device: str) -> None:
-        """Raises BusyError while an earlier hold or release is still running.
-
-        It would otherwise undo what a later one has set.
-        """
-        if self._calls.at_work(f"hold:{device}"):
-            raise BusyError(
-                f"an earlier request to hold or release writes to {device} has not completed"
-            )
-
-    async def read_leg(self, leg: str, offset_bytes: int, length_bytes: int) -> bytes:
-        what = f"read {leg} at {offset_bytes}"
-        return await self._calls.call(
-            partial(scrub.read_leg, leg, offset_bytes, length_bytes),
-            READ_TIMEOUT_S,
-            what,
-            exclusive_key=f"scrub:{leg}",
-        )
-
-    async def write_leg(self, leg: str, offset_bytes: int, content: bytes) -> None:
-        await self._calls.call(
-            partial(scrub.write_leg, leg, offset_bytes, content),
-            CALL_TIMEOUT_S,
-            f"write {leg} at {offset_bytes}",
-            exclusive_key=_repair_lane(os.path.basename(leg)),
-        )
-
-    async def _scrub(self, kind: str, what: str, device: str, act: Callable[[str], None]) -> None:
-        """Makes a kernel call for a scrub.
-
-        It has separate keys, so that a leg can still be failed while a scrub call blocks in md.
-        """
-        array = os.path.basename(device)
-        await self._calls.call(
-            partial(_translate_errors, what, partial(act, array)),
-            CALL_TIMEOUT_S,
-            what,
-            exclusive_key=f"{kind}:{device}",
-        )
 
     async def stop(self, device: str) -> None:
         if not sysfs.exists(device):
@@ -534,20 +454,8 @@ class LinuxMd:
             await self._tune(device, "max_read_errors", int(attributes.WITH_LOGS))
         return device
 
-    async def _write(self, device: str, attribute: Path, value: str, verb: str) -> None:
-        act = partial(sysfs.write_attribute, attribute, value)
-        await self._change(device, f"{verb} {device}", act)
-
     async def _stop(self, device: str) -> None:
         await self._change(device, f"stop {device}", partial(_stop_array, device))
-
-    async def _change(self, device: str, what: str, act: Callable[[], None]) -> None:
-        await self._calls.call(
-            partial(_translate_errors, what, act),
-            CALL_TIMEOUT_S,
-            what,
-            exclusive_key=f"md:{device}",
-        )
 
     async def _until_free(self, act: Callable[[], Awaitable[None]], message: str) -> None:
         """Repeats the call for BUSY_TIMEOUT_S while the kernel reports that the device is busy.
@@ -585,10 +493,6 @@ def _completed_requests(counters: list[Path]) -> list[list[str]]:
     return [(sysfs.attribute(each) or "").split()[0:5:4] for each in counters]
 
 
-def _repair_lane(member: str) -> str:
-    return f"repair:{member}"
-
-
 def _stop_array(device: str) -> None:
     """Stops the array by ioctl. Writing `clear` to array_state would stop even an array that is
     open (seen on 6.12)."""
@@ -597,18 +501,3 @@ def _stop_array(device: str) -> None:
         fcntl.ioctl(fd, _STOP_ARRAY)
     finally:
         os.close(fd)
-
-
-def _translate_errors(what: str, act: Callable[[], T]) -> T | None:
-    """Runs `act`, and converts an OSError to the matching VastskyError.
-
-    Returns None if the attribute or device is gone, since nothing is left to change.
-    """
-    try:
-        return act()
-    except OSError as error:
-        if error.errno in (errno.ENOENT, errno.ENODEV, errno.ENXIO):
-            return None
-        if error.errno == errno.EBUSY:
-            raise BusyError(f"md: {what}: it is in use") from error
-        raise DeviceError(f"md: {what}: {error.strerror}", hint="see `journalctl -k`") from error

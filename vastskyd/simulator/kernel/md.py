@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Coroutine
-from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, TypeVar
 
@@ -15,7 +14,7 @@ from vastskyd.model.ranges import Range
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState, SourceRead, Superblock
 from vastskyd.simulator.faults import Door
-from vastskyd.simulator.kernel.array import DATA_GRAIN, SUPER_GRAIN, FakeArray
+from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
@@ -29,7 +28,17 @@ from vastskyd.simulator.kernel.blocks import (
     pieces,
 )
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
-from vastskyd.simulator.kernel.journal import JournalSuper, read_journal_super
+from vastskyd.simulator.kernel.md_metadata import (
+    FoundLeg,
+    adopt_bitmap,
+    find_legs,
+    is_fresh,
+    knows,
+    merge_bitmaps,
+    read_super,
+    read_super_or_fail,
+    set_uuid,
+)
 from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import (
     BITMAP_GRAIN,
@@ -45,12 +54,6 @@ BUSY_TIMEOUT_S = 3.0
 BUSY_RETRY_S = 0.05
 # md compares in pieces of this size.
 MISMATCH_BYTES = 64 * KIB
-
-
-@dataclass(frozen=True)
-class FoundLeg:
-    block: Block
-    super: LegSuper
 
 
 class FakeMd:
@@ -124,7 +127,7 @@ class FakeMd:
         try:
             await array.initialise()
             faulty = any(member.state is MemberState.FAULTY for member in array.devices())
-            if faulty or None in [await _read_super(block) for block in blocks]:
+            if faulty or None in [await read_super(block) for block in blocks]:
                 raise IoError("mdadm: failed to write the superblocks")
         except BaseException:
             self._kernel.blocks.pop(name, None)
@@ -150,20 +153,20 @@ class FakeMd:
 
     async def set_uuid(self, uuid: str, legs: tuple[str, ...]) -> None:
         async with self._door.step("md.set_uuid"):
-            work = _set_uuid(uuid, [self._kernel.find(leg) for leg in legs])
+            work = set_uuid(uuid, [self._kernel.find(leg) for leg in legs])
             await self._kernel.call("set the UUID", work, CALL_TIMEOUT_S, exclusive_key=uuid)
 
     async def merge_bitmaps(self, uuid: str, legs: tuple[str, ...]) -> tuple[str, ...]:
         async with self._door.step("md.merge_bitmaps"):
             if self._by_uuid(uuid) is not None:
                 return legs
-            work = _merge_bitmaps(uuid, [self._kernel.find(leg) for leg in legs])
+            work = merge_bitmaps(uuid, [self._kernel.find(leg) for leg in legs])
             return await self._kernel.call("merge", work, CALL_TIMEOUT_S, exclusive_key=uuid)
 
     async def adopt_bitmap(self, device: str, leg: str) -> bool:
         async with self._door.step("md.adopt_bitmap"):
             array = self._raid1(device)
-            work = _adopt_bitmap(array, self._kernel.find(leg))
+            work = adopt_bitmap(array, self._kernel.find(leg))
             return await self._change(array, f"adopt the bitmap of {leg}", work)
 
     async def discard_incomplete(self) -> None:
@@ -177,7 +180,7 @@ class FakeMd:
         if not found:
             raise DeviceError(f"{name}: no leg has a superblock of the array")
         freshest = max(found, key=lambda leg: leg.super.events).super
-        accepted = [leg for leg in found if _is_fresh(leg.super, freshest)]
+        accepted = [leg for leg in found if is_fresh(leg.super, freshest)]
         first = next((leg for leg in accepted if not leg.super.recovering), None)
         if first is None:
             raise DeviceError(f"{name}: not enough legs to start the array")
@@ -230,7 +233,7 @@ class FakeMd:
     async def superblock(self, leg: str) -> Superblock | None:
         async with self._door.step("md.superblock"):
             block = self._kernel.find(leg)
-            work = _read_super_or_fail(block)
+            work = read_super_or_fail(block)
             found = await self._kernel.call(f"superblock of {leg}", work, CALL_TIMEOUT_S)
             if found is None:
                 return None
@@ -273,8 +276,8 @@ class FakeMd:
             array.thaw()
 
     async def _join(self, array: FakeArray, block: Block, fresh: bool) -> None:
-        known = await _read_super_or_fail(block)
-        if isinstance(array, Raid1Array) and known and not fresh and _knows(array, known):
+        known = await read_super_or_fail(block)
+        if isinstance(array, Raid1Array) and known and not fresh and knows(array, known):
             slot: int | None = dict(known.roles)[known.member]
             number, by_bitmap, todo = known.member, True, 0
         else:
@@ -486,70 +489,6 @@ class FakeMd:
         self._kernel.notify()
 
 
-async def _set_uuid(uuid: str, blocks: list[Block]) -> None:
-    for block in blocks:
-        if isinstance(block, Raid1Array):
-            log = await read_journal_super(block)
-            if log is not None and log.array.array_uuid != uuid:
-                emptied = JournalSuper(replace(log.array, array_uuid=uuid), log.tail + (1 << 32))
-                await block.submit(emptied.write())
-            continue
-        found = await _read_super_or_fail(block)
-        if found is not None and found.array_uuid != uuid:
-            await block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, replace(found, array_uuid=uuid)))
-
-
-async def _merge_bitmaps(uuid: str, blocks: list[Block]) -> tuple[str, ...]:
-    """Does what kernel/md/lost_writes.py does."""
-    found = await find_legs(uuid, blocks)
-    if not all(leg.super.clean for leg in found):
-        bitmaps = [await leg.block.submit(Bio(Op.READ_META, BITMAP_GRAIN)) for leg in found]
-        union = 0
-        for bitmap in bitmaps:
-            union |= bitmap.bits if isinstance(bitmap, LegBitmap) else 0
-        for leg in found:
-            if leg.super.clean:
-                dirty = replace(leg.super, clean=False)
-                await leg.block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, dirty))
-        for leg, bitmap in zip(found, bitmaps, strict=True):
-            if isinstance(bitmap, LegBitmap) and bitmap.bits != union:
-                merged = replace(bitmap, bits=union)
-                await leg.block.submit(Bio(Op.WRITE_META, BITMAP_GRAIN, merged))
-    return tuple(leg.block.path for leg in found)
-
-
-async def _adopt_bitmap(array: Raid1Array, block: Block) -> bool:
-    bitmap = await block.submit(Bio(Op.READ_META, BITMAP_GRAIN))
-    if isinstance(bitmap, LegBitmap) and bitmap.bits:
-        await array.set_bits(bitmap.bits)
-    return isinstance(bitmap, LegBitmap)
-
-
-def _is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:
-    """Returns whether a leg is assembled. Its superblock may be one event behind, since the power
-    may fail between two writes. A leg is left out if it and the newest leg do not both count each
-    other as working."""
-    return (
-        leg.events + 1 >= freshest.events
-        and leg.member in dict(freshest.roles)
-        and freshest.member in dict(leg.roles)
-    )
-
-
-def _knows(array: Raid1Array, leg: LegSuper) -> bool:
-    """Returns whether the bitmap has all grains that the leg lacks."""
-    slot = dict(leg.roles).get(leg.member)
-    return (
-        leg.array_uuid == array.uuid
-        and slot is not None
-        and not leg.bad
-        and slot < array.copies
-        and leg.events >= array.events_cleared
-        and (not leg.recovering or leg.by_bitmap)
-        and all(m.slot != slot and m.number != leg.member for m in array.members)
-    )
-
-
 def _must_fit(block: Block, size_bytes: int) -> None:
     if block.size_bytes < size_bytes + MD_DATA_OFFSET_BYTES:
         raise DeviceError(f"{block.name} is too small for {size_bytes} bytes and md's own")
@@ -557,31 +496,6 @@ def _must_fit(block: Block, size_bytes: int) -> None:
 
 def _member(array: FakeArray, block: Block) -> Member | None:
     return next((m for m in array.members if m.block is block), None)
-
-
-async def _read_super_or_fail(block: Block) -> LegSuper | None:
-    found = await block.submit(Bio(Op.READ_META, SUPER_GRAIN))
-    return found if isinstance(found, LegSuper) else None
-
-
-async def _read_super(block: Block) -> LegSuper | None:
-    """Returns the leg's superblock. mdadm treats an unreadable leg as having none."""
-    try:
-        return await _read_super_or_fail(block)
-    except IoError:
-        return None
-
-
-async def find_legs(uuid: str, blocks: list[Block]) -> list[FoundLeg]:
-    """Returns the unused devices that have a superblock of the array."""
-    found = []
-    for block in blocks:
-        if block.users:
-            continue  # mdadm: "is busy - skipping"
-        on_leg = await _read_super(block)
-        if on_leg is not None and on_leg.array_uuid == uuid:
-            found.append(FoundLeg(block, on_leg))
-    return found
 
 
 def _is_ours(array: FakeArray) -> bool:

@@ -16,7 +16,8 @@ from vastskyd.simulator.kernel.journal import (
     JournalSuper,
     read_journal_super,
 )
-from vastskyd.simulator.kernel.md import FakeMd, FoundLeg, find_legs
+from vastskyd.simulator.kernel.md import FakeMd
+from vastskyd.simulator.kernel.md_metadata import FoundLeg, find_legs
 from vastskyd.simulator.kernel.parity import PARITY_LEGS, ParityArray
 
 _FAULTY = 0xFFFE

@@ -1,0 +1,71 @@
+"""Makes the kernel calls on md arrays, with timeouts and translated errors."""
+
+import errno
+import os
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from vastskyd.kernel import sysfs
+from vastskyd.kernel.call_client import Calls
+from vastskyd.kernel.md import (
+    attributes,
+)
+from vastskyd.model.errors import BusyError, DeviceError
+
+T = TypeVar("T")
+
+CALL_TIMEOUT_S = 10.0
+READ_TIMEOUT_S = 5.0
+
+
+class ArrayCalls:
+    def __init__(self, calls: Calls) -> None:
+        self._calls = calls
+
+    async def _write(self, device: str, attribute: Path, value: str, verb: str) -> None:
+        act = partial(sysfs.write_attribute, attribute, value)
+        await self._change(device, f"{verb} {device}", act)
+
+    async def _change(self, device: str, what: str, act: Callable[[], None]) -> None:
+        await self._calls.call(
+            partial(translate_errors, what, act),
+            CALL_TIMEOUT_S,
+            what,
+            exclusive_key=f"md:{device}",
+        )
+
+    async def _tune(self, device: str, name: str, value: int) -> None:
+        """Sets an attribute that needs no lock in md, even while another call is blocked."""
+        what, array = f"set {name} of {device}", attributes.directory(os.path.basename(device))
+        act = partial(sysfs.write_attribute, array / name, str(value))
+        await self._calls.call(partial(translate_errors, what, act), CALL_TIMEOUT_S, what)
+
+    async def _scrub(self, kind: str, what: str, device: str, act: Callable[[str], None]) -> None:
+        """Makes a kernel call for a scrub.
+
+        It has separate keys, so that a leg can still be failed while a scrub call blocks in md.
+        """
+        array = os.path.basename(device)
+        await self._calls.call(
+            partial(translate_errors, what, partial(act, array)),
+            CALL_TIMEOUT_S,
+            what,
+            exclusive_key=f"{kind}:{device}",
+        )
+
+
+def translate_errors(what: str, act: Callable[[], T]) -> T | None:
+    """Runs `act`, and converts an OSError to the matching VastskyError.
+
+    Returns None if the attribute or device is gone, since nothing is left to change.
+    """
+    try:
+        return act()
+    except OSError as error:
+        if error.errno in (errno.ENOENT, errno.ENODEV, errno.ENXIO):
+            return None
+        if error.errno == errno.EBUSY:
+            raise BusyError(f"md: {what}: it is in use") from error
+        raise DeviceError(f"md: {what}: {error.strerror}", hint="see `journalctl -k`") from error

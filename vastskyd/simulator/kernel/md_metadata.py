@@ -1,0 +1,112 @@
+"""Reads, compares and rewrites the superblocks and bitmaps on simulated legs."""
+
+from dataclasses import dataclass, replace
+
+from vastskyd.simulator.kernel.array import SUPER_GRAIN
+from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper
+from vastskyd.simulator.kernel.blocks import (
+    Bio,
+    Block,
+    IoError,
+    Op,
+)
+from vastskyd.simulator.kernel.journal import JournalSuper, read_journal_super
+from vastskyd.simulator.kernel.raid1 import (
+    BITMAP_GRAIN,
+    Raid1Array,
+)
+
+
+@dataclass(frozen=True)
+class FoundLeg:
+    block: Block
+    super: LegSuper
+
+
+async def set_uuid(uuid: str, blocks: list[Block]) -> None:
+    for block in blocks:
+        if isinstance(block, Raid1Array):
+            log = await read_journal_super(block)
+            if log is not None and log.array.array_uuid != uuid:
+                emptied = JournalSuper(replace(log.array, array_uuid=uuid), log.tail + (1 << 32))
+                await block.submit(emptied.write())
+            continue
+        found = await read_super_or_fail(block)
+        if found is not None and found.array_uuid != uuid:
+            await block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, replace(found, array_uuid=uuid)))
+
+
+async def merge_bitmaps(uuid: str, blocks: list[Block]) -> tuple[str, ...]:
+    """Does what kernel/md/lost_writes.py does."""
+    found = await find_legs(uuid, blocks)
+    if not all(leg.super.clean for leg in found):
+        bitmaps = [await leg.block.submit(Bio(Op.READ_META, BITMAP_GRAIN)) for leg in found]
+        union = 0
+        for bitmap in bitmaps:
+            union |= bitmap.bits if isinstance(bitmap, LegBitmap) else 0
+        for leg in found:
+            if leg.super.clean:
+                dirty = replace(leg.super, clean=False)
+                await leg.block.submit(Bio(Op.WRITE_META, SUPER_GRAIN, dirty))
+        for leg, bitmap in zip(found, bitmaps, strict=True):
+            if isinstance(bitmap, LegBitmap) and bitmap.bits != union:
+                merged = replace(bitmap, bits=union)
+                await leg.block.submit(Bio(Op.WRITE_META, BITMAP_GRAIN, merged))
+    return tuple(leg.block.path for leg in found)
+
+
+async def adopt_bitmap(array: Raid1Array, block: Block) -> bool:
+    bitmap = await block.submit(Bio(Op.READ_META, BITMAP_GRAIN))
+    if isinstance(bitmap, LegBitmap) and bitmap.bits:
+        await array.set_bits(bitmap.bits)
+    return isinstance(bitmap, LegBitmap)
+
+
+def is_fresh(leg: LegSuper, freshest: LegSuper) -> bool:
+    """Returns whether a leg is assembled. Its superblock may be one event behind, since the power
+    may fail between two writes. A leg is left out if it and the newest leg do not both count each
+    other as working."""
+    return (
+        leg.events + 1 >= freshest.events
+        and leg.member in dict(freshest.roles)
+        and freshest.member in dict(leg.roles)
+    )
+
+
+def knows(array: Raid1Array, leg: LegSuper) -> bool:
+    """Returns whether the bitmap has all grains that the leg lacks."""
+    slot = dict(leg.roles).get(leg.member)
+    return (
+        leg.array_uuid == array.uuid
+        and slot is not None
+        and not leg.bad
+        and slot < array.copies
+        and leg.events >= array.events_cleared
+        and (not leg.recovering or leg.by_bitmap)
+        and all(m.slot != slot and m.number != leg.member for m in array.members)
+    )
+
+
+async def read_super_or_fail(block: Block) -> LegSuper | None:
+    found = await block.submit(Bio(Op.READ_META, SUPER_GRAIN))
+    return found if isinstance(found, LegSuper) else None
+
+
+async def read_super(block: Block) -> LegSuper | None:
+    """Returns the leg's superblock. mdadm treats an unreadable leg as having none."""
+    try:
+        return await read_super_or_fail(block)
+    except IoError:
+        return None
+
+
+async def find_legs(uuid: str, blocks: list[Block]) -> list[FoundLeg]:
+    """Returns the unused devices that have a superblock of the array."""
+    found = []
+    for block in blocks:
+        if block.users:
+            continue  # mdadm: "is busy - skipping"
+        on_leg = await read_super(block)
+        if on_leg is not None and on_leg.array_uuid == uuid:
+            found.append(FoundLeg(block, on_leg))
+    return found
