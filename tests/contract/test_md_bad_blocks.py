@@ -238,6 +238,7 @@ async def test_without_a_log_the_target_shows_the_unreadable_block(stack: Stack)
     target = Path(stack.legs[1]).name
     assert (shown.bad_blocks, shown.write_mostly) == ({target: at(FAR)}, {target})
     assert shown.members[target] is not MemberState.FAULTY
+    assert "write_error" in attribute(stack, f"dev-{target}/state").read_text()
     assert is_broken or not os.uname().release.startswith("7.3.")
 
 

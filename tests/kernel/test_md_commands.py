@@ -95,6 +95,17 @@ async def test_a_leg_that_md_no_longer_knows_is_filled_whole(mdadm: Mdadm) -> No
     assert mdadm.added == [LEGS[1]]
 
 
+@pytest.mark.parametrize("has_logs", [False, True])
+async def test_no_write_clears_the_only_log(
+    mdadm: Mdadm, monkeypatch: pytest.MonkeyPatch, has_logs: bool
+) -> None:
+    written: list[str] = []
+    monkeypatch.setattr("vastskyd.kernel.md.arrays._may_read_gap", lambda _: not has_logs)
+    monkeypatch.setattr(sysfs, "write_attribute", lambda _, word: written.append(word))
+    await LinuxMd(CallsHere()).add("/dev/md9", LEGS[1], fresh=False)
+    assert written == ([] if has_logs else ["write_error"])
+
+
 async def test_a_new_leg_is_never_added_by_a_bitmap(mdadm: Mdadm) -> None:
     await LinuxMd(CallsHere()).add("/dev/md9", LEGS[1], fresh=True)
     assert mdadm.added == [LEGS[1]]

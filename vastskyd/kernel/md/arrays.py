@@ -285,6 +285,15 @@ class LinuxMd(Repairs):
             await self._start_sync(device, what, partial(parity.add, leg=leg))
             return
         unread = _may_read_gap(await self._array(array))
+        await self._add_replica(device, leg, fresh=fresh, unread=unread)
+        if unread:
+            # With this flag, no write clears the entry that shows a skipped area
+            # (drivers/md/raid1.c, raid1_write_request).
+            flags = attributes.member_directory(array, member) / "state"
+            await self._write(device, flags, "write_error", f"protect the log of {member} in")
+
+    async def _add_replica(self, device: str, leg: str, *, fresh: bool, unread: bool) -> None:
+        array, member = sysfs.kernel_name(device), sysfs.kernel_name(leg)
         fresh = fresh or await self._lacks_blocks(leg)
         if not fresh and await self._prepare((leg,), with_log=True):
             with mdadm.name_of(device) as name:
