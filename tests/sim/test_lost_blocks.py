@@ -282,3 +282,23 @@ async def test_a_rebuild_is_repeated_if_md_has_logged_a_block_twice(cluster: Sim
     await cluster.start_job(requests.RetireDisk(disk=worn.disk.id))
     await replaced(cluster, worn)
     assert await unreadable(cluster) == {BAD}
+
+
+@simulated(lambda: SimCluster(1, APART, policy=SLOW_COPIES))
+async def test_a_restart_does_not_hide_that_a_block_was_logged_twice(cluster: SimCluster) -> None:
+    worn, other = await replicas(cluster)
+    (member,) = (m for m in array(cluster).members if worn.extent.id in m.block.uuid)
+    member.bad = frozenset({1 + BAD})
+    other.damage(BAD)
+    log = array(cluster)._log
+
+    def log_unseen(members: list, grain: int) -> bool:
+        array(cluster)._log = log
+        cluster.world.kill_daemon("h1", 2)
+        return log(members, grain)
+
+    array(cluster)._log = log_unseen
+    await cluster.start_job(requests.RetireDisk(disk=worn.disk.id))
+    await replaced(cluster, worn)
+    for leg in cluster.state_of("v").segments[0].legs:
+        assert Replica(cluster, cluster.state().extents[leg.extent]).contents()[BAD + 1]

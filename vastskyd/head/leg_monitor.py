@@ -61,6 +61,8 @@ class _Watched:
     while. `write_back` is the mode that was requested for its path, and `has_failed` says that a
     request has failed in that mode. `aborted`: md failed it during a rebuild from a single leg.
     `skipped`: its rebuild has left an area out, and the manager has not suspended it yet.
+    `doubtful`: it may have, at a range that was `partly_logged` (None before the first look).
+    `unjudged`: an error awaits its search, and counts even if the leg is dropped meanwhile.
     """
 
     since_s: float | None = None
@@ -81,8 +83,10 @@ class _Watched:
     aborted: bool = False
     stall: Stall | None = None
     masked: bool = False
+    unjudged: bool = False
     skipped: bool = False
-    partly_logged: tuple[Range, ...] = ()
+    partly_logged: tuple[Range, ...] | None = None
+    doubtful: bool = False
 
     def settle(self) -> None:
         self.since_s, self.steady_s, self.expires_s, self.flaps = None, None, 0.0, False
@@ -302,6 +306,7 @@ class LegMonitor:
         dead = frozenset(name for name in leg.paths if name in paths and name not in live)
         ended, watched.dead = watched.dead, dead
         cut = [paths[name].device for name in sorted(dead - ended)]
+        counts, watched.unjudged = leg.queues_io or watched.unjudged, False
         if any(name not in leg.failed for name in live):
             write_back = any(paths[name].name.cache for name in live)
             if write_back is not watched.write_back:  # the old path was ended on purpose
@@ -316,7 +321,8 @@ class LegMonitor:
             watched.since_s = watched.lost_s = now_s
         if watched.steady_s is not None:
             watched.steady_s, watched.lost_s = None, now_s
-        if not live or not leg.queues_io or leg.name.extent in self.excused:
+        if not live or not counts or leg.name.extent in self.excused:
+            watched.unjudged = bool(live) and counts and not leg.masked
             return cut
         struck = watched.struck_s
         watched.struck_s = now_s
@@ -324,18 +330,22 @@ class LegMonitor:
         if local or (struck is not None and now_s - struck < _STRIKE_MEMORY_S):
             watched.broken = True
             return cut
-        return cut + [paths[name].device for name in live]
+        # A dropped leg without a connection is removed, and its history with it.
+        return cut + [paths[name].device for name in live if leg.queues_io]
 
 
 def _is_doubtful(watched: _Watched, target: ObservedLeg, observed: ObservedDevices) -> bool:
     array = observed.arrays.get((target.name.volume, target.name.segment))
-    if array is None or not array.bad_blocks:
-        return False
     name = kernel_name(target.device)
-    before = watched.partly_logged if name in array.members else ()
+    if array is None or name not in array.members:
+        watched.partly_logged, watched.doubtful = partly_logged(array) if array else (), False
+        return False
     own = array.bad_blocks.get(name, ())
+    # After a restart, nothing shows how the target got its entries.
+    before = own if watched.partly_logged is None else watched.partly_logged
     watched.partly_logged = merged((*before, *without_ranges(partly_logged(array), own)))
-    return bool(intersection(own, watched.partly_logged))
+    watched.doubtful |= bool(intersection(own, watched.partly_logged))
+    return watched.doubtful
 
 
 def _lost_cache(
