@@ -34,6 +34,21 @@ def test_a_slow_disk_confirms_more_with_more_effort(monkeypatch: pytest.MonkeyPa
     assert confirmed(lambda at, _: at < 16384, [0], MIB, 120) == ((0, 16384),)
 
 
+@pytest.mark.parametrize(("bad", "took_s"), [(0, 7), (61440, 7), (MIB, 14)])
+def test_a_slow_error_is_not_repeated(
+    monkeypatch: pytest.MonkeyPatch, bad: int, took_s: int
+) -> None:
+    reads: list[bool] = []
+
+    def fails(offset: int, length: int) -> bool:
+        reads.append(offset <= bad < offset + length)
+        return reads[-1]
+
+    monkeypatch.setattr("time.monotonic", lambda: 7 * sum(reads))
+    assert confirmed(fails, [0], 8 * MIB, 0.5) == ((bad, bad + 4096),)
+    assert 7 * sum(reads) == took_s
+
+
 def test_a_block_must_fail_twice() -> None:
     failures = {MIB + 512: 9, 2 * MIB: 2}
 

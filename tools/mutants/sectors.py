@@ -7,6 +7,13 @@ _LOGS = "tests/kernel/test_md_logs.py::test_"
 
 MUTANTS = (
     mutant(
+        "sectors-cut-while-retrying",
+        "a leg falls behind while its disk retries a bad sector",
+        "vastskyd/head/stalls.py",
+        ("self.backlogs.spares(each, self._leg_timeout_s, now_s)", "False"),
+        "tests/sim/test_slow_errors.py::test_a_scrub_beside_a_writer[7-raid1]",
+    ),
+    mutant(
         "sectors-logged-twice",
         "a rebuilt leg lacks the area around a block that one source had logged",
         "vastskyd/head/leg_monitor.py",

@@ -53,7 +53,8 @@ class _Search:
     """`found` awaits its mask until `expires_s`. No search starts before `again_s`. `was_cut`:
     the leg has lost its connection with requests in flight. `retry`: the error must be repeated.
     `met` has the ranges of all its masks, of which writes have ended `rewritten`. `ended` are those
-    of a mask whose path has failed."""
+    of a mask whose path has failed. Requests have waited for searches since `began_s`, including
+    a recent one that found nothing at `in_vain_s`."""
 
     task: asyncio.Task[tuple[Range, ...] | None] | None = None
     found: tuple[Range, ...] = ()
@@ -66,7 +67,8 @@ class _Search:
     rewritten: int = 0
     ended: tuple[Range, ...] = ()
     reread: asyncio.Task[None] | None = None
-    began_s: float = 0.0
+    began_s: float | None = None
+    in_vain_s: float = float("-inf")
 
     def end(self, found: tuple[Range, ...] | None, now_s: float) -> None:
         self.recent = [each for each in self.recent if now_s - each[0] < _RECENT_S]
@@ -79,7 +81,15 @@ class _Search:
         elif found is None:
             self.task, self.retry = None, True
         else:
+            self.in_vain_s = now_s
             self.reset(now_s + _AGAIN_S)
+
+    def begin(self, now_s: float, *, is_awaited: bool) -> None:
+        self.stop_reading()
+        if not is_awaited:
+            self.began_s = None
+        elif self.began_s is None or now_s >= self.in_vain_s + _PATIENCE_S:
+            self.began_s = now_s
 
     def stop_reading(self) -> None:
         if self.reread is not None:
@@ -135,10 +145,11 @@ class Masks:
                 self._removals[name] = asyncio.create_task(self._remove(name))
         return excused
 
-    def searching(self) -> set[ExtentId]:
-        """Returns the legs whose timeout must not run yet."""
+    def searching(self, idle: Container[ExtentId]) -> set[ExtentId]:
+        """Returns the legs whose timeout must not run yet. No user waits for the `idle` ones."""
         since_s = self._clock.monotonic_s() - _PATIENCE_S
-        return {n.extent for n, s in self._searches.items() if s.task and s.began_s > since_s}
+        began = ((name.extent, each.began_s) for name, each in self._searches.items() if each.task)
+        return {e for e, at_s in began if at_s is not None and (at_s > since_s or e in idle)}
 
     def with_counts(self, status: VolumeStatus, observed: ObservedDevices) -> VolumeStatus:
         """Adds the bad sectors of each leg, including those that md has met without a mask."""
@@ -209,8 +220,7 @@ class Masks:
                 (at_s for s in self._searches.values() for at_s, _ in s.recent), default=None
             )
             quiet_s = 0.0 if masked_s is None or held is None else masked_s + _UNLOGGED_S - now_s
-            search.stop_reading()
-            search.began_s = now_s if held else -_PATIENCE_S
+            search.begin(now_s, is_awaited=held is not None)
             search.task = asyncio.create_task(self._search(search, leg, held, path, quiet_s))
             search.task.add_done_callback(lambda _: self._changed(leg.extent))
         return True

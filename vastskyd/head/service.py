@@ -263,9 +263,9 @@ class HeadRole:
         busy = {leg.extent for act in self._acts.values() for leg in act.legs}
         busy |= {e for e, leg in observed.legs.items() if leg.name.dm_name() in self._background}
         self._monitor.excused = self._masks.look(desired, observed, busy)
-        self._monitor.searched = self._masks.searching()
+        self._monitor.searched = searched = self._masks.searching(self._stalls.idle)
         lost = self._connections.lost_caches(observed)
-        stalled = self._stalls.look(desired, observed, self._monitor.leg_timeout_s)
+        stalled = self._stalls.look(desired, observed, self._monitor.leg_timeout_s, searched)
         stalls, now_s = self._stalls.backlogs.stalls, self._clock.monotonic_s()
         seen = self._monitor.look(observed, desired, now_s, lost, stalls, self._connections.silent)
         self.pauses.look(desired, observed, seen.failures, now_s)

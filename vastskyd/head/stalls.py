@@ -6,7 +6,7 @@ A disk may be busy with the requests of other hosts, so its own host is asked be
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from vastskyd.head.planning.actions import Connect
 from vastskyd.head.planning.backlogs import SAMPLE_S, STALL_S, Backlog, Backlogs
@@ -51,12 +51,15 @@ class Stalls:
         self._clock = clock
         self._changed = changed
         self.backlogs = Backlogs()
+        self.idle: set[ExtentId] = set()
+        """The legs of volumes that are being scrubbed, and have no request in flight."""
         self._leg_timeout_s = 0.0
         self._overdue: set[Backlog] = set()
         # The driver ends no request of a dead connection until it is disconnected.
         self._dead: dict[str, ExtentId] = {}
         self._stuck: set[str] = set()
         self._behind: set[ExtentId] = set()
+        self._scrubbed: dict[ExtentId, str] = {}
         self._sampling: asyncio.Task[None] | None = None
         self._questions: dict[NodeId, asyncio.Task[None]] = {}
         self._asked_s: dict[NodeId, float] = {}
@@ -65,7 +68,11 @@ class Stalls:
         await cancel_all(self._sampling, *self._questions.values())
 
     def look(
-        self, desired: HeadDesiredState, observed: ObservedDevices, leg_timeout_s: float
+        self,
+        desired: HeadDesiredState,
+        observed: ObservedDevices,
+        leg_timeout_s: float,
+        searched: Iterable[ExtentId],
     ) -> list[str]:
         """Follows the observed paths. Returns the devices to disconnect."""
         self._leg_timeout_s, backlogs = leg_timeout_s, self.backlogs
@@ -80,6 +87,7 @@ class Stalls:
                 paths[extent] = before[extent]
             elif before[extent].path.transport is not Transport.NBD:
                 backlogs.end(before[extent], leg_timeout_s, now_s)
+        self._scrubbed = dict(_scrubbed(desired, observed))
         cut = self._follow_dead(observed)
         for extent, path in live.items():
             each = paths.setdefault(extent, Backlog(path))
@@ -89,6 +97,8 @@ class Stalls:
                 backlogs.end(each, leg_timeout_s, now_s)
                 cut.append(paths.pop(extent).path.device)
         backlogs.paths = paths
+        for extent in searched:
+            backlogs.note_search(extent, now_s)
         backlogs.stalls = {e: last for e, last in backlogs.stalls.items() if last.is_recent(now_s)}
         if self._sampling is None or self._sampling.done():
             has_remote = any(path.name.network >= 0 for path in observed.paths)
@@ -117,14 +127,18 @@ class Stalls:
         while True:
             is_idle = not self._sample()
             if not (self.backlogs.paths or self._dead):
+                self.idle = set()
                 return
             await (self._statistics.wait_for_backlog if is_idle else self._clock.sleep)(SAMPLE_S)
 
     def _sample(self) -> bool:
-        """Returns whether any request is in flight."""
+        """Returns whether any request is in flight, or a scrub runs."""
         now_s = self._clock.monotonic_s()
         paths = {each.path.device: each for each in self.backlogs.paths.values()}
-        counts = self._statistics.progress([*paths, *self._dead])
+        counts = self._statistics.progress(
+            [*paths, *self._dead, *{*self._scrubbed.values()} - {""}]
+        )
+        self.idle = {e for e, device in self._scrubbed.items() if not counts.get(device, (0, 0))[1]}
         waiting = self.backlogs.sample(
             ((paths[d], *counts[d]) for d in counts if d in paths), now_s
         )
@@ -133,6 +147,8 @@ class Stalls:
             self._changed(self._dead[device])
         self._overdue = set()
         for each in waiting:
+            if each.path.name.extent in self.idle:
+                self.backlogs.wait_idly(each, now_s)
             stalled_s, leg = each.stalled_s(now_s), each.leg
             if stalled_s < _ASK_AFTER_S:
                 continue
@@ -144,10 +160,11 @@ class Stalls:
             if each.path.name.network < 0:  # a local leg is only compared with the others
                 continue
             limit_s = self.backlogs.limit_s(each, self._leg_timeout_s, now_s)
-            if each.path.transport is Transport.NBD and stalled_s + _MARGIN_S >= limit_s:
+            is_due = each.path.transport is Transport.NBD and stalled_s + _MARGIN_S >= limit_s
+            if is_due and not self.backlogs.spares(each, self._leg_timeout_s, now_s):
                 self._overdue.add(each)
                 self._changed(each.path.name.extent)
-        return bool(waiting or self._stuck)
+        return bool(waiting or self._stuck or self._scrubbed)
 
     async def _ask(self, leg: LegSpec) -> None:
         """Excuses the host's legs on healthy disks if it is busy. They may share its network or a
@@ -169,9 +186,24 @@ class Stalls:
                         each.excuse(now_s)
                     else:
                         each.unexcused_s = now_s
+                    if extent in stalled:
+                        each.blamed_s = now_s
         if answer is None:
             await self._clock.sleep(_ASK_AFTER_S)
         del self._questions[node]
+
+
+def _scrubbed(
+    desired: HeadDesiredState, observed: ObservedDevices
+) -> Iterator[tuple[ExtentId, str]]:
+    """Yields the legs of volumes that are being scrubbed, with the volume's device if any. A
+    suspended device does not count its waiting requests."""
+    for spec in desired.volumes:
+        volume = observed.volumes.get(spec.id)
+        is_scrubbed = spec.attached and any(segment.scrub for segment in spec.segments)
+        if is_scrubbed and not (volume and volume.suspended):
+            legs = (leg for segment in spec.active_segments() for leg in segment.legs)
+            yield from ((leg.extent, volume.device if volume else "") for leg in legs)
 
 
 def _live_paths(observed: ObservedDevices) -> Iterator[LegPath]:

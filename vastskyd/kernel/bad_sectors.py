@@ -1,7 +1,8 @@
 """Finds the unreadable blocks of an extent.
 
 The kernel's log names the first sector of each failed request. That is only a hint: a block counts
-if reading it fails twice now, while the disk's metadata stays readable.
+if reading it fails now, twice or after the disk's own retries, while the disk's metadata
+stays readable.
 """
 
 import asyncio
@@ -36,6 +37,8 @@ _NVME_CONTROLLER = re.compile(r"(?<=\d)c\d+(?=n\d+$)")
 _REQUEST_MAX_BYTES = 4 * MIB
 _PIECE_BYTES = 64 * KIB
 _OLDER_HINTS_S = 1.0
+# A disk that takes this long to fail a read has retried it. Writes wait for each further attempt.
+_RETRIED_S = 1.0
 _MEDIA_ERRORS = (errno.EIO, errno.ENODATA, errno.EILSEQ, errno.EREMOTEIO)
 
 
@@ -99,13 +102,19 @@ def confirmed(
     def has_enough() -> bool:
         return bool(found) and time.monotonic() - began_s > effort_s
 
+    def is_bad(at: int) -> bool:
+        asked_s = time.monotonic()
+        if not fails(at, BLOCK_BYTES):
+            return False
+        return time.monotonic() - asked_s >= _RETRIED_S or fails(at, BLOCK_BYTES)
+
     for number, piece in enumerate(dict.fromkeys(_pieces(hints[:MASK_RANGES_MAX], size_bytes))):
         is_older = number * _PIECE_BYTES > _REQUEST_MAX_BYTES
         if has_enough() or (is_older and time.monotonic() - began_s > _OLDER_HINTS_S):
             break
-        if fails(piece, _PIECE_BYTES):
+        if not number or fails(piece, _PIECE_BYTES):  # the first one is likely to fail
             for at in range(piece, min(piece + _PIECE_BYTES, size_bytes), BLOCK_BYTES):
-                if not has_enough() and fails(at, BLOCK_BYTES) and fails(at, BLOCK_BYTES):
+                if not has_enough() and is_bad(at):
                     found.append((at, at + BLOCK_BYTES))
     return merged(found[: _enough(found)])
 

@@ -31,6 +31,8 @@ _LAG_MEMORY_S = 30.0
 _REPEAT_MEMORY_S = 180.0
 # Each attempt to resync a leg that is too slow pauses the writes again.
 _STAY_OUT_S = 60.0
+# The kernel ends a connection at its request timeout.
+_RETRIES_MAX_S = 0.75 * REQUEST_TIMEOUT_S
 
 
 class Stall(msgspec.Struct, frozen=True):
@@ -53,7 +55,8 @@ class Stall(msgspec.Struct, frozen=True):
 class Backlog:
     """The requests of a leg's path. Those that were in flight at `since_s` have completed when
     `done` reaches `target`. `excused_s` is when load last explained the wait, `unexcused_s` when
-    the leg's host last denied that. `leg` and `segment` are None if the leg is unwanted."""
+    the leg's host last denied that, and `blamed_s` when it last found the disk itself stalled.
+    `leg` and `segment` are None if the leg is unwanted."""
 
     path: LegPath
     leg: LegSpec | None = None
@@ -63,6 +66,7 @@ class Backlog:
     since_s: float = math.inf
     excused_s: float = -math.inf
     unexcused_s: float = -math.inf
+    blamed_s: float = -math.inf
     completed_s: float = -math.inf
 
     @property
@@ -88,6 +92,10 @@ class Backlog:
     def stalled_s(self, now_s: float) -> float:
         return now_s - max(self.since_s, self.excused_s)
 
+    def lost_s(self, now_s: float) -> float:
+        """Returns the time from which the leg's timeout runs if it is cut now."""
+        return now_s - max(0.0, self.stalled_s(now_s) + SAMPLE_S - STALL_S)
+
     def tolerated_s(self, leg_timeout_s: float) -> float:
         """Returns how long the leg alone may stall. With parity, a write consists of several
         requests in a row. An administrator who lets legs wait longer accepts slower requests."""
@@ -105,6 +113,22 @@ class _Lag(NamedTuple):
     stalled_s: float = 0.0
 
 
+@dataclass
+class _Grace:
+    """A disk's time to fail a read, from `since_s`. So that a slow disk is still dropped, it covers
+    one stall, and is not soon repeated, unless it `is_free` because a request has failed."""
+
+    since_s: float
+    is_free: bool = False
+    has_answered: bool = False
+
+    def is_over(self, leg_timeout_s: float, now_s: float) -> bool:
+        return self.is_free and now_s + SAMPLE_S / 2 >= self.since_s + leg_timeout_s
+
+    def leads_to(self, each: Backlog, leg_timeout_s: float) -> bool:
+        return not self.has_answered or each.since_s < self.since_s + 2 * leg_timeout_s
+
+
 class Backlogs:
     """`paths` has the legs with a live path, and `stalls` their last stalls. `busy` are the disks
     and hosts that complete this head's requests at a healthy rate."""
@@ -115,6 +139,8 @@ class Backlogs:
         self.busy: set[str] = set()
         self._completed: deque[tuple[float, Counter[str]]] = deque(maxlen=_RATE_SAMPLES + 1)
         self._lags: dict[str, list[_Lag]] = {}
+        self._graces: dict[str, _Grace] = {}
+        self._scrubbed: set[str] = set()
 
     def sample(self, counts: Iterable[tuple[Backlog, int, int]], now_s: float) -> list[Backlog]:
         """Takes the completed and in-flight requests of paths. Returns those that wait."""
@@ -126,6 +152,10 @@ class Backlogs:
             if in_flight:
                 waiting.append(each)
         self._completed.append((now_s, completed))
+        for disk, grace in [*self._graces.items()]:
+            grace.has_answered |= disk in completed
+            if now_s >= grace.since_s + _REPEAT_MEMORY_S:
+                del self._graces[disk]
         if not waiting:
             return []
         (first_s, _), *later = self._completed
@@ -136,6 +166,7 @@ class Backlogs:
             if each.disk in self.busy:
                 each.excuse(now_s)
         self._note_lags(waiting, now_s)
+        self._scrubbed = {each.disk for each in waiting if each.segment and each.segment.scrub}
         return waiting
 
     def _note_lags(self, waiting: list[Backlog], now_s: float) -> None:
@@ -181,6 +212,30 @@ class Backlogs:
             return tolerated_s
         return max(tolerated_s, others_s + min(others_s, tolerated_s))
 
+    def spares(self, each: Backlog, leg_timeout_s: float, now_s: float) -> bool:
+        """Returns whether an overdue connection stays, because its disk may be retrying a bad
+        sector, and a cut would hide the error. The leg's timeout runs nevertheless."""
+        if each.segment is None or each.blamed_s < each.since_s:
+            return False
+        grace = self._graces.get(each.disk)
+        if grace is None or grace.is_over(leg_timeout_s, now_s):
+            grace = self._graces[each.disk] = _Grace(each.lost_s(now_s))
+        length_s = min(leg_timeout_s * (2 if each.disk in self._scrubbed else 1), _RETRIES_MAX_S)
+        is_same = grace.is_free or not grace.has_answered or each.since_s <= grace.since_s
+        # The search for an idle volume lasts longer than other volumes may wait.
+        until_s = min(grace.since_s + length_s, each.lost_s(now_s) + 2 * leg_timeout_s)
+        return is_same and now_s + SAMPLE_S / 2 < until_s
+
+    def wait_idly(self, each: Backlog, now_s: float) -> None:
+        """Lets the disk retry a bad sector while only a scrub waits for it."""
+        if each.blamed_s >= each.since_s and now_s < each.since_s + _RETRIES_MAX_S:
+            each.excused_s = now_s
+
+    def note_search(self, extent: ExtentId, now_s: float) -> None:
+        """A search for bad sectors stalls the disk's other legs too."""
+        if each := self.paths.get(extent):
+            self._graces[each.disk] = _Grace(now_s, is_free=True)
+
     def end(self, each: Backlog, leg_timeout_s: float, now_s: float) -> None:
         """Notes that the path has died or is being cut, and starts the leg's timeout."""
         extent, waited_s = each.path.name.extent, now_s - each.since_s + SAMPLE_S
@@ -192,7 +247,9 @@ class Backlogs:
             # It is merely as slow as the others, or busy, and needs time to drain.
             self.stalls[extent] = Stall(now_s, now_s + _DRAIN_S, timeout_s, False)
             return
-        since_s = now_s - max(0.0, stalled_s - STALL_S)
+        since_s, grace = each.lost_s(now_s), self._graces.get(each.disk)
+        if grace and not grace.is_free and grace.leads_to(each, leg_timeout_s):
+            since_s = min(since_s, grace.since_s)
         if last and each.since_s < last.at_s + 2 * leg_timeout_s:
             since_s = min(since_s, last.since_s)
         timeout_s = min(timeout_s, int(each.tolerated_s(leg_timeout_s)))

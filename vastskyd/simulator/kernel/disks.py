@@ -80,8 +80,8 @@ class FakeMedia:
     Faults: with `failed`, every access fails. `bad` grains always fail, `unreadable` ones until
     they are written, and `unwritable` ones on writes. `slow_s` is the latency of each access. With
     `unseen`, probing the disk fails. `worn` grains accept writes, but stay unreadable. With
-    `plain_errors` all these give EIO, as on SATA disks. A read takes `error_s` to fail.
-    `queue` limits its accesses per second.
+    `plain_errors` all these give EIO, as on SATA disks. A read takes `error_s` to fail,
+    while the disk does nothing else. `queue` limits its accesses per second.
 
     `found` is a foreign signature. `done` counts accesses. `cache` is None if every write is
     durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file`,
@@ -126,7 +126,7 @@ class FakeMedia:
 
     @property
     def takes_time(self) -> bool:
-        return bool(self.slow_s or self.queue.rate)
+        return bool(self.slow_s or self.queue.rate or self.error_s)
 
     def _used(self) -> set[int]:
         """Returns the grains that have content or a defect."""
@@ -216,6 +216,7 @@ class DiskBlock(Block):
         self.took_s = 0.0
         self._taken: dict[asyncio.Task[object], Bio] = {}
         self._burst = (0.0, 0)
+        self._retries_until_s = 0.0
         self._logged = deque[Bio](maxlen=500)  # the failed requests in the kernel's log
         # Slot writes in flight: a power cut loses, completes or tears them.
         self.writing: dict[int, bytes] = {}
@@ -229,7 +230,7 @@ class DiskBlock(Block):
         return f"/dev/disk/by-id/{self.media.serial}"
 
     async def submit(self, bio: Bio) -> object:
-        if not (self.media.takes_time or self.media.retries_s(bio)):
+        if not self.media.takes_time:
             return self._access(bio)
         # The disk owns the request now, even if the submitter dies or hangs.
         task = self.kernel.spawn(self._slowly(bio))
@@ -243,9 +244,17 @@ class DiskBlock(Block):
     async def _slowly(self, bio: Bio) -> object:
         begun_s = asyncio.get_running_loop().time()
         queued_s = self.media.queue.enter(begun_s)
-        await asyncio.sleep(queued_s + self.media.slow_s + self.media.retries_s(bio))
+        await asyncio.sleep(queued_s + self.media.slow_s + self.retry(self.media.retries_s(bio)))
         self.took_s += asyncio.get_running_loop().time() - begun_s
         return self._access(bio)
+
+    def retry(self, more_s: float) -> float:
+        """Occupies the disk with retries, and returns the time until all have ended."""
+        if not self.media.error_s:
+            return 0.0
+        now_s = self.kernel.loop.time()
+        self._retries_until_s = max(self._retries_until_s, now_s) + more_s
+        return self._retries_until_s - now_s
 
     def _access(self, bio: Bio) -> object:
         if self.pulled:
@@ -277,10 +286,12 @@ class DiskBlock(Block):
         media = self.media
         defects = {*media.bad, *media.unreadable, *media.worn}
         bad = [grain - extent.start for grain in near if grain in defects and grain in extent]
+        reads_each = 3 if media.error_s < 1 else 1
         if media.error_s:
-            del bad[1 + int(effort_s / 3 / media.error_s) :]
-        await asyncio.sleep(0.1 * bool(bad) + 3 * media.error_s * len(bad))
-        self._may_log(3 * len(bad))
+            del bad[1 + int(effort_s / reads_each / media.error_s) :]
+        await asyncio.sleep(0.1 * bool(bad))
+        await asyncio.sleep(self.retry(reads_each * media.error_s * len(bad)))
+        self._may_log(reads_each * len(bad))
         found = merged((grain * GRAIN_BYTES, (grain + 1) * GRAIN_BYTES) for grain in bad)
         return () if self.pulled or media.failed else found[:MASK_RANGES_MAX]
 
@@ -433,6 +444,8 @@ class FakeDisks:
 
     async def _read_slots(self, block: DiskBlock) -> SlotBytes:
         async with block.order:
+            if retries_s := block.retry(0):
+                await asyncio.sleep(retries_s)
             if block.media.slow_s:
                 await asyncio.sleep(block.media.slow_s)
                 block.took_s += block.media.slow_s
@@ -460,7 +473,7 @@ class FakeDisks:
         async with block.order:
             self._usable(block.path)
             block.writing[slot] = content
-            await asyncio.sleep(SLOT_WRITE_S + block.media.slow_s)
+            await asyncio.sleep(SLOT_WRITE_S + block.media.slow_s + block.retry(0))
             self._usable(block.path)
             store_slot(block.media, slot, content)
             block.writing.pop(slot, None)
