@@ -23,7 +23,7 @@ from vastskyd.model.state.backup_state import FoundBackup, RepositoryStatus, Run
 from vastskyd.model.units import GRAIN_BYTES, align_up
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.device import DmBlock
 
 _LABEL = "opened by vastskyd --backup-job (pid 4712)"
 _OPEN_S = 0.3

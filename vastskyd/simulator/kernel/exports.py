@@ -18,7 +18,7 @@ from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export, ExportServer
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Block
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.device import DmBlock
 from vastskyd.simulator.kernel.devicemapper.pool import ThinTable
 from vastskyd.simulator.kernel.disks import DiskBlock
 from vastskyd.simulator.kernel.export_server import Machine, Served, ServerProcess

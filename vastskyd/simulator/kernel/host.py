@@ -20,7 +20,7 @@ from vastskyd.simulator.kernel.contents import Contents
 from vastskyd.simulator.kernel.devicemapper.cipher import UNWRITTEN
 from vastskyd.simulator.kernel.devicemapper.copies import FakeCopyDm
 from vastskyd.simulator.kernel.devicemapper.crypt import FakeCrypt
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.device import DmBlock
 from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
 from vastskyd.simulator.kernel.export_server import Network, ServerProcess

@@ -27,7 +27,7 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
     pieces,
 )
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.device import DmBlock
 from vastskyd.simulator.kernel.md_metadata import (
     FoundLeg,
     adopt_bitmap,

@@ -8,7 +8,7 @@ from vastskyd.model.ids import ExtentId
 from vastskyd.ports.transport import Export, ExportServer
 from vastskyd.ports.use_servers import UseExport
 from vastskyd.simulator.faults import Door
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
+from vastskyd.simulator.kernel.devicemapper.device import DmBlock
 from vastskyd.simulator.kernel.export_server import Machine, Served, ServerProcess
 
 STOP_TIMEOUT_S = 45.0

@@ -11,7 +11,8 @@ from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.devicemapper import MirrorStatus, MirrorTable
 from vastskyd.simulator.kernel.array import DATA_GRAIN
 from vastskyd.simulator.kernel.blocks import CALL_TIMEOUT_S, Bio, Block, Op
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, ErrorTable, FakeDm, Table
+from vastskyd.simulator.kernel.devicemapper.device import DmBlock, ErrorTable, Table
+from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
 from vastskyd.simulator.kernel.devicemapper.mirror import FakeMirror, MirrorLeg, Sync
 
 MARK_GRAIN = 1

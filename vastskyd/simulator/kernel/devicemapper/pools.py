@@ -42,7 +42,8 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
 )
 from vastskyd.simulator.kernel.devicemapper import pool_metadata
-from vastskyd.simulator.kernel.devicemapper.dm import DmBlock, ErrorTable, FakeDm, Table
+from vastskyd.simulator.kernel.devicemapper.device import DmBlock, ErrorTable, Table
+from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
 from vastskyd.simulator.kernel.devicemapper.pool import FakePool, Mode, ThinTable
 from vastskyd.simulator.kernel.devicemapper.pool_metadata import (
     METADATA_GRAIN,
