@@ -24,7 +24,6 @@ ROOT = Path(__file__).resolve().parent.parent
 VAGRANT = ROOT / "tests/vagrant"
 SHARED_CLUSTER = "tests/cluster"
 SLOW_PATHS = ("tests/cockpit/", "tests/sim/", "tests/test_house.py")
-IN_CI = os.environ.get("CI", "").lower() in {"1", "true", "yes"}
 PACKAGE_LIMIT_S = 900
 
 pytest.register_assert_rewrite(*fixture_modules())
@@ -134,22 +133,24 @@ def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
-    _fail_if_skipped_in_ci(report)
+    _fail_forbidden_skip(report)
     return report
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
     report = yield
-    _fail_if_skipped_in_ci(report)
+    _fail_forbidden_skip(report)
     return report
 
 
-def _fail_if_skipped_in_ci(report: pytest.TestReport | pytest.CollectReport) -> None:
-    if IN_CI and report.skipped and not hasattr(report, "wasxfail"):
+def _fail_forbidden_skip(report: pytest.TestReport | pytest.CollectReport) -> None:
+    """The variable is not CI, which most services set even where the tests cannot be root."""
+    forbidden = os.environ.get("VASTSKY_FAIL_ON_SKIP") == "1"
+    if forbidden and report.skipped and not hasattr(report, "wasxfail"):
         reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
         report.outcome = "failed"
-        report.longrepr = f"skipped, which is a failure in CI: {reason}"
+        report.longrepr = f"skipped, which is a failure with VASTSKY_FAIL_ON_SKIP=1: {reason}"
 
 
 # --- nothing is left behind -----------------------------------------------------------------

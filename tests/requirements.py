@@ -1,4 +1,4 @@
-"""Skips tests whose prerequisites are missing. In CI a skipped test fails (conftest.py)."""
+"""Skips tests whose prerequisites are missing. With VASTSKY_FAIL_ON_SKIP=1 they fail instead."""
 
 import os
 import shutil

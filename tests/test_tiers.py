@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.conftest import FileScheduling
+from tests.conftest import ROOT, FileScheduling, _fail_forbidden_skip
 
 
 @pytest.mark.default_cases("b-1")
@@ -26,3 +26,18 @@ def test_slow_files_run_first_and_packages_stay_together() -> None:
     for index in order:
         scheduler.mark_test_complete(worker, index)
     assert order == [6, 0, 1, 2, 3, 4, 5]
+
+
+@pytest.mark.parametrize(("setting", "outcome"), [("", "skipped"), ("1", "failed")])
+def test_only_our_own_variable_makes_a_skip_fail(setting, outcome, monkeypatch):
+    monkeypatch.setenv("CI", "true")
+    monkeypatch.setenv("VASTSKY_FAIL_ON_SKIP", setting)
+    report = pytest.CollectReport("test_a.py", "skipped", ("test_a.py", 1, "needs root"), [])
+    _fail_forbidden_skip(report)
+    assert report.outcome == outcome
+    assert "needs root" in str(report.longrepr)
+
+
+@pytest.mark.parametrize("script", [".ci/run", ".github/workflows/test.yml"])
+def test_our_own_ci_fails_on_a_skip(script):
+    assert "VASTSKY_FAIL_ON_SKIP=1" in (ROOT / script).read_text().partition("./run test")[0]

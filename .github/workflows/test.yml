@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 45
     container:
       image: debian:13
-      # A skipped test fails in CI, and some need namespaces, FUSE or a writable /sys.
+      # Some tests need namespaces, FUSE or a writable /sys.
       # --init reaps the orphans of programs that tests kill.
       options: --privileged --init
       volumes:
@@ -33,4 +33,4 @@ jobs:
         with:
           fetch-depth: 0 # compatibility tests run earlier releases from the history
           persist-credentials: false
-      - run: ./run test
+      - run: VASTSKY_FAIL_ON_SKIP=1 ./run test

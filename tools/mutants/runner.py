@@ -91,9 +91,9 @@ def _in_copy(mutant: Mutant | None, tests: tuple[str, ...], narrow: str, *, lab:
 
 def _pytest(tree: Path, tests: tuple[str, ...], narrow: str, limit_s: float) -> _Run:
     witness = tree.parent / "witness.json"
-    # In CI a test that cannot run has failed, and hypothesis tries the same examples each time.
     environment = os.environ | {
-        "CI": "1",
+        "CI": "1",  # hypothesis tries the same examples each time
+        "VASTSKY_FAIL_ON_SKIP": "1",
         "PYTHONPATH": str(tree),
         "PYTHONDONTWRITEBYTECODE": "1",
         "VASTSKY_CONTRACT_ONLY": narrow,

@@ -110,14 +110,15 @@ def describe_tree() -> str:
 
 def main() -> int:
     options, started_s, tree = parse_arguments(), time.monotonic(), describe_tree()
-    os.environ["CI"] = "true"  # a skipped test then fails
+    os.environ.update(CI="true", VASTSKY_FAIL_ON_SKIP="1")
     LOGS.mkdir(parents=True, exist_ok=True)
     inventory = collect_guest_tests()
     has_uml = ensure_template(kernel=STABLE).accel != "kvm" and uml_is_usable()
     tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, options.seed)]
     compare = [sys.executable, "-m", "tools.releases", "compare", plan.UPGRADED_RELEASES[-1]]
+    both_stages = [*plan.PYTEST, "-m", "not lab and not long and not packages"]
     jobs = [
-        Job("default", [*plan.PYTEST, "-n", str(min(CORES + 1, 8)), "--dist", "loadfile"], CORES),
+        Job("default", [*both_stages, "-n", str(min(CORES + 1, 8)), "--dist", "loadfile"], CORES),
         *rotating_host_jobs(options.seed),
         *plan.guest_jobs(inventory, tests, has_uml),
         Job("commands", compare, plan.HOST_CORES),
