@@ -10,6 +10,7 @@ import pytest
 
 from tests.packages.built import OPTIONAL, ROOT
 from tests.requirements import require_program
+from tests.vagrant.hosts import vagrant
 from tools.lab import guestroot
 from vastskyd import __version__
 
@@ -38,10 +39,28 @@ def test_required_packages_can_be_installed_on_the_test_hosts():
         assert set(re.findall(r"(?:^|,)\s*(\w[\w.+-]*)", depends)) <= available, name
 
 
-def test_run_gives_the_test_hosts_the_required_packages():
+def call_run(commands):
+    """Returns the output of commands that use the functions of ./run."""
     functions = SCRIPT.partition("\ncommand=")[0].replace("${BASH_SOURCE[0]}", str(ROOT / "run"))
-    script = functions + '\nmake_package() { printf "%s\\n" "${@:2}"; }; host_debs'
-    assert package_names(subprocess.check_output(["bash", "-c", script], text=True)) == REQUIRED
+    return subprocess.check_output(["bash", "-c", f"{functions}\n{commands}"], text=True)
+
+
+def test_run_gives_the_test_hosts_the_required_packages():
+    output = call_run('make_package() { printf "%s\\n" "${@:2}"; }; host_debs')
+    assert package_names(output) == REQUIRED
+
+
+def test_try_asks_for_all_missing_packages_at_once():
+    output = call_run('PATH=/none; find_python() { false; }; need() { echo "$@"; exit; }; cmd_try')
+    assert output.split() == ["python3-venv", "dbus-daemon"]
+
+
+def test_failure_of_vagrant_is_reported_from_its_first_line(tmp_path, monkeypatch):
+    (tmp_path / "vagrant").write_text("#!/bin/sh\necho qemu-img is missing; seq 5000; exit 1")
+    (tmp_path / "vagrant").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(pytest.fail.Exception, match="qemu-img is missing"):
+        vagrant("up")
 
 
 def test_vagrant_installs_the_required_packages(tmp_path):

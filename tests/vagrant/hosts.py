@@ -46,7 +46,7 @@ def vagrant(*words: str, limit_s: float = VAGRANT_LIMIT_S) -> str:
     )
     if done.returncode != 0:
         said = "\n".join(line for line in done.stdout.splitlines() if "\tfrom " not in line)
-        pytest.fail(f"vagrant {' '.join(words)}: exit {done.returncode}\n{said[-4000:]}")
+        pytest.fail(f"vagrant {' '.join(words)}: exit {done.returncode}\n{said}", pytrace=False)
     return done.stdout
 
 
