@@ -20,7 +20,7 @@ GATEWAY_PROBLEM_FILE: Final = "control/gateway.problem"
 INDEX_PROBLEM_FILE: Final = "control/index.problem"
 
 CONTROL_TIMEOUT_S: Final = 10.0
-LIBRARIES: Final = ("aiohttp", "asyncpg", "awscrt", "msgpack", "uvloop")
+LIBRARIES: Final = ("aiohttp", "asyncpg", "awscrt", "msgpack")
 POSTGRESQL_DIRECTORIES: Final = (
     "/usr/lib/postgresql/*/bin",  # Debian
     "/usr/pgsql-*/bin",  # the PostgreSQL project's RPMs

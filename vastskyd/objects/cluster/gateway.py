@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-import uvloop
 from cryptography import x509
 
 # Imported at the start, because a package upgrade replaces the modules under a running gateway.
@@ -25,7 +24,7 @@ import vastskyd.objects.sets.server  # noqa: F401
 from vastskyd.model.cluster.object_services import LOCATED_MAX, LocatedVersion
 from vastskyd.model.protocol import object_units
 from vastskyd.model.protocol.object_units import ControlReply, ControlRequest, UnitSettings
-from vastskyd.objects import gateway
+from vastskyd.objects import event_loop, gateway
 from vastskyd.objects.cluster import plan
 from vastskyd.objects.cluster.lease import Lease, LeasedIndex
 from vastskyd.objects.cluster.monitor import Monitor
@@ -69,7 +68,7 @@ def run(directory: Path, *, require_mount: bool) -> None:
     with reporting(directory / object_units.GATEWAY_PROBLEM_FILE):
         settings = read_settings(directory)
         volume = lock_volume(settings, require_mount=require_mount)
-        uvloop.run(_Gateway(directory, settings, volume).serve())
+        event_loop.run(_Gateway(directory, settings, volume).serve())
 
 
 class _Gateway:

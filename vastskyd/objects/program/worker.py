@@ -11,10 +11,10 @@ from multiprocessing import parent_process
 from multiprocessing.connection import Connection
 from typing import Final
 
-import uvloop
 from aiohttp import web
 from msgspec import Struct
 
+from vastskyd.objects import event_loop
 from vastskyd.objects.config import AccessKey, StoreOptions
 from vastskyd.objects.errors import StoreError
 from vastskyd.objects.gateway import open_store
@@ -47,7 +47,7 @@ class Assignment(Struct, frozen=True):
 def run(assignment: Assignment, report: Connection) -> None:
     """Sends None to `report` when it is ready, or the reason why it cannot start."""
     try:
-        uvloop.run(_serve(assignment, report))
+        event_loop.run(_serve(assignment, report))
     except StoreError as error:
         report.send(str(error))
         raise SystemExit(1) from error
