@@ -1,3 +1,8 @@
+# The modules are outside site-packages, and are compiled on the host, so that the packages do not
+# depend on the Python version that built them.
+%global modules %{_datadir}/python3-vastskyd
+%global compile_modules /usr/bin/python3 -I -m compileall -q %{modules} || :
+
 Name:           vastskyd
 Version:        0.7.0
 Release:        1%{?dist}
@@ -9,7 +14,7 @@ BuildArch:      noarch
 BuildRequires:  gettext
 BuildRequires:  go-md2man
 BuildRequires:  mkdocs >= 1.4
-BuildRequires:  python3-devel
+BuildRequires:  python3 >= 3.11
 BuildRequires:  systemd-rpm-macros
 
 Requires:       (dbus-broker or dbus-daemon)
@@ -25,18 +30,19 @@ Requires:       python3-vastskyd = %{version}-%{release}
 Requires:       /usr/bin/qemu-storage-daemon
 Requires:       systemd >= 253
 Requires:       systemd-udev
-Requires:       util-linux-core
+Requires:       util-linux
 Requires:       vastsky-client = %{version}-%{release}
+# Fedora may lack these two; see the installation guide.
 Recommends:     etcd
-Recommends:     polkit
 Recommends:     python3dist(pyfuse3)
+Recommends:     polkit
 Recommends:     cryptsetup >= 2.4
 Recommends:     restic >= 0.18
 Recommends:     smartmontools
-Recommends:     util-linux
 Suggests:       iscsi-initiator-utils
 Suggests:       nfs-utils
 Suggests:       openssh-clients
+Suggests:       python3dist(prometheus-client)
 Suggests:       samba
 Suggests:       samba-winbind-clients
 Suggests:       vastsky-objects
@@ -68,12 +74,12 @@ its completions for bash, fish and zsh, and the reference for its JSON output.
 
 %package -n vastsky-objects
 Summary:        Cluster block storage: S3 object store
-Requires:       python3-aiohttp >= 3.11
-Requires:       python3-asyncpg >= 0.30
-Requires:       python3-awscrt >= 0.24
-Requires:       python3-msgpack >= 1.0.3
-Requires:       python3-uvloop >= 0.21
 Requires:       python3-vastskyd = %{version}-%{release}
+Requires:       python3dist(aiohttp) >= 3.11
+Requires:       python3dist(asyncpg) >= 0.30
+Requires:       python3dist(awscrt) >= 0.24
+Requires:       python3dist(msgpack) >= 1.0.3
+Recommends:     python3dist(uvloop) >= 0.21
 Suggests:       postgresql-server
 Suggests:       vastskyd-doc
 
@@ -126,6 +132,16 @@ volumes when the guest starts or migrates, and detaches them when it stops.
 
 %package -n python3-vastskyd
 Summary:        Cluster block storage: the Python modules
+Requires:       python3 >= 3.11
+Requires:       python3dist(click) >= 8.1
+Requires:       python3dist(cryptography) >= 38
+Requires:       python3dist(dbus-next) = 0.2.3
+Requires:       python3dist(jeepney) >= 0.8
+Requires:       python3dist(msgspec) >= 0.18
+Requires:       python3dist(pyroute2) >= 0.7
+Requires:       python3dist(pyudev) >= 0.24
+Requires:       python3dist(rich) >= 13
+Requires(preun): findutils
 
 %description -n python3-vastskyd
 Vastsky turns the disks of ordinary servers into logical volumes, mirrored over
@@ -161,16 +177,15 @@ cluster's health, and manages its volumes, snapshots, disks and hosts.
 %prep
 %autosetup -p1
 
-%generate_buildrequires
-%pyproject_buildrequires
-
 %build
-%pyproject_wheel
 
 %install
-%pyproject_install
-%pyproject_save_files -l vastskyd
+install -d %{buildroot}%{modules} %{buildroot}%{_bindir}
+cp -pr vastskyd %{buildroot}%{modules}
+python3 packaging/rpm/write_programs.py %{buildroot}%{_bindir} %{modules}
 ZSH_COMPLETIONS=%{zsh_completions_dir} sh packaging/install-system-files %{buildroot}
+sed -i 's,/usr/bin/python3 -I,/usr/bin/env PYTHONPATH=%{modules} /usr/bin/python3 -sP,' \
+    %{buildroot}%{_datadir}/perl5/PVE/Storage/Custom/VastskyPlugin.pm
 %find_lang vastskyd
 # The same directories as in tmpfiles.d.
 install -d -m 755 %{buildroot}%{_rundir}/vastsky/export
@@ -182,13 +197,13 @@ install -d %{buildroot}%{_docdir}/%{name}/metrics
 ln -s ../reference/metrics/alerts.yaml ../reference/metrics/dashboard.json %{buildroot}%{_docdir}/%{name}/metrics
 
 %check
-# The dependencies of the object store and the CSI driver are optional.
-%pyproject_check_import -e 'vastskyd.objects.*' -e 'vastskyd.drivers.csi.*'
+python3 -m compileall -q vastskyd
 
 # Only vastskyd itself is enabled and, after an upgrade, restarted: the export units are the data
 # path. File triggers reload systemd, udev and D-Bus. Removal, but not an upgrade, is refused on a
 # host that is in use.
 %post
+systemd-sysusers vastskyd.conf || :
 %tmpfiles_create vastskyd.conf
 %systemd_post vastskyd.service
 
@@ -200,6 +215,15 @@ fi
 
 %postun
 %systemd_postun_with_restart vastskyd.service
+
+%preun -n python3-vastskyd
+find %{modules} -path '*/__pycache__*' -delete || :
+
+%posttrans -n python3-vastskyd
+%{compile_modules}
+
+%triggerpostun -n python3-vastskyd -- python3
+%{compile_modules}
 
 %post -n vastsky-csi
 %systemd_post vastsky-csi.service
@@ -279,8 +303,10 @@ done
 %{_sysconfdir}/libvirt/hooks/qemu.d/vastsky
 %{_mandir}/man1/vastsky-libvirt-hook.1*
 
-%files -n python3-vastskyd -f %{pyproject_files}
+%files -n python3-vastskyd
+%license LICENSE
 %doc README.md
+%{modules}
 
 %files doc
 %license LICENSE
@@ -297,6 +323,7 @@ done
 %changelog
 * Thu Dec 31 2026 vastskyd maintainers - 0.7.0-1
 - Raise the peer protocol to level 5
+- Work with any Python from 3.11, and without uvloop
 
 * Wed Dec 30 2026 vastskyd maintainers - 0.6.0-1
 - Read "From 0.5.0" in the upgrade guide

@@ -121,6 +121,6 @@ def installed(package: Package) -> frozenset[str]:
 
 
 def _by_debian_name(file: str) -> str:
-    file = re.sub(r"^/usr/lib/python3\.\d+/site-packages/", "/usr/lib/python3/dist-packages/", file)
+    file = file.replace("/usr/share/python3-vastskyd/", "/usr/lib/python3/dist-packages/")
     file = file.replace("/zsh/site-functions/", "/zsh/vendor-completions/")
     return file.removesuffix(".gz")

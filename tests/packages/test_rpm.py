@@ -1,7 +1,9 @@
 """Tests the RPM packages as far as that is possible without Fedora."""
 
 import re
+import sysconfig
 import tomllib
+import venv
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,7 @@ from tests.packages.built import (
     read_rpm,
     tool,
 )
+from tests.requirements import require_program
 
 ROOT = Path(__file__).resolve().parents[2]
 SPEC = ROOT / "packaging/rpm/vastskyd.spec"
@@ -97,9 +100,40 @@ def test_removal_is_refused_while_in_use(ours: dict[str, Package]) -> None:
 
 def test_python_requirements_match_pyproject(ours: dict[str, Package]) -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    asked = re.findall(r"dist\((\S+)\) (>?=) ([\d.]+)", ours["python3-vastskyd"].fields["Requires"])
-    found = {f"{name}{'==' if sign == '=' else sign}{version}" for name, sign, version in asked}
-    assert found == set(project["dependencies"])
+    for package, wanted in (
+        ("python3-vastskyd", project["dependencies"]),
+        ("vastsky-objects", project["optional-dependencies"]["objects"]),
+    ):
+        relations = " ".join(ours[package].fields.values()).replace(" = ", " == ")
+        asked = re.findall(r"python3dist\((\S+)\) ([>=]=) ([\d.]+)", relations)
+        assert set(map("".join, asked)) == set(wanted)
+
+
+def test_nothing_depends_on_the_python_of_the_build(ours: dict[str, Package]) -> None:
+    for package in ours.values():
+        text = " ".join((*package.fields.values(), *package.files, package.scripts))
+        assert not re.findall(r"python\(abi\)|python3\.\d+|\.pyc\b", text), package.name
+
+
+def test_nothing_requires_what_fedora_lacks(ours: dict[str, Package]) -> None:
+    for package in ours.values():
+        assert not re.findall("etcd|pyfuse3|uvloop", package.fields["Requires"]), package.name
+
+
+def test_simulator_runs_from_the_private_directory(rpms: tuple[Path, ...], tmp_path: Path) -> None:
+    require_program("dbus-daemon", "dbus-daemon")
+    for rpm in rpms:
+        tool("sh", "-c", 'rpm2archive - <"$0" | tar -xzC "$1"', rpm, tmp_path)
+    program = tmp_path / "usr/bin/vastskyd"
+    program.write_text(program.read_text().replace("/usr/share", f"{tmp_path}/usr/share"))
+    # This Python finds the libraries, but neither the source tree nor its metadata.
+    venv.create(tmp_path / "python", symlinks=True)
+    (libraries,) = tmp_path.glob("python/lib/*/site-packages")
+    for library in Path(sysconfig.get_path("purelib")).iterdir():
+        if "vastskyd" not in library.name:
+            (libraries / library.name).symlink_to(library)
+    simulate = (tmp_path / "python/bin/python", "-sP", program, "--simulate", "--")
+    assert "host3" in tool(*simulate, "sh", "-c", "vastskyctl --version && vastskyctl node list")
 
 
 def test_program_requirements_match_the_documentation(

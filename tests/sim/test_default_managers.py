@@ -130,7 +130,7 @@ def test_the_change_waits_for_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(cluster: SimCluster) -> None:
         assert "etcd" not in await notes(cluster)
         await join(cluster)
-        assert "install etcd-server (Fedora: etcd) on n2" in await notes(cluster)
+        assert "install etcd (Debian: etcd-server) on n2" in await notes(cluster)
         assert not changes(cluster)
         lacking.clear()
         await changes_end(cluster, 1)

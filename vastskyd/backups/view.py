@@ -106,7 +106,8 @@ def _mount_error(said: str) -> VastskyError:
     if "ModuleNotFoundError" in said:
         return DeviceError(
             "creating backups needs pyfuse3",
-            hint="install the package python3-pyfuse3 on this host",
+            hint="install the package python3-pyfuse3 on this host; on Fedora or with pip, see"
+            " the installation guide",
         )
     lines = said.strip().splitlines() or ["the process exited"]
     reason = next((each for each in lines if each.startswith(("fuse", "unshare"))), lines[-1])

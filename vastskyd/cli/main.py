@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from vastskyd import __version__
 from vastskyd.cli import exit_codes
 from vastskyd.cli.aliases import Group
 from vastskyd.cli.lazy_commands import LazyCommands
@@ -118,7 +119,7 @@ def _open_streams() -> None:
     epilog=exit_codes.HELP,
 )
 @click.option("--no-ask-password", is_flag=True, help="Never prompt for a polkit password.")
-@click.version_option(package_name="vastskyd", prog_name="vastskyctl")
+@click.version_option(__version__, prog_name="vastskyctl")
 def main(no_ask_password: bool) -> None:
     """Manage a Vastsky cluster from any of its nodes.
 

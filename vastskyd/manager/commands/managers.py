@@ -131,7 +131,7 @@ def _check(context: PlanningContext, node: NodeId) -> None:
         raise ConflictError(
             f"{node} lacks etcd, which stores the records of several managers",
             hint="install it there, and retry after 30 s: `apt install etcd-server`,"
-            " or `dnf install etcd`",
+            " or copy the program from etcd.io to /usr/local/bin",
         )
 
 

@@ -74,7 +74,7 @@ def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
     if error := cluster.managers_error:
         yield f"{error}; open TCP port 8887, see `journalctl -u vastsky-etcd`, and repeat: {choose}"
     elif lacking and not cluster.managers and len(hosts) >= AUTO_MANAGERS:
-        yield f"for three managers, install etcd-server (Fedora: etcd) on {join_names(lacking)}"
+        yield f"for three managers, install etcd (Debian: etcd-server) on {join_names(lacking)}"
     if (risk := _majority_rack(context, cluster.managers)) and not managers_in_one_rack(context):
         yield f"{risk}; avoiding that takes heads with etcd in more racks"
 

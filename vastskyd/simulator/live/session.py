@@ -11,6 +11,7 @@ from logging.handlers import RotatingFileHandler
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import vastskyd
 from vastskyd.cli.simulation import VARIABLE
 from vastskyd.model.errors import DeniedError
 from vastskyd.model.units import MIB
@@ -56,8 +57,10 @@ def open_session(speed: float = 1.0, **host_options: Any) -> Iterator[Session]:
 
 def _write_programs(directory: Path) -> None:
     directory.mkdir()
+    modules = str(Path(vastskyd.__file__).parents[1])  # the RPMs use a private directory
     for name, module in _PROGRAMS.items():
-        command = shlex.join((sys.executable, "-P", "-c", f"from {module} import main; main()"))
+        code = f"import sys; sys.path.insert(0, {modules!r}); from {module} import main; main()"
+        command = shlex.join((sys.executable, "-P", "-c", code))
         program = directory / name
         program.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         program.chmod(0o700)
