@@ -160,6 +160,8 @@ def read(path: str, size: int, start: int, end: int) -> bytes:
 def read_cached(path: str, size: int) -> memoryview | None:
     """Returns the verified data of a file of one block, if the kernel has all of it in memory.
     Otherwise `read` waits for the disk, or reports what is wrong."""
+    if not hasattr(os, "RWF_NOWAIT"):  # conda's Python
+        return None
     fd = _syscall(_OPENAT2, _AT_FDCWD, os.fsencode(path), _OPEN_CACHED, len(_OPEN_CACHED))
     if fd < 0:
         return None
