@@ -134,10 +134,10 @@ volumes when the guest starts or migrates, and detaches them when it stops.
 Summary:        Cluster block storage: the Python modules
 Requires:       python3 >= 3.11
 Requires:       python3dist(click) >= 8.1
-Requires:       python3dist(cryptography) >= 38
+Requires:       python3dist(cryptography) >= 41
 Requires:       python3dist(dbus-next) = 0.2.3
 Requires:       python3dist(jeepney) >= 0.8
-Requires:       python3dist(msgspec) >= 0.18
+Requires:       python3dist(msgspec) >= 0.19
 Requires:       python3dist(pyroute2) >= 0.7
 Requires:       python3dist(pyudev) >= 0.24
 Requires:       python3dist(rich) >= 13

@@ -47,7 +47,7 @@ def test_clone_stops_waiting_for_a_faulty_source(run: Run, cluster: FakeCluster,
     done = run(*CLONE)
     assert done.exit_code == 0
     assert cluster.volumes[0].clone_pending
-    assert "may include later writes to data: its head is unreachable" in done.output
+    assert "may include later writes to data: its head is unreachable" in done.stderr
     assert "ready" not in done.output
 
 
@@ -64,7 +64,7 @@ def test_clone_that_fails_while_pending_is_not_ready(run: Run, cluster: FakeClus
     cluster.steps.append(failed)
     done = run(*CLONE)
     assert done.exit_code != 0
-    assert "no space" in done.output
+    assert "no space" in done.stderr
     assert "ready" not in done.output
 
 

@@ -18,7 +18,7 @@ def test_size_with_plus_is_relative(run: Run, cluster: FakeCluster, words: list[
 
 def test_fs_option_checks_the_mount_before_growing(run: Run, cluster: FakeCluster) -> None:
     done = run("volume", "grow", "data", "900G", "--fs")
-    assert "volume data is not mounted on this host" in done.output
+    assert "volume data is not mounted on this host" in done.stderr
     assert done.exit_code == 4
     assert cluster.wanted == []
 

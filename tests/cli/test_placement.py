@@ -48,7 +48,7 @@ def test_command_becomes_a_request(
 def test_class_excludes_other_changes_of_the_legs(run: Run, more: str) -> None:
     done = run("volume", "set", NAME, "--class", "hdd", more)
     assert done.exit_code == 2
-    assert "only one of --class" in done.output
+    assert "only one of --class" in done.stderr
 
 
 def test_dry_run_shows_the_plan(run: Run, cluster: FakeCluster) -> None:
