@@ -75,10 +75,10 @@ its completions for bash, fish and zsh, and the reference for its JSON output.
 %package -n vastsky-objects
 Summary:        Cluster block storage: S3 object store
 Requires:       python3-vastskyd = %{version}-%{release}
-Requires:       python3dist(aiohttp) >= 3.11
+Requires:       python3dist(aiohttp) >= 3.11.16
 Requires:       python3dist(asyncpg) >= 0.30
 Requires:       python3dist(awscrt) >= 0.24
-Requires:       python3dist(msgpack) >= 1.0.3
+Requires:       python3dist(msgpack) >= 1.0.5
 Recommends:     python3dist(uvloop) >= 0.21
 Suggests:       postgresql-server
 Suggests:       vastskyd-doc
