@@ -68,7 +68,11 @@ async def test_control_node_without_a_driver_is_ignored(
     assert told.heard
 
 
-async def test_failing_event_source_is_logged_once_and_reopened(told: Told) -> None:
+async def test_failing_event_source_is_logged_once_and_reopened(
+    told: Told, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if os.geteuid() != 0:  # only root may open the control node
+        monkeypatch.setattr("vastskyd.kernel.devicemapper.ioctl.CONTROL", "/nonexistent")
     events = KernelEvents(cast(LinuxNbd, told))
     descriptors = len(os.listdir("/proc/self/fd"))
     try:
