@@ -179,7 +179,7 @@ def _is_allowed(key: str, value: Any) -> bool:
     try:
         config = config_of({key: value})
         return key not in CHECKS or CHECKS[key](config)
-    except (ValueError, RecursionError, InvalidError):
+    except (msgspec.ValidationError, ValueError, RecursionError, InvalidError):
         return False
 
 
