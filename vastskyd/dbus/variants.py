@@ -11,8 +11,8 @@ may run another release. `strict` refuses both; it is for the arguments of calls
 """
 
 from collections.abc import Callable, Iterator
-from functools import cache, lru_cache
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 import msgspec
 from msgspec import inspect
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from dbus_next.signature import Variant
 
 R = TypeVar("R", bound=Record)
+T = TypeVar("T")
 Wrap = Callable[[str, Any], Any]
 """Builds a variant from a signature and a value."""
 Entry = tuple[str, str, Any]
@@ -52,7 +53,12 @@ def client_variant(kind: str, value: Any) -> tuple[str, Any]:
     return kind, value
 
 
-@lru_cache(maxsize=256)
+def _per_class(function: Callable[[type[Record]], T]) -> Callable[[type[Record]], T]:
+    """Caches a function. With msgspec 0.19's stubs, mypy takes record classes for unhashable."""
+    return cast("Callable[[type[Record]], T]", cache(function))
+
+
+@_per_class
 def members(record: type[Record]) -> dict[str, inspect.Field]:
     """Returns the record's members by their names on D-Bus, in the order of their declaration."""
     described = inspect.type_info(record)
@@ -139,7 +145,7 @@ def _microseconds(time_s: float) -> int:
     return max(0, round(time_s * _SECOND_US))  # a wrong clock may be before 1970
 
 
-@cache
+@_per_class
 def _layout(record: type[Record]) -> tuple[tuple[str, str, inspect.Field, bool], ...]:
     """Returns each member's D-Bus name, signature and field, and whether it is a point in time."""
     return tuple(

@@ -66,7 +66,8 @@ def with_fixed_copies(request: Record) -> Record:
 
 
 def _without(record: Record, omitted: set[str]) -> Any:
-    names = zip(record.__struct_fields__, record.__struct_encode_fields__, strict=True)
+    keys = record.__struct_encode_fields__  # type: ignore[attr-defined, unused-ignore]
+    names = zip(record.__struct_fields__, keys, strict=True)
     members = {key: getattr(record, name) for name, key in names if name not in omitted}
     return list(members.values()) if record.__struct_config__.array_like else members
 
