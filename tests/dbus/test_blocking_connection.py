@@ -1,6 +1,5 @@
 """Tests vastskyctl's connection against dbus-daemon, and against buses that misbehave."""
 
-import os
 import socket
 import threading
 import time
@@ -144,6 +143,7 @@ def test_flags_reach_the_service() -> None:
 
 
 def test_variants_in_replies_are_unwrapped(address: str) -> None:
+    call = to_bus("GetAll", "s", BUS)._replace(interface=f"{BUS}.Properties")
     with closing(BlockingConnection(address, within())) as bus:
-        (credentials,) = bus.call(to_bus("GetConnectionCredentials", "s", BUS), within()).body
-    assert credentials["UnixUserID"] == os.getuid()
+        (properties,) = bus.call(call, within()).body
+    assert f"{BUS}.Monitoring" in properties["Interfaces"]

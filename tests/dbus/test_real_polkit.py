@@ -85,7 +85,8 @@ class Polkitd:
 
     def __enter__(self) -> "Polkitd":
         end_s = time.monotonic() + START_S
-        ask = ["busctl", "status", "org.freedesktop.PolicyKit1"]
+        # `busctl status` can fail where no cgroup file system is mounted.
+        ask = ["busctl", "introspect", "org.freedesktop.PolicyKit1", "/"]
         while subprocess.run(
             ask, env=self._environment, capture_output=True, check=False
         ).returncode:

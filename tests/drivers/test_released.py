@@ -30,5 +30,5 @@ def test_repeated_csi_calls_return_the_released_volumes(version):
 
 @since(3)
 def test_proxmox_disks_keep_their_names(version):
-    require_program("perl", "perl")
+    require_program("json_pp", "perl")  # perl-base lacks the modules
     assert drivers.proxmox_names() == sample(version, "drivers")["proxmox"]

@@ -30,7 +30,7 @@ def program(path: Path, does: str) -> Iterator["subprocess.Popen[str]"]:
         [sys.executable, "-c", code],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
-        stderr=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,  # in a chroot, /dev/null can be on the same file system
         text=True,
     )
     assert child.stdout is not None
