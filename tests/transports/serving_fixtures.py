@@ -1,12 +1,14 @@
 """Sample services and a host that serves them."""
 
 import asyncio
+from ipaddress import ip_interface
 
 from msgspec.structs import replace
 
 from vastskyd.model.cluster.serving import Mount, NfsNetwork, Serving, Share
 from vastskyd.model.errors import DeviceError
 from vastskyd.ports.volume_target import ServedVolume
+from vastskyd.transports.served.directory import SettingsDirectory
 from vastskyd.transports.served.systemd import UnitState
 from vastskyd.transports.served.target import ServedVolumes
 
@@ -29,12 +31,13 @@ class Host:
     def __init__(self, root):
         self.root, self.directory = root, root / ID
         self.running, self.failing, self.stuck, self.targets = set(), set(), set(), {}
-        self.unreloadable, self.log = set(), []
+        self.unreloadable, self.log, self.addresses = set(), [], []
 
     def do(self, method, *arguments):
         """Each call is made by a new vastskyd."""
         self.log = []
         target = ServedVolumes(self, self, self.root, self.root / "proc", self.root / "sys")
+        target.interfaces = lambda: self.addresses
         return asyncio.run(getattr(target, method)(*arguments))
 
     async def job(self, verb, units):
@@ -49,6 +52,9 @@ class Host:
             if verb == "start" and name not in self.failing:
                 self.running.add(name)
                 marker.touch()
+                if name == "address":
+                    serving = SettingsDirectory(self.directory).applied().volume.serving
+                    self.addresses = [ip_interface(serving.address)]
             if verb == "stop":
                 self.running.remove(name)
                 if name not in self.stuck:
@@ -81,6 +87,9 @@ class Host:
 
     async def served(self):
         return tuple(self.targets.values())
+
+    async def is_enabled(self, volume):
+        return volume in self.targets
 
     async def serve(self, volume):
         self.log.append("create target")

@@ -15,15 +15,21 @@ _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 _NLMSG_DONE = 3
 _NETWORKS_MAX = 256
 
+Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
+
+
+def interfaces() -> list[Interface]:
+    """Returns this host's addresses, or raises OSError."""
+    return [each for each in map(_interface, _dump()) if each is not None]
+
 
 def networks() -> tuple[str, ...]:
     """Returns the networks that can contain a floating address; none if they are not known."""
     try:
         found = {
             str(each.network)
-            for each in map(_interface, _dump())
-            if each is not None
-            and each.network.num_addresses > 1
+            for each in interfaces()
+            if each.network.num_addresses > 1
             and not (each.is_loopback or (each.version == 6 and each.is_link_local))
         }
     except OSError:
@@ -54,7 +60,7 @@ def _items(data: bytes, header: struct.Struct) -> Iterator[tuple[int, bytes]]:
         at += (max(length, header.size) + 3) & ~3
 
 
-def _interface(body: bytes) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
+def _interface(body: bytes) -> Interface | None:
     family, prefix_length, *_ = _ADDRESS.unpack_from(body)
     attributes = dict(_items(body[_ADDRESS.size :], _ATTRIBUTE))
     packed = attributes.get(_IFA_LOCAL) or attributes.get(_IFA_ADDRESS)

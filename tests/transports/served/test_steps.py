@@ -2,7 +2,7 @@
 
 import re
 import sys
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_interface
 from pathlib import Path
 
 import pytest
@@ -18,7 +18,7 @@ from vastskyd.model.cluster.serving import Mount
 from vastskyd.model.cluster.stores import StorePart, foreign_cause
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import PreviousVersion
-from vastskyd.transports.served import file_system, plan, tickle
+from vastskyd.transports.served import file_system, host_state, plan, tickle
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
 from vastskyd.transports.served.tcp_table import Connection
 
@@ -522,3 +522,22 @@ def test_an_ipv6_address_works_beside_a_former_heads_and_is_no_source_address(he
     assert "src 2001:db8::1 " in head.sh("ip route get 2001:db8::21")
     assert head.step("address_stop") == ""
     assert "2001:db8::20" not in head.sh("ip address")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("pattern", ["192.0.2.{}/24", "2001:db8::{}/64"])
+def test_the_heads_route_is_missed_and_restored(head, pattern):
+    own = ip_interface(pattern.format(1))
+    share = replace(SHARE, serving=replace(SHARE.serving, address=pattern.format(10)))
+
+    def problem(*addresses):
+        return host_state.address_problem(share, addresses, head.path("/proc/1"))
+
+    head.sh("ip link add name lan up type veth peer name other; ip link set other up")
+    head.sh(f"ip address add {own} dev lan {'nodad' if own.version == 6 else ''}")
+    head.configure(share)
+    assert head.step("net_start") == head.step("address_start") == problem(own) == ""
+    head.sh(f"ip route delete {ip_interface(share.serving.address).ip}")
+    assert "removed the head's route" in problem(own)
+    assert problem() == "", "a restart of the unit would fail, and cut off all clients"
+    assert head.step("address_stop") == head.step("address_start") == problem(own) == ""

@@ -4,21 +4,29 @@ The address of an iSCSI target or an object store is in the host's network names
 host's firewall and routes apply to it. Other services get a namespace of their own.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
 
-from vastskyd.kernel.networks import networks
+from vastskyd.kernel.networks import Interface, interfaces, networks
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
-from vastskyd.transports.served import clients, file_system, objects, plan, smb_domain, smb_sessions
+from vastskyd.transports.served import (
+    clients,
+    file_system,
+    host_state,
+    objects,
+    plan,
+    smb_domain,
+    smb_sessions,
+)
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
@@ -26,6 +34,7 @@ _SERVERS = {
     "nfs": (("exportfs", "rpc.mountd", "nfsdcld"), "nfs-kernel-server", "nfs-utils"),
     "smb": (("smbd",), "samba", "samba"),
 }
+_TARGET_LOST = "another program has removed or disabled the iSCSI target"
 _LINK_LOST = "the address was removed together with the head's network interface"
 
 
@@ -36,6 +45,7 @@ class ServedVolumes:
     root: Path = ROOT
     proc: Path = Path("/proc")
     sys: Path = Path("/sys")
+    interfaces: Callable[[], list[Interface]] = interfaces
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self.root / volume)
@@ -69,6 +79,8 @@ class ServedVolumes:
             return ServiceStatus(mounted=mounted, problem=_LINK_LOST)
         if mounted and (problem := file_system.problem(applied.volume, self.proc, self.sys)):
             return ServiceStatus(mounted=True, problem=problem)
+        if problem := await self._undone(applied, states):
+            return ServiceStatus(mounted, problem=problem, disconnected=problem == _TARGET_LOST)
         reachable = directory.has("announced") or not applied.volume.serving.address
         failed = [
             f"{name} {state.failure}; `journalctl -u {name}` has its log"
@@ -88,6 +100,28 @@ class ServedVolumes:
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
+
+    async def _undone(self, applied: Applied, states: Mapping[str, UnitState]) -> str:
+        """Describes what another program has changed although all units run."""
+        volume = applied.volume
+        if not (applied.complete and all(state.running for state in states.values())):
+            return ""
+        if volume.serving.mount is None and not await self.iscsi.is_enabled(volume.volume):
+            return _TARGET_LOST
+        return self._address_problem(volume) or host_state.leases_problem(volume, self.proc)
+
+    def _address_problem(self, volume: ServedVolume) -> str:
+        with suppress(OSError):  # the next poll tries again
+            if volume.serving.address and self._directory(volume.volume).has("announced"):
+                return host_state.address_problem(volume, self.interfaces(), self.proc)
+        return ""
+
+    async def _restore_leases(self, volume: ServedVolume) -> None:
+        """Unless the server runs, vastsky-leases.service has yet to save the host's own value."""
+        nfs = plan.unit("nfs", volume.volume)
+        is_enabled = host_state.leases_problem(volume, self.proc)
+        if is_enabled and (await self.systemd.states([nfs]))[nfs].running:
+            host_state.disable_leases(self.proc)
 
     async def _with_gateway(
         self, volume: VolumeId, service: ObjectService, status: ServiceStatus
@@ -172,6 +206,8 @@ class ServedVolumes:
             states = await self.systemd.states(plan.tickler(old.volume))
             if self._has_lost_link(old.volume, states):
                 outdated = plan.units(old.volume)[1:]
+            elif self._address_problem(old.volume):  # only its unit is safe against fencing
+                outdated = tuple(dict.fromkeys((*outdated, *plan.address(old.volume))))
             await self.systemd.job("stop", outdated)
         # A user's unit that already runs is not in the namespace, and does not use the volume.
         bound = () if old is None else old.volume.serving.units
@@ -201,6 +237,7 @@ class ServedVolumes:
             await self.systemd.reset_failed(plan.units(volume))
         failures += await self._start_servers(volume)
         await self._start_address(volume)
+        await self._restore_leases(volume)
         # Last, so that clients do not wait for growth and for the mounts of snapshots.
         directory.mark_started(started=True)
         await job("reload", mount)

@@ -1,0 +1,51 @@
+"""What other programs undo of a served volume is reported, and restored by the next `serve`."""
+
+import pytest
+
+from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE, Host
+from vastskyd.model.errors import DeviceError
+
+
+@pytest.fixture
+def host(tmp_path):
+    return Host(tmp_path)
+
+
+def test_a_removed_address_is_restored(host):
+    host.do("serve", ISCSI)
+    host.addresses.clear()
+    status = host.do("status", ID)
+    assert not status.ready
+    assert "removed the address 192.0.2.10/24" in status.problem
+    host.do("serve", ISCSI)
+    assert host.log == ["stop address", "start address"]
+    assert host.do("status", ID).ready
+
+
+def test_a_withdrawn_address_is_no_problem_and_a_fenced_one_stays_away(host):
+    host.do("serve", ISCSI)
+    host.addresses.clear()
+    host.do("withdraw_address", ID)
+    assert not host.do("status", ID).problem
+    host.do("disconnect", ID)
+    with pytest.raises(DeviceError, match="fenced"):
+        host.do("serve", ISCSI)
+    assert not host.addresses
+
+
+def test_a_removed_target_needs_a_restart(host):
+    host.do("serve", ISCSI)
+    host.targets.clear()
+    status = host.do("status", ID)
+    assert (status.ready, status.disconnected) == (False, True)
+
+
+@pytest.mark.parametrize(("volume", "expected"), [(SHARE, "0"), (SERVICE, "1")])
+def test_leases_are_disabled_again_only_for_nfs(host, volume, expected):
+    host.do("serve", volume)
+    leases = host.root / "proc/sys/fs/leases-enable"
+    leases.parent.mkdir(parents=True)
+    leases.write_text("1")
+    assert host.do("status", ID).ready == (volume is SERVICE)
+    host.do("serve", volume)
+    assert (leases.read_text(), host.log) == (expected, ["reload mount"])
