@@ -247,6 +247,13 @@ done
 %dir %{_sysconfdir}/vastsky
 %dir %{_sysconfdir}/vastsky/vastskyd.toml.d
 %config(noreplace) %{_sysconfdir}/vastsky/vastskyd.toml
+%dir %{_sysconfdir}/needrestart
+%dir %{_sysconfdir}/needrestart/conf.d
+%config(noreplace) %{_sysconfdir}/needrestart/conf.d/vastsky.conf
+%dir %{_sysconfdir}/ufw
+%dir %{_sysconfdir}/ufw/applications.d
+%config(noreplace) %{_sysconfdir}/ufw/applications.d/vastsky
+%{_prefix}/lib/firewalld
 %{_modulesloaddir}/vastskyd.conf
 %{_sysusersdir}/vastskyd.conf
 %{_tmpfilesdir}/vastskyd.conf

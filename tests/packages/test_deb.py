@@ -83,6 +83,7 @@ def test_files_are_in_the_expected_packages(packages: dict[str, Package]) -> Non
         "/usr/lib/modules-load.d/vastskyd.conf",
         "/usr/lib/sysusers.d/vastskyd.conf",
         "/usr/lib/tmpfiles.d/vastskyd.conf",
+        "/usr/lib/firewalld/services/vastsky.xml",
         "/usr/share/dbus-1/interfaces/org.vastsky.Vastsky1.xml",
         "/usr/share/dbus-1/system-services/org.vastsky.Vastsky1.service",
         "/usr/share/dbus-1/system.d/org.vastsky.Vastsky1.conf",
@@ -204,6 +205,10 @@ def test_what_is_in_use_is_not_removed(packages: dict[str, Package]) -> None:
 
 def test_configuration_is_a_conffile(packages: dict[str, Package]) -> None:
     changed = {name: package.configuration for name, package in packages.items()}
-    assert changed.pop("vastskyd") == {"/etc/vastsky/vastskyd.toml"}
+    assert changed.pop("vastskyd") == {
+        "/etc/vastsky/vastskyd.toml",
+        "/etc/needrestart/conf.d/vastsky.conf",
+        "/etc/ufw/applications.d/vastsky",
+    }
     assert changed.pop(HOOK) == {"/etc/libvirt/hooks/qemu.d/vastsky"}
     assert not any(changed.values())
