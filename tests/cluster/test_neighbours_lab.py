@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from tests.cluster.volume_fixtures import ADDRESS
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.hosts import MIB
 from tools.lab.disks import Disk
@@ -308,3 +309,47 @@ def test_a_storm_of_uevents_hides_no_disk(cluster: Cluster) -> None:
         guest.run("systemctl service-watchdogs yes", 30)
     guest.run("udevadm settle --timeout=300", 330)  # the next test is not to wait behind the rest
     guest.remove_disk("hidden")
+
+
+def restored(guest: Guest, change: str, check: str) -> None:
+    """`check` is a command that succeeds before the change, and again soon after it."""
+
+    def holds() -> bool:
+        return guest.run(check, check=False).exit == 0
+
+    eventually(f"`{check}` succeeds", holds, 30)
+    guest.run(change)
+    eventually(f"`{change}` is undone", holds, 30)
+
+
+def test_foreign_md_checks_are_stopped(cluster: Cluster) -> None:
+    with cluster.new_volume("checked", 32, HEAD):
+        for action in ("check", "repair"):
+            # sync_max keeps it from ending unaided.
+            start = f"echo 0 >sync_min; echo 1024 >sync_max; echo {action} >sync_action"
+            idle = "grep -x idle /sys/block/md*/md/sync_action"
+            restored(cluster[HEAD], f"set -e; cd /sys/block/md*/md; {start}", idle)
+        cluster.ctl("volume scrub checked", 60)
+
+
+def test_an_iscsi_export_is_restored(cluster: Cluster) -> None:
+    head, enable = cluster[HEAD], "/sys/kernel/config/target/iscsi/iqn*/tpgt_1/enable"
+    with cluster.new_volume("floating", 32, HEAD):
+        how = f"--initiator iqn.2020-01.com.example:machine --address {ADDRESS}/24"
+        cluster.ctl(f"volume serve floating {how}", 60)
+        answers = f"timeout 2 bash -c ': </dev/tcp/{ADDRESS}/3260'"
+        restored(head, f"ip address flush to {ADDRESS}/32", answers)
+        restored(head, f"echo 0 | tee {enable}", f"grep 1 {enable} && {answers}")
+        cluster.ctl("volume serve floating --stop")
+
+
+def test_the_route_and_leases_of_a_share_are_restored(cluster: Cluster) -> None:
+    head, leases = cluster[HEAD], "/proc/sys/fs/leases-enable"
+    how = f"--address {ADDRESS}/24 --nfs {ADDRESS.rpartition('.')[0]}.0/24 --head {HEAD}"
+    cluster.ctl(f"share create kept 32M {how} --no-standby", 120)
+    try:
+        restored(head, f"echo 1 >{leases}", f"grep 0 {leases}")
+        restored(head, f"ip route delete {ADDRESS}", f"ip route get {ADDRESS} | grep vsky")
+        head.run(f"timeout 10 bash -c ': </dev/tcp/{ADDRESS}/2049'")
+    finally:
+        cluster.ctl("share delete kept --yes", 120)

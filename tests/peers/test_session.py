@@ -511,3 +511,10 @@ async def test_probe_of_a_head_is_no_warning(lab: Lab) -> None:
     assert not await is_silent(("127.0.0.1",), manager.hub.port, 5)
     await until(lambda: bool(lab.log.events("refused")))
     assert [each.levelname for each in lab.log.events("refused")] == ["DEBUG"]
+
+
+async def test_route_check_is_no_warning(lab: Lab) -> None:
+    manager = await lab.node(M1)
+    assert await manager.hub.check_route("", "127.0.0.1", manager.hub.port, large=True) is None
+    await until(lambda: bool(lab.log.events("refused")))
+    assert [each.levelname for each in lab.log.events("refused")] == ["DEBUG"]

@@ -14,6 +14,7 @@ from vastskyd.model.device_names import LegName, is_abandoned
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.devicemapper import MultipathStatus
+from vastskyd.ports.route_monitor import RouteMonitor
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.blocks import PowerLostError
 from vastskyd.simulator.kernel.devicemapper.dm import DmBlock
@@ -40,6 +41,7 @@ class Head:
             ports.clock,
             LEG_TIMEOUT_S,
             lambda: None,
+            routes=RouteMonitor(HEAD, ports.addresses, ports.peers, ports.clock),
         )
 
     async def fenced(self, within_s: float = 20.0) -> None:

@@ -22,6 +22,7 @@ from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.host import ALL_DEVICES, Clock
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.route_monitor import Route, RouteMonitor
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.transport import Initiator
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -78,7 +79,9 @@ class Connections:
         peers: Peers,
         clock: Clock,
         changed: Callable[[str], None],
+        routes: RouteMonitor,
     ) -> None:
+        self._routes = routes
         self._addresses = addresses
         self._port = port
         self._initiator = initiator
@@ -124,6 +127,7 @@ class Connections:
         """Starts an attempt with this request timeout, unless one is running."""
         key, server = (action.extent, action.epoch), action.server
         before, self._latest[server] = self._attempts.get(key), action
+        self._routes.suspect(self._route(action))
         if server in self.silent or (before is not None and not before.task.done()):
             return
         connect = self._connect(key, action, timeout_s)
@@ -135,12 +139,18 @@ class Connections:
         if server not in self._probes or self._probes[server].done():
             self._probes[server] = asyncio.create_task(self._probe(server))
 
+    def _route(self, action: Connect, data_port: int = 0) -> Route:
+        by_network = sorted(action.endpoints, key=lambda endpoint: endpoint.network)
+        addresses = tuple(endpoint.address for endpoint in by_network)
+        return Route(action.server, addresses, action.port or self._port, data_port)
+
     async def _probe(self, server: NodeId) -> None:
         """Probes the host until it answers, or none of its legs needs a connection."""
         await self._clock.sleep(_PROBE_AFTER_S)
         try:
             while any(attempt.server == server for attempt in self._attempts.values()):
                 action = self._latest[server]
+                self._routes.suspect(self._route(action))
                 addresses = tuple(endpoint.address for endpoint in action.endpoints)
                 if not await self._peers.is_silent(addresses, action.port or self._port, _PROBE_S):
                     break
@@ -211,7 +221,8 @@ class Connections:
         by_answer = sorted(action.endpoints, key=lambda endpoint: endpoint.address != address)
         for endpoint in by_answer:
             try:
-                await self._connect_by(endpoint, action, cache, timeout_s)
+                with self._routes.connecting(self._route(action, endpoint.port)):
+                    await self._connect_by(endpoint, action, cache, timeout_s)
             except UnreachableError:
                 if endpoint is by_answer[-1]:
                     raise

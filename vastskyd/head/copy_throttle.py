@@ -51,7 +51,7 @@ class CopyThrottle:
                 if now_s - since_s < (_SAMPLE_MIN_S if max(done) > 0 else _SAMPLE_MAX_S):
                     return
                 rate_kib_s = max(done) / KIB / (now_s - since_s)
-                await self._set(scaled(self._percent, limit_kib_s, rate_kib_s))
+                await self._set(scaled(self._percent, limit_kib_s, rate_kib_s), always=True)
             self._sample = (now_s, progress)
 
     async def _set(self, percent: int, *, always: bool = False) -> None:

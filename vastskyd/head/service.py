@@ -70,6 +70,7 @@ from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import HeadReportedState, VolumeStatus
 from vastskyd.ports.host import ALL_DEVICES, Clock, DesiredStateMemory, Kernel
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.route_monitor import RouteMonitor
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume
 
@@ -112,6 +113,7 @@ class HeadRole:
         clock: Clock,
         leg_timeout_s: float,
         changed: Callable[[], None],
+        routes: RouteMonitor,
         dead_after_s: float = DEAD_AFTER_S,
         memory: DesiredStateMemory | None = None,
     ) -> None:
@@ -129,7 +131,9 @@ class HeadRole:
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
         self._groups = SnapshotGroups(kernel.pools, clock)
-        self._connections = Connections(addresses, port, kernel.initiator, peers, clock, self._wake)
+        self._connections = Connections(
+            addresses, port, kernel.initiator, peers, clock, self._wake, routes
+        )
         self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._wake)
         self._masks = Masks(port, kernel, peers, clock, self._wake)
         self._lost = LostBlocks(kernel, clock, self._start, self._scrubber.run_alone, self._wake)
@@ -137,13 +141,13 @@ class HeadRole:
         self._acts: dict[VolumeId, _Act] = {}
         self._repathed: set[LegName] = set()  # may get another path, while their batch continues
         self._releases, self._assemblies = Releases(kernel), Assemblies()
-        self._uses = Uses(node, addresses, kernel, peers, clock, changed)
+        self._uses = Uses(node, addresses, kernel, peers, clock, changed, routes)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._background: dict[str, asyncio.Task[None]] = {}
         self._waits = LegWaits()
         self._unmapping = Unmapping(kernel, self._server)
-        self._syncs = SyncSettings(kernel.md)
+        self._syncs = SyncSettings(kernel.md, clock)
         self._problems: dict[VolumeId, VastskyError] = {}
         self._plan: dict[VolumeId, Memo[..., Plan]] = {}
         self._desired: HeadDesiredState | None = None
@@ -227,8 +231,7 @@ class HeadRole:
             await self._examine(self._observer.desired_for(observed), observed, busy, revision)
             self._observed = observed
         changes.finish()
-        decided = min([revision, *(act.revision for act in busy.values())])
-        return self._report(), decided
+        return self._report(), min([revision, *(act.revision for act in busy.values())])
 
     def _begin_pass(self, desired: HeadDesiredState) -> dict[VolumeId, _Act]:
         """Forgets finished work, and returns the actions that are still running."""
@@ -306,6 +309,7 @@ class HeadRole:
         self._clear_orphans(desired, observed, failures, revision)
         await self._syncs.apply(desired, observed)
         self._scrubber.look(desired, observed)
+        self._syncs.stop_foreign_checks(desired, observed, self._scrubber.ending, self._start)
         self._statuses = without(self._statuses, observed.scope)
         for spec in desired.volumes:
             if (status := plans[spec.id].status) is not None:

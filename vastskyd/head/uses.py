@@ -35,6 +35,7 @@ from vastskyd.model.state.desired_state import Endpoint, HeadDesiredState
 from vastskyd.model.state.use_state import UseCondition, UseSpec, UseStatus
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.peers import Peers
+from vastskyd.ports.route_monitor import Route, RouteMonitor
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
@@ -90,7 +91,9 @@ class Uses:
         peers: Peers,
         clock: Clock,
         changed: Callable[[], None],
+        routes: RouteMonitor,
     ) -> None:
+        self._routes = routes
         self._node = node
         self._addresses = addresses
         self._kernel = kernel
@@ -248,6 +251,8 @@ class Uses:
         self._changed()
 
     async def _connect_once(self, spec: UseSpec, wanted: Reconnect) -> None:
+        route = Route(spec.head, spec.addresses[: len(self._addresses)], spec.port)
+        self._routes.suspect(route)
         request = OpenUse(
             volume=spec.volume, number=spec.number, epoch=spec.epoch, least_bytes=wanted.least_bytes
         )
@@ -260,7 +265,8 @@ class Uses:
         by_answer = sorted(networks, key=lambda network: spec.addresses[network] != address)
         for network in by_answer:
             try:
-                await self._connect_by(network, spec, wanted, answer)
+                with self._routes.connecting(route._replace(data_port=answer.port)):
+                    await self._connect_by(network, spec, wanted, answer)
             except UnreachableError:
                 if network == by_answer[-1]:
                     raise

@@ -17,7 +17,7 @@ from vastskyd.model.cluster.histories import latest
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.cluster.records import Role, with_manager_role
+from vastskyd.model.cluster.records import Node, Role, with_manager_role
 from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import ConflictError, DeniedError, NotFoundError, UnreachableError
 from vastskyd.model.ids import NodeId, VolumeId
@@ -25,15 +25,17 @@ from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
+from vastskyd.model.state.route_faults import Finding
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
-from vastskyd.node.managers import Managers, with_managers
+from vastskyd.node.managers import ControlRoutes, Managers, with_managers
 from vastskyd.node.shutdown_notice import await_release, give_notice
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel
 from vastskyd.ports.peers import Handler, Peers
+from vastskyd.ports.route_monitor import RouteMonitor
 from vastskyd.ports.shared_records import ManagerMembers, SharedRecords
 from vastskyd.ports.store import DatabaseFile
 from vastskyd.ports.transport import Target
@@ -118,6 +120,11 @@ class _PeersWithSelf:
     async def is_silent(self, addresses: tuple[str, ...], port: int, for_s: float) -> bool:
         return await self._peers.is_silent(addresses, port, for_s)
 
+    async def check_route(
+        self, source: str, address: str, port: int, *, large: bool
+    ) -> Finding | None:
+        return await self._peers.check_route(source, address, port, large=large)
+
     async def reach(
         self,
         node: NodeId,
@@ -185,6 +192,7 @@ class ClusterNode:
         self.identity_changed: Callable[[Identity], None] = lambda _: None
         self._members = ports.members
         self._clock = ports.clock
+        self._routes = self._make_routes()
         self._storage: StorageRole | None = None
         self._head: HeadRole | None = None
         self._backups = BackupRuns(
@@ -196,6 +204,16 @@ class ClusterNode:
             self._head = self._add_head(ports, tuning, dead_after_s)
         if self.manager is not None and ports.members is not None:
             self._add_monitor(ports.members, ports.shared)
+
+    def _make_routes(self) -> ControlRoutes:
+        def nodes() -> Mapping[NodeId, Node]:
+            records = None if self.manager is None else self.manager.records
+            return {} if records is None else records.nodes
+
+        me = self.identity
+        monitor = RouteMonitor(me.node, me.addresses, self._peers, self._clock)
+        monitor.changed = lambda: self._agent.report_fields(route_faults=monitor.faults())
+        return ControlRoutes(me.node, monitor, self.managers, nodes, self._peers, self._clock)
 
     def _add_monitor(self, members: ManagerMembers, shared: SharedRecords | None) -> None:
         monitor = MemberMonitor(members, self._clock, self._agent.report_fields)
@@ -237,6 +255,7 @@ class ClusterNode:
             ports.clock,
             tuning.leg_timeout_s,
             partial(self._agent.wake, "head"),
+            self._routes.monitor,
             dead_after_s,
             ports.head_memory,
         )
@@ -282,6 +301,7 @@ class ClusterNode:
                     group.create_task(self._change_managers(self._members), name="managers")
             group.create_task(self._agent.run(), name="agent")
             group.create_task(self._histories.run(self.progress), name="histories")
+            group.create_task(self._routes.run(), name="routes")
 
     async def _change_managers(self, members: ManagerMembers) -> None:
         from vastskyd.manager.manager_changes import ManagerChanges  # noqa: PLC0415 - slow to load
@@ -336,6 +356,7 @@ class ClusterNode:
                     f" cluster {self.identity.cluster} are lost and it has no backup, run"
                     f" {FROM_DISKS} on one host, then `vastskyctl join TOKEN` on the others"
                 )
+            self._routes.explain(error)
             raise
 
     async def announce_shutdown(self) -> None:
@@ -453,6 +474,8 @@ class ClusterNode:
             self._changed()
         if up:
             self._histories.session_up(node)
+        else:
+            self._routes.suspect(node)
         if up and node in self.managers.hosts:
             self._agent.session_up()
 

@@ -1,17 +1,23 @@
 """Tracks the cluster's managers and their leader."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 import msgspec
 
 from vastskyd.model.cluster.identity import Identity, ManagerHost
-from vastskyd.model.cluster.records import Role, with_manager_role
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.cluster.records import Node, Role, with_manager_role
+from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.revisions import generation_of
-from vastskyd.ports.host import GenerationMemory
+from vastskyd.model.state.route_faults import Symptom
+from vastskyd.ports.host import Clock, GenerationMemory
+from vastskyd.ports.peers import Peers
+from vastskyd.ports.route_monitor import Route, RouteMonitor
 
 _OTHER_FIRST_S = 10.0
+
+_ROUTE_CHECK_S = 20.0
 
 
 class Managers:
@@ -78,3 +84,47 @@ def connection_delay_s(identity: Identity, manager: NodeId) -> float:
     first may not know that it is a manager."""
     is_first = Role.MANAGER not in identity.roles or identity.node < manager
     return 0.0 if is_first else _OTHER_FIRST_S
+
+
+@dataclass(eq=False)
+class ControlRoutes:
+    """Has the routes between managers and hosts tested, and explains an unreachable manager.
+    `nodes` returns the cluster's nodes while this host, `node`, is the leader."""
+
+    node: NodeId
+    monitor: RouteMonitor
+    managers: Managers
+    nodes: Callable[[], Mapping[NodeId, Node]]
+    peers: Peers
+    clock: Clock
+
+    async def run(self) -> None:
+        try:
+            while True:
+                await self.clock.sleep(_ROUTE_CHECK_S)
+                managers = self.managers.hosts.keys()
+                suspects = (managers | self.nodes().keys()) - self.peers.connected()
+                if self.node in managers:  # etcd needs large packets, but idle sessions do not
+                    suspects |= managers
+                for node in sorted(suspects):
+                    self.suspect(node)
+        finally:
+            await self.monitor.stop()
+
+    def suspect(self, node: NodeId) -> None:
+        if host := self.nodes().get(node) or self.managers.hosts.get(node):
+            self.monitor.suspect(Route(node, host.addresses, host.port))
+
+    def explain(self, error: UnreachableError) -> None:
+        """Adds a fault on the way to a manager to the hint."""
+        is_alone = self.peers.connected().isdisjoint(self.managers.hosts)
+        for fault in self.monitor.faults():
+            host = self.managers.hosts.get(fault.target)
+            if host is None or host.port != fault.port:
+                continue
+            if fault.is_conclusive:
+                error.hint = str(fault)  # advice about lost managers would mislead
+                return
+            if is_alone and fault.symptom is Symptom.SILENT:
+                error.hint += f". {fault.message}; if that host is running, {fault.hint}"
+                return

@@ -18,6 +18,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import Ping
 from vastskyd.model.record import Record
+from vastskyd.model.state.route_faults import Finding
 from vastskyd.peers.acceptor import Acceptor, AcceptorOptions, Met, OnJoin
 from vastskyd.peers.ca import shown_by
 from vastskyd.peers.dialer import backoff_s, first_stream, is_silent
@@ -25,6 +26,7 @@ from vastskyd.peers.hello import Identity, Peer, greet, removal_message
 from vastskyd.peers.limits import WireLimits
 from vastskyd.peers.messages import Purpose
 from vastskyd.peers.rate_limited_log import RateLimitedLog
+from vastskyd.peers.route_check import check_route
 from vastskyd.peers.session import Session, SessionContext
 from vastskyd.peers.shared_dials import SharedDials
 from vastskyd.peers.stream import FrameStream, open_stream
@@ -200,6 +202,11 @@ class PeerHub:
 
     async def is_silent(self, addresses: tuple[str, ...], port: int, for_s: float) -> bool:
         return await is_silent(addresses, port, for_s)
+
+    async def check_route(
+        self, source: str, address: str, port: int, *, large: bool
+    ) -> Finding | None:
+        return await check_route(source, address, port, large=large)
 
     async def reach(
         self,

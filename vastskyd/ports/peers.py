@@ -5,6 +5,7 @@ from typing import Protocol
 
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
+from vastskyd.model.state.route_faults import Finding
 
 Handler = Callable[[NodeId, Record], Awaitable[Record]]
 
@@ -32,6 +33,12 @@ class Peers(Protocol):
     async def is_silent(self, addresses: tuple[str, ...], port: int, for_s: float) -> bool:
         """Returns whether a host neither accepts nor refuses a connection at any of its addresses
         for this long. Its kernel does that even if its vastskyd is down or its disks hang."""
+
+    async def check_route(
+        self, source: str, address: str, port: int, *, large: bool
+    ) -> Finding | None:
+        """Returns why no TCP connection succeeds within 2 s, from `source` unless that is empty.
+        With `large`, which needs the port of a vastskyd, it also tests a full-sized packet."""
 
     async def reach(
         self,

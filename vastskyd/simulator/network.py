@@ -1,5 +1,6 @@
 """Simulates the connectivity between hosts, on each data network and between their daemons."""
 
+from vastskyd.model.state.route_faults import Finding, Symptom
 from vastskyd.simulator.kernel.gateways import FakeIndex
 from vastskyd.simulator.kernel.host import FakeHost
 from vastskyd.simulator.loop import Signal
@@ -21,16 +22,33 @@ class FakeNetwork:
         self.frozen: dict[str, None] = {}
         # The number of each host's CA, if the cluster was founded again.
         self.authorities: dict[str, int] = {}
+        # What the firewall of a host does with new connections to a data port.
+        self.closed_ports: dict[tuple[str, int], Symptom] = {}
+        # Addresses whose switch port loses jumbo frames. Only route checks have a packet size.
+        self.small_mtu: set[str] = set()
         self._data: dict[tuple[str, str, int], None] = {}
         self._control: dict[tuple[str, str], None] = {}
 
     def host_at(self, address: str) -> FakeHost | None:
         return next((h for h in self.hosts.values() if address in h.addresses), None)
 
+    def is_closed(self, host: str, port: int) -> bool:
+        return (host, port) in self.closed_ports
+
     def data_ok(self, a: str, b: str, network: int) -> bool:
         if not (self._data or self.frozen):
             return True
         return (*_pair(a, b), network) not in self._data and not self._hang(a, b)
+
+    def route_finding(self, source: str, address: str, port: int, large: bool) -> Finding | None:
+        host = self.host_at(address)
+        if not (
+            host and host.powered and self.data_ok(source, host.name, host.addresses.index(address))
+        ):
+            return Symptom.SILENT, 0
+        if symptom := self.closed_ports.get((host.name, port)):
+            return symptom, 0
+        return (Symptom.LOSES_LARGE, 9000) if large and address in self.small_mtu else None
 
     def authority_of(self, host: str) -> int:
         return self.authorities.get(host, 0)

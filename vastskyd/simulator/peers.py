@@ -23,6 +23,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.levels import error_code
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD, method_of
 from vastskyd.model.record import Record
+from vastskyd.model.state.route_faults import Finding, Symptom
 from vastskyd.peers.hello import check_admission
 from vastskyd.peers.rival_hosts import RivalHosts
 from vastskyd.ports.peers import Handler
@@ -34,6 +35,7 @@ HEARTBEAT_TIMEOUT_S = 3.0
 MESSAGE_DELAY_S = (0.0005, 0.01)
 CONNECT_DELAY_S = (0.02, 0.5)
 _REDIAL_S = 2.0
+_ROUTE_CHECK_S = 2.0
 
 
 class _Message(msgspec.Struct, frozen=True):
@@ -68,6 +70,7 @@ class SimPeers:
         self.listening: Callable[[], None] = lambda: None
         self.reaches: Callable[[NodeId], bool] = lambda _: False
         self.host_answers: Callable[[str], bool] = lambda _: False
+        self.route_finding: Callable[[str, int, bool], Finding | None] = lambda *_: None
         self.network_changed = Signal()
         self.history = 0
         self.dials: Callable[[NodeId], bool] = lambda _: True
@@ -129,6 +132,15 @@ class SimPeers:
                     await self.network_changed.wait()
                 return False
         return True
+
+    async def check_route(
+        self, source: str, address: str, port: int, *, large: bool
+    ) -> Finding | None:
+        found = self.route_finding(address, port, large)
+        if found and found[0] is not Symptom.REFUSED:
+            await asyncio.sleep(_ROUTE_CHECK_S)
+            return self.route_finding(address, port, large)
+        return found
 
     async def reach(
         self,

@@ -402,6 +402,7 @@ class World:
         peers.listening = self.network.changed.fire
         peers.reaches = lambda other: self._reaches(name, other)
         peers.host_answers = partial(self._host_answers, name)
+        peers.route_finding = partial(self.network.route_finding, name)
         peers.network_changed = self.network.changed
         peers.by_address = lambda other, addresses: self._by_address(name, other, addresses)
         return DaemonPorts(

@@ -413,8 +413,7 @@ def _ensure_pool(name: PoolName, table: PoolTable, *, new: bool) -> None:
         active_table.created(dm_name, uuid)
         # The first table loads the module, which has the parameter.
         ioctl.call(Command.TABLE_LOAD, dm_name, table=wanted)
-    if sysfs.attribute(_NO_SPACE_TIMEOUT) != "0":
-        sysfs.write_attribute(_NO_SPACE_TIMEOUT, "0")
+    _queue_without_space()
     active_table.ensure(dm_name, uuid, wanted, ioctl.INTERNAL)
     found = pool_steps.state(name)
     damaged = found.condition is PoolCondition.DAMAGED
@@ -432,10 +431,16 @@ def _is_active(dm_name: str, uuid: str) -> bool:
         return False
 
 
+def _queue_without_space() -> None:
+    if sysfs.attribute(_NO_SPACE_TIMEOUT) not in (None, "0"):
+        sysfs.write_attribute(_NO_SPACE_TIMEOUT, "0")
+
+
 def _status(name: PoolName) -> PoolStatus:
     answer = active_table.own(name.dm_name(), name.dm_uuid())
     if not answer.flags & Flag.ACTIVE_PRESENT:
         raise NotFoundError(f"{name.dm_name()} has no table")
+    _queue_without_space()  # another program may have changed it
     below = frozenset(
         slave
         for part in sysfs.names(sysfs.BLOCK / f"dm-{answer.minor}" / "slaves")

@@ -47,7 +47,7 @@ def _start_check(array: str) -> None:
 
 def stop_check(array: str) -> None:
     directory = attributes.directory(array)
-    if sysfs.attribute(directory / "sync_action") == "check":
+    if sysfs.attribute(directory / "sync_action") in attributes.SCRUBS:
         sysfs.write_attribute(directory / "sync_action", "idle")
 
 

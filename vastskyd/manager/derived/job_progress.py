@@ -60,7 +60,9 @@ def with_progress(context: PlanningContext, job: Job) -> Job:
         expected_end_s=expected_end_s,
         message=job.message or str(message) or "finishing",
         waiting=bool(job.message) or isinstance(message, Waiting),
-        hint=_thin_hint(context, job, expected_end_s - context.wall_s) or job.hint,
+        hint=context.route_fault(job)
+        or _thin_hint(context, job, expected_end_s - context.wall_s)
+        or job.hint,
     )
 
 

@@ -39,7 +39,7 @@ from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
 from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs
 from vastskyd.manager.state.leg_status import reachable
-from vastskyd.manager.state.node_status import NodeStatus
+from vastskyd.manager.state.node_status import NodeStatus, route_faults
 from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
@@ -54,6 +54,7 @@ from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.state.reported_state import MemberCondition
+from vastskyd.model.state.route_faults import RouteFault, Symptom
 from vastskyd.model.times import format_duration
 
 UNREACHABLE_NOTICE_S = 3.0
@@ -66,6 +67,13 @@ _MEMBER_HINTS = {
     " TCP port 8887, and run `systemctl restart vastsky-etcd`",
     MemberCondition.DAMAGED: "it is rebuilt automatically while the other managers have a majority",
     MemberCondition.JOINING: "wait until it has copied the records",
+}
+_ROUTE_KINDS = {
+    Symptom.NO_ROUTE: "route-broken",
+    Symptom.SILENT: "route-broken",
+    Symptom.BLOCKED: "port-closed",
+    Symptom.REFUSED: "port-closed",
+    Symptom.LOSES_LARGE: "mtu-mismatch",
 }
 _SPACE_HINT = "free some space there: a manager fails when its file system is full"
 
@@ -81,7 +89,7 @@ def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) ->
         Problem(kind="ca-exposed", severity=Severity.WARNING, message=message)
         for message in exposure_warnings(context)
     ]
-    found += (*_of_rivals(context), *_of_managers(context))
+    found += (*_of_rivals(context), *_of_managers(context), *_of_routes(context))
     for disk in context.records.disks.values():
         if disk.state is not DiskState.ONLINE or disk.smart is not None or disk.slow:
             found += _of_disk(context, disk)
@@ -128,6 +136,19 @@ def _of_managers(context: PlanningContext) -> Iterator[Problem]:
         if status.online and status.report and (low := status.report.low_space):
             found = problem("manager-lacks-space", Severity.WARNING, f" has {low}")
             yield msgspec.structs.replace(found, hint=_SPACE_HINT)
+
+
+def _of_routes(context: PlanningContext) -> Iterator[Problem]:
+    """Yields one problem of each kind for a host that others cannot reach."""
+    groups: dict[tuple[str, str], list[RouteFault]] = {}
+    faults = route_faults(context.records, context.node_status, context.monotonic_s)
+    for fault in sorted(faults, key=lambda each: (each.target, each.source, each.port)):
+        groups.setdefault((fault.target, _ROUTE_KINDS[fault.symptom]), []).append(fault)
+    for (node, kind), (first, *rest) in groups.items():
+        others = sorted({each.source for each in rest} - {first.source})
+        message = first.message + (f" (also from {join_names(others)})" if others else "")
+        found = reporter(SubjectType.NODE, node, node)(kind, Severity.WARNING, message)
+        yield msgspec.structs.replace(found, hint=first.hint)
 
 
 def _of_stop(context: PlanningContext) -> Iterator[Problem]:

@@ -8,6 +8,7 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.extension import Extension, JobType
+from vastskyd.manager.state.node_status import job_fault
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.manager.state.space.free_spaces import SpaceContext
@@ -254,8 +255,13 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         jobs = self.running_jobs(kind, subject=subject)
         return jobs[0] if jobs else self.start_job(kind, subject, about, total_bytes)
 
+    def route_fault(self, job: Job) -> str:
+        return job_fault(self.records, self.node_status, self.monotonic_s, job)
+
     def end_job(self, job: Job, message: str) -> None:
         """Marks the job as done."""
+        if job.kind is JobKind.ATTACH and (fault := self.route_fault(job)):
+            message += f", but {fault}"
         self.records.update(
             job,
             state=JobState.DONE,
@@ -272,7 +278,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
             ended_s=self.wall_s,
             message=error.message[:TEXT_LENGTH_MAX],
             error_code=error.code,
-            hint=error.hint[:TEXT_LENGTH_MAX],
+            hint=". ".join(filter(None, (self.route_fault(job), error.hint)))[:TEXT_LENGTH_MAX],
         )
 
     def fail_jobs(self, subject: str, error: VastskyError, *kinds: JobKind) -> None:

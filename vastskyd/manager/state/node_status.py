@@ -4,11 +4,13 @@ Statuses are not stored, and may be out of date. A rule that uses one therefore 
 the revision that it refers to.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec
 
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.cluster.disks import Extent
+from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -38,11 +40,15 @@ from vastskyd.model.state.reported_state import (
     VolumeCondition,
     VolumeStatus,
 )
+from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.model.state.use_state import UseStatus
 
 _SHARED_MAX = 100_000
 # Well above the time for which a report may be in transit.
 _SKEW_MAX_S = 30.0
+
+# By then, the routes of a host that has returned were tested again.
+_SETTLED_S = 15.0
 
 
 # Constants, because Python 3.11 takes longer to find an enum's member than to compare with it, and
@@ -349,3 +355,34 @@ def volume_error(
         return host_error(attachment.head, status, message)
     hint = f"`vastskyctl volume show {volume.name}` shows which of its legs are unreachable"
     return UnreachableError(message, hint=hint)
+
+
+def route_faults(
+    records: ClusterState, statuses: NodeStatuses, now_s: float
+) -> Iterator[RouteFault]:
+    """Yields the reported faults that the absence of a host does not explain."""
+    for node, source in statuses.items():
+        for fault in source.report.route_faults if source.report else ():
+            known, target = records.nodes.get(fault.target), statuses[fault.target]
+            if not (source.online and source.fresh and fault.source == node):
+                break
+            is_settled = now_s - max(source.since_s, target.since_s) >= _SETTLED_S
+            is_up = is_settled and (target.online or target.reached_by is not None)
+            if known and fault.address in known.addresses and (fault.is_conclusive or is_up):
+                yield fault
+
+
+def job_fault(records: ClusterState, statuses: NodeStatuses, now_s: float, job: Job) -> str:
+    """Describes a fault on a route that the job's volume needs; empty if there is none."""
+    volume = records.volumes.get(VolumeId(job.subject))
+    if volume is None or not (faults := list(route_faults(records, statuses, now_s))):
+        return ""
+    head = volume.attachment.head if volume.attachment else None
+    legs = (leg for segment in volume.active_segments() for leg in segment.legs)
+    hosts = {head, *(disk.node for leg in legs if (disk := records.disk_of(leg.extent)))}
+    for fault in faults:
+        is_needed = fault.source == head or not statuses[fault.target].online
+        is_use = (fault.source, fault.target) == (job.node, head)
+        if is_use or (is_needed and fault.target in hosts):
+            return str(fault)
+    return ""

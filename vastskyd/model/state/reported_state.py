@@ -15,6 +15,7 @@ from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
+from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.model.state.use_state import UseStatus
 
 ALIGNMENT_CHECK = "alignment-check"
@@ -440,6 +441,7 @@ class NodeReportedState(SparseRecord):
         "time_s": 4,
         "member": 5,
         "low_space": 5,
+        "route_faults": 5,
     }
 
     boot_id: str
@@ -474,3 +476,4 @@ class NodeReportedState(SparseRecord):
     """The etcd member, if the node is one of several managers."""
     low_space: str = ""
     """Describes a nearly full state directory, if the node is a manager."""
+    route_faults: tuple[RouteFault, ...] = ()

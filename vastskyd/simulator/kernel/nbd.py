@@ -250,6 +250,7 @@ class FakeNbd:
             or not target.powered
             or target.addresses.index(endpoint.address) != network
             or not net.data_ok(self._host.name, target.name, network)
+            or net.is_closed(target.name, endpoint.port)
         ):
             await asyncio.sleep(CONNECT_TIMEOUT_S)
             raise UnreachableError(f"{where} does not answer")
