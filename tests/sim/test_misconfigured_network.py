@@ -164,3 +164,12 @@ async def test_a_connection_clears_the_fault_whichever_network_it_tries_first(
         cluster.world.network.heal()
         await cluster.until("the leg is back", 30, cluster.redundant)
         assert not await faults(cluster)
+
+
+@three_hosts(managers=1)
+async def test_a_stopped_daemon_is_no_network_fault(cluster: SimCluster) -> None:
+    cluster.world.kill_daemon("n3", 50)
+    await cluster.start_job(ATTACH)
+    for _ in range(160):
+        assert not await faults(cluster)
+        await asyncio.sleep(0.5)

@@ -17,7 +17,8 @@ from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
 
-_PAUSE_S, _FAULTY_PAUSE_S = 1.0, 5.0
+# Tests stay in the backlog of a hung daemon, and a full backlog makes its host seem dead.
+_PAUSE_FIRST_S, _PAUSE_S = 1.0, 5.0
 # A server that restarts refuses connections for a while, and so does one that is no longer needed.
 _REFUSAL_S = 15.0
 # A fault stays visible after the cluster has worked around it, as by replacing a leg.
@@ -89,7 +90,7 @@ class RouteMonitor:
 
     async def _watch(self, route: Route) -> None:
         watch, now_s = self._watches[route], self._clock.monotonic_s
-        worked_s = now_s()
+        worked_s, pause_s = now_s(), _PAUSE_FIRST_S
         try:
             while True:
                 began_s, fault = now_s(), await self._check(route)
@@ -97,9 +98,12 @@ class RouteMonitor:
                     fault = None
                 worked_s = worked_s if fault else began_s
                 is_refused = fault is not None and fault.symptom is Symptom.REFUSED
-                is_early = is_refused and began_s - worked_s < _REFUSAL_S
+                # A routine test can notice a host's failure before the manager does.
+                is_doubtful = fault and not fault.is_conclusive and watch.needed_s <= worked_s
+                is_early = (is_refused or is_doubtful) and began_s - worked_s < _REFUSAL_S
                 self._publish(watch, None if is_early else fault)
-                await self._clock.sleep(_FAULTY_PAUSE_S if fault else _PAUSE_S)
+                await self._clock.sleep(_PAUSE_S if fault else pause_s)
+                pause_s = min(2 * pause_s, _PAUSE_S)
                 keep_s = _REFUSAL_S if is_refused else _UNUSED_S if fault else 0
                 if watch.needed_s + keep_s <= began_s:
                     break

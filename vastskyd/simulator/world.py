@@ -18,6 +18,7 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import DamagedError, DeviceError, NoSpaceError, NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import HeadDesiredState
+from vastskyd.model.state.route_faults import Finding, Symptom
 from vastskyd.ports.store import DatabaseFile, Store
 from vastskyd.simulator.backup_targets import FakeBackupRunner, FakeTarget
 from vastskyd.simulator.faults import DaemonCrash, Door, FaultPlan, NoFaults
@@ -372,6 +373,12 @@ class World:
             return False
         return self.network.data_ok(name, host.name, host.addresses.index(address))
 
+    def _route_finding(self, name: str, address: str, port: int, large: bool) -> Finding | None:
+        found = self.network.route_finding(name, address, port, large)
+        host = self.network.host_at(address)
+        is_down = large and host is not None and self._peers(host.name) is None
+        return found or ((Symptom.REFUSED, 0) if is_down else None)
+
     def _by_address(
         self, one: str, two: str, addresses: tuple[str, ...]
     ) -> tuple[SimPeers, str] | None:
@@ -402,7 +409,7 @@ class World:
         peers.listening = self.network.changed.fire
         peers.reaches = lambda other: self._reaches(name, other)
         peers.host_answers = partial(self._host_answers, name)
-        peers.route_finding = partial(self.network.route_finding, name)
+        peers.route_finding = partial(self._route_finding, name)
         peers.network_changed = self.network.changed
         peers.by_address = lambda other, addresses: self._by_address(name, other, addresses)
         return DaemonPorts(
