@@ -88,8 +88,8 @@ class Host:
     async def served(self):
         return tuple(self.targets.values())
 
-    async def is_enabled(self, volume):
-        return volume in self.targets
+    async def is_intact(self, volume):
+        return volume.volume in self.targets
 
     async def serve(self, volume):
         self.log.append("create target")

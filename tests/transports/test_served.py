@@ -165,13 +165,14 @@ def test_the_grace_period_does_not_run_while_the_address_cannot_be_added(host):
     assert "nfs" not in host.running
 
 
-def test_a_link_that_was_deleted_with_its_interface_is_created_again(host):
+@pytest.mark.parametrize("remaining", ["  host", "service"])
+def test_a_link_that_was_deleted_with_its_interface_is_created_again(host, remaining):
     host.do("serve", SHARE)
     links = host.root / "proc/1/net/dev"
     links.parent.mkdir(parents=True)
     links.write_text("    lo: 0 0\nservice: 0 0\n  host: 0 0\n")
     assert host.do("status", ID).ready
-    links.write_text("    lo: 0 0\n  host: 0 0\n")
+    links.write_text(f"    lo: 0 0\n{remaining}: 0 0\n")
     status = host.do("status", ID)
     assert not status.ready
     assert "interface" in status.problem

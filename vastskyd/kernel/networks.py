@@ -5,6 +5,7 @@ import ipaddress
 import socket
 import struct
 from collections.abc import Iterator
+from functools import lru_cache
 
 _HEADER = struct.Struct("=IHHII")  # nlmsghdr
 _ADDRESS = struct.Struct("=BBBBI")  # ifaddrmsg
@@ -60,6 +61,7 @@ def _items(data: bytes, header: struct.Struct) -> Iterator[tuple[int, bytes]]:
         at += (max(length, header.size) + 3) & ~3
 
 
+@lru_cache(1024)  # each served volume polls the addresses of all
 def _interface(body: bytes) -> Interface | None:
     family, prefix_length, *_ = _ADDRESS.unpack_from(body)
     attributes = dict(_items(body[_ADDRESS.size :], _ATTRIBUTE))

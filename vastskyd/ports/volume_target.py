@@ -47,7 +47,7 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     problem: str = ""
     """Which step has failed, and why. Empty while steps are only starting."""
     disconnected: bool = False
-    """Whether `disconnect` was called since the last `stop`, or the iSCSI target is gone."""
+    """Whether `disconnect` was called since the last `stop`, or the iSCSI target was changed."""
     gateway: GatewayReport | None = None
     """Set while the volume's gateway runs."""
     space: tuple[int, int] = (0, 0)

@@ -1,9 +1,14 @@
 """What other programs undo of a served volume is reported, and restored by the next `serve`."""
 
+import os
+import shutil
+from pathlib import Path
+
 import pytest
 
 from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE, Host
 from vastskyd.model.errors import DeviceError
+from vastskyd.transports.iscsi import volume_configfs
 
 
 @pytest.fixture
@@ -49,3 +54,33 @@ def test_leases_are_disabled_again_only_for_nfs(host, volume, expected):
     assert host.do("status", ID).ready == (volume is SERVICE)
     host.do("serve", volume)
     assert (leases.read_text(), host.log) == (expected, ["reload mount"])
+
+
+def _write(path, value="other"):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(value)
+
+
+@pytest.mark.parametrize(
+    ("change", "name"),
+    [
+        (_write, "enable"),
+        (_write, "attrib/authentication"),
+        (_write, "attrib/generate_node_acls"),
+        (_write, "acls/iqn.x/auth/password"),
+        (Path.mkdir, "acls/iqn.y"),
+        (shutil.rmtree, "acls/iqn.x"),
+        (shutil.rmtree, "acls/iqn.x/lun_0"),
+        (Path.rmdir, "np/192.0.2.10:3260"),
+    ],
+)
+def test_a_changed_target_is_noticed(tmp_path, monkeypatch, change, name):
+    for each in ("TARGETS", "DEVICES", "_FILES"):
+        monkeypatch.setattr(volume_configfs, each, tmp_path / each)
+    # configfs creates the attributes and default groups itself.
+    monkeypatch.setattr(Path, "mkdir", lambda path, **_: os.makedirs(path, exist_ok=True))
+    monkeypatch.setattr(volume_configfs.sysfs, "write_attribute", _write)
+    volume_configfs.serve(ISCSI, "192.0.2.10", 3260)
+    assert volume_configfs.is_intact(ISCSI)
+    change(next(tmp_path.glob("TARGETS/*/tpgt_1")) / name)
+    assert not volume_configfs.is_intact(ISCSI)

@@ -541,3 +541,28 @@ def test_the_heads_route_is_missed_and_restored(head, pattern):
     assert "removed the head's route" in problem(own)
     assert problem() == "", "a restart of the unit would fail, and cut off all clients"
     assert head.step("address_stop") == head.step("address_start") == problem(own) == ""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("pattern", ["192.0.2.{}/24", "2001:db8::{}/64"])
+def test_changes_in_the_namespace_are_noticed_and_undone(head, pattern):
+    own, address, gateway = (ip_interface(pattern.format(each)) for each in (1, 10, 2))
+    serving = replace(SHARE.serving, address=str(address), gateway=str(gateway.ip))
+    share = replace(SHARE, serving=serving)
+
+    def problem():
+        head.sh(f"mkdir -p /run/net; ip netns exec {NETNS} cp /proc/net/*route /run/net")
+        return host_state.namespace_problem(share, [own], head.path("/run"))
+
+    head.sh("ip link add name lan up type veth peer name other; ip link set other up")
+    head.sh(f"ip address add {own} dev lan {'nodad' if own.version == 6 else ''}")
+    head.configure(share)
+    assert head.step("net_start") == head.step("address_start") == problem() == ""
+    for carrier in ("up", "down", "up"):
+        head.sh(f"ip link set parent {carrier}")
+        assert problem() == ""
+    routes = (f"route delete {each}" for each in ("default", own.ip, own.network))
+    for change in ("address flush dev service", "link set service down", *routes):
+        head.sh(f"ip -{own.version} -netns {NETNS} {change}")
+        assert "network namespace" in problem(), change
+        assert head.step("address_stop") == head.step("address_start") == problem() == "", change

@@ -43,7 +43,7 @@ def volumes() -> tuple[ServedVolume, ...]:
 def _served(volume: VolumeId) -> ServedVolume:
     group, opened = _group(volume), _device(volume)
     # A target of release 0.3.0 has no fileio backstore, and is replaced like an incomplete one.
-    is_complete = is_enabled(volume) and _file(volume).is_dir()
+    is_complete = _is_enabled(volume) and _file(volume).is_dir()
     initiators = sysfs.names(group / "acls") if is_complete else ()
     auth = group / "acls" / (initiators[0] if initiators else "") / "auth"
     return ServedVolume(
@@ -55,6 +55,21 @@ def _served(volume: VolumeId) -> ServedVolume:
             secret=sysfs.attribute(auth / "password") or "",
             address=sysfs.attribute(opened / "alias") or "",
         ),
+    )
+
+
+def is_intact(served: ServedVolume) -> bool:
+    """Returns whether the target offers its LUN to exactly the initiators that `serve` admitted."""
+    group, serving = _group(served.volume), served.serving
+    wanted = {"enable": "1", "attrib/authentication": "1", "attrib/generate_node_acls": "0"}
+    for name in serving.initiators:
+        wanted[f"acls/{name}/auth/userid"] = serving.user
+        wanted[f"acls/{name}/auth/password"] = serving.secret
+    return (
+        set(sysfs.names(group / "acls")) == set(serving.initiators)
+        and bool(sysfs.names(group / "np"))
+        and all((group / "acls" / name / "lun_0").is_dir() for name in serving.initiators)
+        and all(sysfs.attribute(f"{group}/{name}") == value for name, value in wanted.items())
     )
 
 
@@ -133,7 +148,7 @@ def refuse_logins(volume: VolumeId) -> str | None:
     The kernel marks the portal group inactive, and only then sleeps, for one session after the
     other (iscsi_target_tpg.c, iscsit_tpg_disable_portal_group).
     """
-    if not is_enabled(volume):
+    if not _is_enabled(volume):
         return None
     addresses = [_address(name) for name in sysfs.names(_group(volume) / "np")]
     sysfs.begin_write(_group(volume) / "enable", "0")
@@ -172,5 +187,5 @@ def _file(volume: VolumeId) -> Path:
     return _FILES / f"volume-{volume}"
 
 
-def is_enabled(volume: VolumeId) -> bool:
+def _is_enabled(volume: VolumeId) -> bool:
     return sysfs.attribute(_group(volume) / "enable") == "1"

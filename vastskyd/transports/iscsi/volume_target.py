@@ -32,9 +32,9 @@ class IscsiVolumes:
         act = partial(volume_configfs.connected, volume)
         return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
-    async def is_enabled(self, volume: VolumeId) -> bool:
-        what = f"read the state of the target of volume {volume}"
-        act = partial(volume_configfs.is_enabled, volume)
+    async def is_intact(self, volume: ServedVolume) -> bool:
+        what = f"read the state of the target of volume {volume.volume}"
+        act = partial(volume_configfs.is_intact, volume)
         return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
     async def serve(self, volume: ServedVolume) -> None:

@@ -29,6 +29,24 @@ def address_problem(volume: ServedVolume, own: Sequence[Interface], proc: Path) 
     return f"another program has removed the head's route to {address.ip}"
 
 
+def namespace_problem(volume: ServedVolume, own: Sequence[Interface], process: Path) -> str:
+    """Describes a missing route in the namespace of `process`, a directory in /proc. The route to
+    the network also disappears with the address, and while the link is set down."""
+    network = ip_interface(volume.serving.address).network
+    if all(each.network != network for each in own):
+        return ""
+    if network.version == 4:
+        rows = map(bytes.split, (process / "net/route").read_bytes().splitlines()[1:])
+        found = {(row[0], int(row[7], 16).bit_count()) for row in rows}
+    else:
+        rows = map(bytes.split, (process / "net/ipv6_route").read_bytes().splitlines())
+        found = {(row[-1], int(row[1], 16)) for row in rows if not row[0].startswith(b"fe80")}
+    wanted = {(b"service", network.prefixlen), (b"host", network.max_prefixlen)}
+    if volume.serving.gateway:
+        wanted.add((b"service", 0))
+    return "" if wanted <= found else "its network namespace has lost an address or a route"
+
+
 def leases_problem(volume: ServedVolume, proc: Path) -> str:
     """See disable_leases in steps.bash."""
     with suppress(FileNotFoundError):

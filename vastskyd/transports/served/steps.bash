@@ -431,8 +431,10 @@ address_start() {
         ! command -v arping >/dev/null || arping -q -U -c 2 -I "$INTERFACE" "${ADDRESS%/*}" || true
         return
     fi
-    local gateway=${GATEWAY:-$(host_gateway)}
+    local gateway=${GATEWAY:-$(host_gateway)} nodad=''
+    [[ $ADDRESS != *:* ]] || nodad=nodad
     in_namespace "set the link up" <<END
+address replace $ADDRESS dev service $nodad
 link set host up
 neighbour replace $HOST_ADDRESS lladdr $HOST_MAC dev host
 link set service up

@@ -34,7 +34,7 @@ _SERVERS = {
     "nfs": (("exportfs", "rpc.mountd", "nfsdcld"), "nfs-kernel-server", "nfs-utils"),
     "smb": (("smbd",), "samba", "samba"),
 }
-_TARGET_LOST = "another program has removed or disabled the iSCSI target"
+_TARGET_LOST = "another program has removed or changed the iSCSI target"
 _LINK_LOST = "the address was removed together with the head's network interface"
 
 
@@ -106,14 +106,19 @@ class ServedVolumes:
         volume = applied.volume
         if not (applied.complete and all(state.running for state in states.values())):
             return ""
-        if volume.serving.mount is None and not await self.iscsi.is_enabled(volume.volume):
+        if volume.serving.mount is None and not await self.iscsi.is_intact(volume):
             return _TARGET_LOST
-        return self._address_problem(volume) or host_state.leases_problem(volume, self.proc)
+        return self._address_problem(volume, states) or host_state.leases_problem(volume, self.proc)
 
-    def _address_problem(self, volume: ServedVolume) -> str:
+    def _address_problem(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> str:
         with suppress(OSError):  # the next poll tries again
             if volume.serving.address and self._directory(volume.volume).has("announced"):
-                return host_state.address_problem(volume, self.interfaces(), self.proc)
+                own = self.interfaces()
+                if problem := host_state.address_problem(volume, own, self.proc):
+                    return problem
+                for unit in plan.tickler(volume):
+                    if (state := states.get(unit)) and state.pid:
+                        return host_state.namespace_problem(volume, own, self.proc / str(state.pid))
         return ""
 
     async def _restore_leases(self, volume: ServedVolume) -> None:
@@ -142,13 +147,13 @@ class ServedVolumes:
         return await self._objects(volume).locate(bucket, key)
 
     def _has_lost_link(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> bool:
-        """Returns whether the ipvlan link was deleted with its parent, as when a bond restarts."""
+        """Returns whether a link was deleted with its parent or peer, as when a bond restarts."""
         for unit in plan.tickler(volume):
             with suppress(OSError):  # the process does not run
                 links = (
                     self.proc / str(states.get(unit, UnitState()).pid) / "net/dev"
                 ).read_bytes()
-                return b"\nservice:" not in links
+                return b"\nservice:" not in links or b" host:" not in links
         return False
 
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
@@ -206,7 +211,7 @@ class ServedVolumes:
             states = await self.systemd.states(plan.tickler(old.volume))
             if self._has_lost_link(old.volume, states):
                 outdated = plan.units(old.volume)[1:]
-            elif self._address_problem(old.volume):  # only its unit is safe against fencing
+            elif self._address_problem(old.volume, states):  # only its unit respects fencing
                 outdated = tuple(dict.fromkeys((*outdated, *plan.address(old.volume))))
             await self.systemd.job("stop", outdated)
         # A user's unit that already runs is not in the namespace, and does not use the volume.
