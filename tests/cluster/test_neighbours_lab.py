@@ -329,7 +329,21 @@ def test_foreign_md_checks_are_stopped(cluster: Cluster) -> None:
             start = f"echo 0 >sync_min; echo 1024 >sync_max; echo {action} >sync_action"
             idle = "grep -x idle /sys/block/md*/md/sync_action"
             restored(cluster[HEAD], f"set -e; cd /sys/block/md*/md; {start}", idle)
+        limit = "cat /sys/block/md*/md/sync_max"
+        eventually(
+            "it is raised",
+            lambda: cluster[HEAD].run(f"{limit} | grep -vx 1024", check=False).exit == 0,
+            10,
+        )
         cluster.ctl("volume scrub checked", 60)
+
+
+def test_a_raised_queue_limit_is_reported(cluster: Cluster) -> None:
+    head, status = cluster[HEAD], "vastskyctl status --json | grep 'nr_requests` (1 of 1)'"
+    with cluster.new_volume("tuned", 32, HEAD):
+        head.run("set -- /sys/block/dm-*/slaves/nbd*; echo 64 >$1/queue/nr_requests")
+        eventually("it is reported", lambda: head.run(status, check=False).exit == 0, 90)
+    eventually("it is cleared", lambda: head.run(status, check=False).exit != 0, 45)
 
 
 def test_an_iscsi_export_is_restored(cluster: Cluster) -> None:
@@ -340,6 +354,8 @@ def test_an_iscsi_export_is_restored(cluster: Cluster) -> None:
         answers = f"timeout 2 bash -c ': </dev/tcp/{ADDRESS}/3260'"
         restored(head, f"ip address flush to {ADDRESS}/32", answers)
         restored(head, f"echo 0 | tee {enable}", f"grep 1 {enable} && {answers}")
+        acls = enable.replace("enable", "acls")
+        restored(head, f"cd {acls} && mkdir iqn.other", f"! ls -d {acls}/iqn.other && {answers}")
         cluster.ctl("volume serve floating --stop")
 
 
@@ -350,6 +366,8 @@ def test_the_route_and_leases_of_a_share_are_restored(cluster: Cluster) -> None:
     try:
         restored(head, f"echo 1 >{leases}", f"grep 0 {leases}")
         restored(head, f"ip route delete {ADDRESS}", f"ip route get {ADDRESS} | grep vsky")
-        head.run(f"timeout 10 bash -c ': </dev/tcp/{ADDRESS}/2049'")
+        answers = f"timeout 2 bash -c ': </dev/tcp/{ADDRESS}/2049'"
+        restored(head, "ip -n $(basename /run/netns/vastsky-*) address flush dev service", answers)
+        restored(head, "ip link delete $(basename /sys/class/net/vsky*)", answers)
     finally:
         cluster.ctl("share delete kept --yes", 120)

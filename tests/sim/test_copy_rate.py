@@ -44,3 +44,14 @@ async def test_throttle_is_reset_if_the_copy_ends_while_the_daemon_is_dead(
     cluster.world.kill_daemon("h2", 60)
     await cluster.job(job)
     await cluster.until("unthrottled", 30, lambda: kernel.copy_percent == 100)
+
+
+@simulated(lambda: SimCluster(2, policy=replace(LIMITED, sync_rate_max_kib_s=100)))
+async def test_a_changed_throttle_is_restored_during_a_copy(cluster: SimCluster) -> None:
+    await cluster.create(size_bytes=32 * MIB)
+    await cluster.attach(head="h2")
+    kernel = cluster.world.hosts["h2"].kernel
+    await cluster.start_job(COPIES["layout"])
+    await cluster.until("throttled", 30, lambda: kernel.copy_percent == 1)
+    kernel.copy_percent = 2
+    await cluster.until("restored", 12, lambda: kernel.copy_percent == 1)

@@ -43,3 +43,15 @@ async def test_settings_are_restored_during_a_sync(cluster: SimCluster) -> None:
     array.bitmap_delay_s = 99
     await cluster.until("it is restored", 32, lambda: array.bitmap_delay_s == 5)
     assert (await cluster.job(job)).state is JobState.DONE
+
+
+@pytest.mark.parametrize("host", ["n1", "n2"])
+@simulated(slow_syncs)
+async def test_a_scrub_outlasts_a_restart_of_a_daemon(cluster: SimCluster, host: str) -> None:
+    (array,) = await arrays_of(cluster, Layout.RAID1)
+    await cluster.start_job(requests.ScrubVolume(volume="v"))
+    await cluster.until("it checks", 5, lambda: array.checking)
+    cluster.world.kill_daemon(host, 2)
+    for _ in range(300):
+        await asyncio.sleep(0.1)
+        assert array.checking

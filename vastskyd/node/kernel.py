@@ -18,6 +18,7 @@ from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.node.transports import CREDENTIALS, HostInitiator
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.nbd.use_servers import QemuUseServers
+from vastskyd.transports.queue_monitor import QueueMonitor
 from vastskyd.transports.served.systemd import Systemd
 from vastskyd.transports.served.target import ServedVolumes
 
@@ -49,6 +50,7 @@ class HostKernel:
         self.volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
         self.use_servers = QemuUseServers(runtime_dir, CREDENTIALS, subprocesses.run)
         self.statistics = LinuxBlockStatistics(calls)
+        self._queues = QueueMonitor(calls)
         self._events = KernelEvents(self.initiator)
         self._activity: set[tuple[str, str, str]] = set()
 
@@ -73,6 +75,10 @@ class HostKernel:
     def disks_changed(self) -> bool:
         return self._events.disks_changed()
 
+    def queue_problem(self) -> str:
+        return self._queues.problem()
+
     def close(self) -> None:
+        self._queues.close()
         self._events.close()
         self.initiator.close()

@@ -62,6 +62,9 @@ class Kernel(Protocol):
         """Returns whether, since the last call, a disk was added, removed or changed, or may have
         been claimed by another program."""
 
+    def queue_problem(self) -> str:
+        """Returns the remedy if a queue limit of a volume or connection was raised; else empty."""
+
 
 class Addresses(Protocol):
     """Reads this host's IP addresses from the kernel. The methods may block, so do not call them

@@ -368,7 +368,11 @@ class LinuxMd(Repairs):
         # rebuild under load last for weeks. It refuses a minimum of 0.
         least = max(1, min(min_kib_s, max_kib_s))
         await self._tune(device, "sync_speed_min", least)
-        await self._tune(device, "sync_speed_max", max_kib_s)
+        array = os.path.basename(device)
+        if not windows.applies_rate(attributes.directory(array), max_kib_s):
+            await self._tune(device, "sync_speed_max", max_kib_s)
+        if sectors := scrub.needed_sync_max(array):
+            await self._tune(device, "sync_max", sectors)
 
     async def set_bitmap_delay(self, device: str, delay_s: int) -> None:
         await self._tune(device, "bitmap/time_base", delay_s)

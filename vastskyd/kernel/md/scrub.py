@@ -51,6 +51,18 @@ def stop_check(array: str) -> None:
         sysfs.write_attribute(directory / "sync_action", "idle")
 
 
+def needed_sync_max(array: str) -> int:
+    """Returns a raid1 array's sectors if a check has left a lower sync_max, else 0. A rebuild would
+    pause there too (md_do_sync in drivers/md/md.c)."""
+    md = attributes.directory(array)
+    limit = sysfs.attribute(md / "sync_max") or ""
+    if not limit.isdigit() or sysfs.attribute(md / "level") != "raid1":
+        return 0
+    whole = sysfs.first_number(sysfs.attribute(md.parent / "size"))
+    is_checking = sysfs.attribute(md / "sync_action") in attributes.SCRUBS
+    return whole if int(limit) < whole and not is_checking else 0
+
+
 def check_status(array: str) -> CheckStatus:
     status = attributes.check_status(array)
     if status is None:

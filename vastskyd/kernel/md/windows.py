@@ -162,6 +162,11 @@ def _advance(md: Path) -> None:
         time.sleep(STEP_S)
 
 
+def applies_rate(md: Path, rate_kib_s: int) -> bool:
+    """Returns whether this maximum rate is already applied between windows."""
+    return _number(md, "sync_speed_max") == rate_kib_s + _UNREACHED_KIB_S
+
+
 def _take_rate(md: Path) -> int:
     """Returns the maximum rate in KiB/s, and keeps md from applying it."""
     rate = _number(md, "sync_speed_max")

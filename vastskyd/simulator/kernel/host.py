@@ -301,6 +301,9 @@ class FakeKernel:
         self._activity = now
         return {path: now[path] for path in now if before.get(path) != now[path]}
 
+    def queue_problem(self) -> str:
+        return ""  # simulated devices have no queue limits
+
     def disks_changed(self) -> bool:
         self._door.check()
         changed = self._seen_disks != self._state.disk_changes
