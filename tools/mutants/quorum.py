@@ -178,8 +178,8 @@ MUTANTS = (
         "a head reports the newest revision while steps of an older one are running",
         "vastskyd/head/service.py",
         (
-            "decided = min([revision, *(act.revision for act in busy.values())])",
-            "decided = revision",
+            "self._report(), min([revision, *(act.revision for act in busy.values())])",
+            "self._report(), revision",
         ),
         "tests/sim/test_head_service.py::test_running_actions_use_the_desired_state_that_planned_them",
     ),
