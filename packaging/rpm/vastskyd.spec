@@ -1,7 +1,12 @@
 # The modules are outside site-packages, and are compiled on the host, so that the packages do not
-# depend on the Python version that built them.
+# depend on the Python version that built them. Other programs find them through a .pth file.
 %global modules %{_datadir}/python3-vastskyd
-%global compile_modules /usr/bin/python3 -I -m compileall -q %{modules} || :
+%global site_directories %{_usr}/lib/python3.*/site-packages
+%global register_modules %{expand:
+for site in %{site_directories}; do
+    [ ! -d "$site" ] || echo %{modules} >"$site/vastskyd.pth"
+done
+/usr/bin/python3 -I -m compileall -q %{modules} || :}
 
 Name:           vastskyd
 Version:        0.7.0
@@ -218,12 +223,15 @@ fi
 
 %preun -n python3-vastskyd
 find %{modules} -path '*/__pycache__*' -delete || :
+if [ $1 -eq 0 ]; then
+    find %{site_directories} -maxdepth 1 -name vastskyd.pth -delete || :
+fi
 
 %posttrans -n python3-vastskyd
-%{compile_modules}
+%{register_modules}
 
 %triggerpostun -n python3-vastskyd -- python3
-%{compile_modules}
+%{register_modules}
 
 %post -n vastsky-csi
 %systemd_post vastsky-csi.service

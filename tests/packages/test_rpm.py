@@ -120,6 +120,23 @@ def test_nothing_requires_what_fedora_lacks(ours: dict[str, Package]) -> None:
         assert not re.findall("etcd|pyfuse3|uvloop", package.fields["Requires"]), package.name
 
 
+def test_other_programs_can_import_the_modules(rpms: tuple[Path, ...], tmp_path: Path) -> None:
+    (rpm,) = (each for each in rpms if each.name.startswith("python3-vastskyd"))
+    site, modules = tmp_path / "lib/python3.99/site-packages", tmp_path / "share/python3-vastskyd"
+    site.mkdir(parents=True)
+    modules.mkdir(parents=True)
+
+    def paths_after(scriptlet: str, remaining: int) -> list[str]:
+        script = tool("rpm", "--query", f"--queryformat=[%{{{scriptlet}}}]", "--package", rpm)
+        tool("sh", "-ec", re.sub("/usr(?!/bin)", str(tmp_path), script), "sh", str(remaining))
+        return [each.read_text().strip() for each in site.glob("*.pth")]
+
+    for scriptlet in ("POSTTRANS", "TRIGGERSCRIPTS"):
+        assert paths_after(scriptlet, 1) == [str(modules)]
+        assert paths_after("PREUN", 1) == [str(modules)]
+        assert paths_after("PREUN", 0) == []
+
+
 def test_simulator_runs_from_the_private_directory(rpms: tuple[Path, ...], tmp_path: Path) -> None:
     require_program("dbus-daemon", "dbus-daemon")
     for rpm in rpms:
