@@ -261,7 +261,8 @@ done
 %dir %{_sysconfdir}/ufw
 %dir %{_sysconfdir}/ufw/applications.d
 %config(noreplace) %{_sysconfdir}/ufw/applications.d/vastsky
-%{_prefix}/lib/firewalld
+# firewalld never uses lib64. rpmlint objects to this path if it is written with _prefix.
+%{_usr}/lib/firewalld
 %{_modulesloaddir}/vastskyd.conf
 %{_sysusersdir}/vastskyd.conf
 %{_tmpfilesdir}/vastskyd.conf
