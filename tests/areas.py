@@ -95,6 +95,7 @@ AREAS = {
         "units/ vastskyd/node/ vastskyd/program.py kernel/call_ shutdown.py local_attach.py",
         "/test_units_ /test_mounts_ /test_monitoring_ /test_cluster_",
     ),
+    "stock": Area("tools/lab/stock/ needrestart ufw route_check.py host_state.py", "/test_stock_"),
     "packages": Area("packaging/ pyproject.toml vastskyd/install/", "tests/packages/"),
     "upgrade": Area("vastskyd/model/ vastskyd/peers/ tools/releases/", "/test_upgrade_"),
     "cockpit": Area("cockpit/ vastskyd/dbus/", "/test_cockpit_"),

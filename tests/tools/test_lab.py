@@ -1,6 +1,7 @@
 """The parts of the lab and the demo that need no guests."""
 
 import shutil
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -9,6 +10,7 @@ from tools.demo.narrator import Narrator
 from tools.lab import preflight
 from tools.lab.host import LabError
 from tools.lab.progress import Usage, charged_s
+from tools.lab.stock.template import INSTALL
 
 IDLE = Usage(0, 0)
 
@@ -47,3 +49,7 @@ def test_demo_output_fits_in_100_columns(capsys):
     printed = capsys.readouterr().out
     assert max(map(len, printed.splitlines())) <= 100
     assert "".join(printed.split()) == "".join(text.split())
+
+
+def test_the_stock_profile_installs_as_the_readme_does():
+    assert f"`{INSTALL}`" in (Path(__file__).parents[2] / "README.md").read_text()

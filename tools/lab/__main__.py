@@ -266,7 +266,7 @@ def parser() -> argparse.ArgumentParser:
             action="append",
             default=[],
             metavar="[HOST=]KERNEL",
-            help="stable (default), backports, uml, or a version in the backports such as 6.18.15",
+            help="stable (default), backports, uml, stock, or a backported version such as 6.18.15",
         )
     command("check", do_check, "check this machine, and install the programs that the lab needs")
     command("prepare", do_prepare, "build the guest image and the template")

@@ -49,6 +49,15 @@ KERNEL_OPTIONS = (
 
 
 @dataclass(frozen=True)
+class Profile:
+    """The options of the kernel, and of QEMU's CPUs and network cards."""
+
+    kernel_options: str = KERNEL_OPTIONS
+    cpus: str = "1"
+    nic_options: str = "romfile="
+
+
+@dataclass(frozen=True)
 class Emulator:
     """A QEMU that can run the guests."""
 
@@ -97,6 +106,9 @@ class Machine:
     accel: str
     incoming: bool = False
     disks: tuple[Plugged, ...] = field(default=())
+    profile: Profile = field(default_factory=Profile)
+    devices: tuple[str, ...] = ()
+    """QEMU's arguments for further hardware."""
 
 
 def ensure_emulator() -> Emulator:
@@ -154,9 +166,9 @@ def tsc_option() -> str:
     return f"tsc_early_khz={round(float(found[1]) / 2) * 1000}" if is_known else ""
 
 
-def kernel_arguments(image: Image, more: str = "") -> list[str]:
+def kernel_arguments(image: Image, options: str) -> list[str]:
     """The arguments that boot the image's kernel directly."""
-    options = f"{KERNEL_OPTIONS} {tsc_option()} {more}".strip()
+    options = f"{options} {tsc_option()}".strip()
     return ["-kernel", str(image.kernel), "-initrd", str(image.initrd), "-append", options]
 
 
@@ -255,17 +267,17 @@ def command_line(emulator: Emulator, machine: Machine) -> list[str]:
         *emulator.prefix,
         "-nodefaults", "-no-user-config", "-display", "none", "-name", machine.folder.name,
         *accel_arguments(machine.accel),
-        "-smp", "1", "-m", str(machine.memory_mib),
+        "-smp", machine.profile.cpus, "-m", str(machine.memory_mib),
         "-machine", "q35,usb=off,vmport=off,smbus=off,sata=off",
-        *kernel_arguments(machine.image),
+        *kernel_arguments(machine.image, machine.profile.kernel_options),
         *socket_arguments(machine.folder),
         "-blockdev", flat(root_block_options(machine)),
         "-device", "virtio-blk-pci,drive=root,addr=3",
     ]  # fmt: skip
     for number, nic in enumerate(machine.nics):
         arguments += ["-netdev", f"tap,id=tap{number},ifname={nic.tap},script=no,downscript=no"]
-        device = f"virtio-net-pci,id=net{number},netdev=tap{number},mac={nic.mac},romfile="
-        arguments += ["-device", f"{device},addr={5 + number}"]
+        device = f"virtio-net-pci,id=net{number},netdev=tap{number},mac={nic.mac}"
+        arguments += ["-device", f"{device},{machine.profile.nic_options},addr={5 + number}"]
     for port in range(PORTS):
         place = f"bus=pcie.0,chassis={port + 1},addr={16 + port // 8}.{port % 8}"
         place += ",multifunction=on" if port % 8 == 0 else ""
@@ -273,6 +285,7 @@ def command_line(emulator: Emulator, machine: Machine) -> list[str]:
     for disk in machine.disks:
         arguments += ["-blockdev", flat(block_options(disk))]
         arguments += ["-device", flat(device_options(disk))]
+    arguments += machine.devices
     if machine.incoming:
         arguments += ["-incoming", "defer", "-S"]
     return arguments
@@ -304,7 +317,7 @@ def kvm_boots(emulator: Emulator, image: Image, limit_s: float = 5) -> bool:
         *emulator.prefix,
         "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
         *accel_arguments("kvm"), "-m", "256", "-machine", "q35",
-        *kernel_arguments(image, "vastsky.probe=1"),
+        *kernel_arguments(image, f"{KERNEL_OPTIONS} vastsky.probe=1"),
         "-serial", "stdio",
     ]  # fmt: skip
     process = subprocess.Popen(

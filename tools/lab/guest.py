@@ -18,7 +18,7 @@ from .disks import Disk, DiskBay
 from .emulator import Emulator, Machine, command_line
 from .host import SPAWNER, LabError, say
 from .lines import Agent, ClosedError, Monitor, SilentError, connect_socket
-from .network import NETWORKS, Segments, address, mac, network_index
+from .network import NETWORKS, STANDARD_MTU, Segments, address, mac, network_index
 from .progress import CLOCK, Deadline, poll
 
 PIECE = 256 << 10
@@ -309,7 +309,7 @@ class Guest(DiskBay):
         for number, network in enumerate(NETWORKS):
             lines += f"link set eth{number} address {mac(network, self.number)}\n"
             lines += f"addr replace {self.address(network)}/24 dev eth{number}\n"
-            lines += f"link set eth{number} up\n"
+            lines += f"link set eth{number} mtu {self.segments.mtu} up\n"
             card = {"name": f"eth{number}", "mac": mac(network, self.number)}
             cards.append({**card, "address": self.address(network)})
         machine_id = uuid.uuid4().hex
@@ -330,6 +330,8 @@ class Guest(DiskBay):
                 "/etc/vastsky-lab/net.batch": lines,
             },
         )
+        if self.segments.mtu != STANDARD_MTU:
+            self.run("grep mtu /etc/vastsky-lab/net.batch | ip -batch -")
 
     def wait_paths(self, paths: Sequence[str], timeout_s: float = 30) -> None:
         """Wait until paths are there in the guest."""

@@ -18,8 +18,9 @@ from .disks import Disk
 from .guest import Guest, Result
 from .host import LabError, artifacts_dir, labs_dir, read_json, say, write_json
 from .installed import ensure_installed
-from .kernels import DEFAULT_KERNEL, UML
-from .network import Segments, namespace_name
+from .kernels import DEFAULT_KERNEL, STOCK
+from .network import JUMBO_MTU, STANDARD_MTU, Segments, namespace_name
+from .stock.template import ensure_stock_template
 from .template import DEFAULT_MEMORY_MIB, Template, copy_of, ensure_template
 
 MAX_GUESTS = 200
@@ -71,7 +72,7 @@ class Lab:
         kernels: Mapping[str, str] | None = None,
     ) -> None:
         """Additional Debian `packages` get an image of their own. `kernels` names the kernels of
-        the hosts that do not run the default one."""
+        the hosts that do not run the default one; `stock` selects the stock profile."""
         self.name = name or f"{os.getpid()}-{next(NUMBERS)}"
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,40}", self.name):
             raise LabError(f"lab name {self.name!r}: use letters, digits, dots and dashes")
@@ -79,7 +80,8 @@ class Lab:
         self.packages = packages
         self.kernels = kernels or {}
         self.folder = labs_dir() / self.name
-        self.segments = Segments(namespace_name(self.name))
+        mtu = JUMBO_MTU if STOCK in self.kernels.values() else STANDARD_MTU
+        self.segments = Segments(namespace_name(self.name), mtu)
         self.guests: dict[str, Guest] = {}
         self._templates: dict[str, Template] = {}
 
@@ -121,10 +123,7 @@ class Lab:
         if not 0 < len(wanted) <= MAX_GUESTS:
             raise LabError(f"a lab must have 1 to {MAX_GUESTS} hosts, not {len(wanted)}")
         kernels = {name: self.kernels.get(name, DEFAULT_KERNEL) for name in wanted}
-        templates = {
-            kernel: ensure_installed(ensure_template(self.memory_mib, self.packages, kernel), debs)
-            for kernel in set(kernels.values())
-        }
+        templates = {kernel: self._template(kernel, debs) for kernel in set(kernels.values())}
         sweep()
         begun = time.monotonic()
         self._claim()
@@ -138,6 +137,11 @@ class Lab:
             raise
         say(f"{len(wanted)} hosts up in {time.monotonic() - begun:.1f} s")
         return self
+
+    def _template(self, kernel: str, debs: Sequence[Path]) -> Template:
+        if kernel == STOCK:
+            return ensure_stock_template(debs)
+        return ensure_installed(ensure_template(self.memory_mib, self.packages, kernel), debs)
 
     def _claim(self) -> None:
         try:
@@ -175,8 +179,7 @@ class Lab:
         guest.wait_disks(60)
         if prepare is not None:
             prepare(guest)
-        if template.packages or template.accel == UML:
-            guest.run("systemctl start multi-user.target", timeout_s=300)
+        template.start_services(guest)
 
     def hosts_file(self) -> str:
         """/etc/hosts of every guest: a name is its address on network A, NAME-b on B."""

@@ -13,6 +13,7 @@ from .host import LabError, run_host
 
 NETWORKS = ("A", "B")
 SUBNETS = {"A": "10.77.0", "B": "10.78.0"}
+STANDARD_MTU, JUMBO_MTU = 1500, 9000
 OWN = 1
 """The last number of this machine's own address, where it has one."""
 
@@ -50,8 +51,10 @@ def agent_link(number: int) -> AgentLink:
 class Segments:
     """The namespace, its bridges and taps."""
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, mtu: int = STANDARD_MTU) -> None:
         self.name = name
+        self.mtu = mtu
+        self._taps: dict[tuple[str, int], list[str]] = {}
 
     @property
     def prefix(self) -> list[str]:
@@ -77,14 +80,27 @@ class Segments:
             lines.append(f"link add {bridge} type bridge forward_delay 0 mcast_snooping 0")
             lines.append(f"link set {bridge} up")
             for number in range(guests):
-                tap = f"{network}{number}"
-                lines.append(f"tuntap add dev {tap} mode tap")
-                lines.append(f"link set {tap} master {bridge} up")
+                lines += self._new_tap(f"{network}{number}", network, number)
         for link in map(agent_link, range(guests)):
             lines.append(f"tuntap add dev {link.nic.tap} mode tap")
             lines.append(f"address add {link.own}/30 dev {link.nic.tap}")
             lines.append(f"link set {link.nic.tap} up")
         self._batch(lines)
+
+    def _new_tap(self, tap: str, network: str, number: int) -> list[str]:
+        self._taps.setdefault((network, number), []).append(tap)
+        settings = f"mtu {self.mtu} master br{network} up"
+        return [f"tuntap add dev {tap} mode tap", f"link set {tap} {settings}"]
+
+    def add_second_nic(self, network: str, number: int) -> Nic:
+        """Gives a guest another port on this network, for a bond."""
+        nic = Nic(f"{network}{number}b", mac(network, number).replace("52:54:00", "52:54:01"))
+        self._batch(self._new_tap(nic.tap, network, number))
+        return nic
+
+    def set_bridge_mtu(self, mtu: int) -> None:
+        """Makes all ports drop larger frames, like a switch. The guests are not notified."""
+        self._batch([f"link set {tap} mtu {mtu}" for taps in self._taps.values() for tap in taps])
 
     def tcp_socket(self) -> socket.socket:
         """Returns a new socket in the namespace, which a temporary thread enters for that."""
@@ -104,11 +120,11 @@ class Segments:
 
     def detach(self, network: str, number: int) -> None:
         """Take a guest's tap off its bridge: packets vanish, the carrier stays."""
-        self._batch([f"link set {network}{number} nomaster"])
+        self._batch([f"link set {tap} nomaster" for tap in self._taps[network, number]])
 
     def attach(self, network: str, number: int) -> None:
         """Put a guest's tap on its bridge again."""
-        self._batch([f"link set {network}{number} master br{network}"])
+        self._batch([f"link set {tap} master br{network}" for tap in self._taps[network, number]])
 
     def down(self) -> None:
         """Remove the namespace; its bridges and taps go with it."""

@@ -15,7 +15,7 @@ from typing import Any
 from .emulator import Emulator, Machine, choose_accel, command_line, ensure_emulator
 from .guest import Guest
 from .host import LabError, build_once, cache_dir, digest, require_host, run_host, say
-from .image import Image, ensure_image
+from .image import ROOT_MIB, Image, ensure_image
 from .kernels import DEFAULT_KERNEL, STABLE, UML
 from .lines import Monitor
 from .network import Segments
@@ -80,6 +80,11 @@ class Template:
         guest.monitor.execute("cont")
         guest.connect_agent(60)
 
+    def start_services(self, guest: Guest) -> None:
+        """Completes the start of a copy that has its identity."""
+        if self.packages or self.accel == UML:
+            guest.run("systemctl start multi-user.target", timeout_s=300)
+
 
 def wait_migration(monitor: Monitor, what: str, timeout_s: float = 60) -> None:
     """Wait until a save or a restore is complete."""
@@ -114,10 +119,12 @@ def restore(monitor: Monitor, state: Path) -> None:
     wait_migration(monitor, "restoring the template")
 
 
-def make_overlay(emulator: Emulator, backing: Path, kind: str, overlay: Path) -> None:
+def make_overlay(
+    emulator: Emulator, backing: Path, kind: str, overlay: Path, mib: int = ROOT_MIB
+) -> None:
     """An empty overlay over a disk that may not have got its final name yet."""
     make = [*emulator.image_tool, "create", "-q", "-f", "qcow2", "-u", "-F", kind]
-    run_host([*make, "-b", backing, overlay, "2048M"], env=emulator.environment)
+    run_host([*make, "-b", backing, overlay, f"{mib}M"], env=emulator.environment)
 
 
 @contextmanager

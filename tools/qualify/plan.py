@@ -8,7 +8,7 @@ from fnmatch import fnmatch
 from itertools import chain
 
 from tools.lab.kernels import BACKPORTS, STABLE, UML
-from tools.qualify.scenarios import FEATURES, FULL_HEAD, MIXED_KERNELS, PROCEDURES
+from tools.qualify.scenarios import FEATURES, FULL_HEAD, MIXED_KERNELS, PROCEDURES, STOCK_SERVER
 from tools.qualify.scheduler import Job
 from tools.qualify.shares import SHARED_CLUSTER, file_of, guest_share, uses_shared_cluster
 from tools.releases.history import RELEASES
@@ -26,7 +26,7 @@ UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 HEAVY_UML_CORES, HEAVY_QEMU_CORES = 1.3, 2.0
 """On two cores, a heavy job does not run beside QEMU, and runs alone if it uses QEMU itself."""
 HEAVY_ON_UML = ("mixed-kernels", "site")
-ALONE = (FAULT_MATRIX, "full-head")  # they measure reaction times
+ALONE = (FAULT_MATRIX, "full-head", "stock")  # they measure reaction times, or need two cores
 HEAVY_ON_QEMU = ("contract-thin",)  # three busy guests; the other contracts have two
 
 
@@ -41,7 +41,7 @@ def select(inventory: Inventory, scenario: str) -> list[str]:
 
 def fixed_tests(inventory: Inventory) -> set[str]:
     """Returns the guest tests of every run."""
-    scenarios = [MIXED_KERNELS, FULL_HEAD, *PROCEDURES, *chain(*FEATURES.values())]
+    scenarios = [MIXED_KERNELS, FULL_HEAD, STOCK_SERVER, *PROCEDURES, *chain(*FEATURES.values())]
     tests = {test for scenario in scenarios for test in select(inventory, scenario)}
     versions = tuple(f"[{version}]" for version in UPGRADED_RELEASES)
     tests |= {test for test in inventory if test.startswith(UPGRADES) and test.endswith(versions)}

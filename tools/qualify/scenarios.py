@@ -49,4 +49,5 @@ PROCEDURES = [
 """The guide's procedures on the README's cluster."""
 
 MIXED_KERNELS = "apart/test_mixed_kernels_lab.py"
+STOCK_SERVER = "apart/test_stock_lab.py"
 FULL_HEAD = "apart/test_full_head_lab.py"

@@ -132,7 +132,8 @@ class UmlGuest(Guest):
         ]  # fmt: skip
         for number, nic in enumerate((*self.machine.nics, link.nic)):
             # Without gro, the driver drops the large frames of other guests.
-            argv.append(f"vec{number}:transport=tap,ifname={nic.tap},mac={nic.mac},depth=128,gro=1")
+            options = f"depth=128,gro=1,mtu={self.segments.mtu}"
+            argv.append(f"vec{number}:transport=tap,ifname={nic.tap},mac={nic.mac},{options}")
         for number in range(1 + len(self.disks)):
             argv.append(f"virtio_uml.device={self.folder}/blk{number}.sock:{VIRTIO_ID_BLOCK}")
         for number, disk in enumerate(self.disks, 1):

@@ -1,0 +1,108 @@
+"""A cluster of one stock host and two ordinary ones, with clients that depend on the stock host."""
+
+import json
+from contextlib import contextmanager
+
+from tests.cluster.volume_fixtures import ADDRESS, connect
+from tools.cluster.cluster import Cluster, Writer, enrol, eventually
+from tools.cluster.shares import BOTH, SLOTS, LabShare, keep_writing, wait_until_served
+from tools.cluster.writer import BLOCK_BYTES
+from vastskyd.model.api import views
+
+HOSTS = LEADER, SERVER, CLIENT = "host1", "stock", "host3"
+DISK = "d1"
+LIMIT_S = 240
+SERVED = ("lun", "docs")
+FSTAB = "/dev/vastsky/data /srv ext4 _netdev,x-systemd.wanted-by=dev-vastsky-data.device 0 2"
+
+
+class Site(Cluster):
+    """The stock host is a manager, has a leg of each volume, and is the head of all but one."""
+
+    def run(self, command):
+        """Runs a command on the stock host, and returns its output. A failed test shows both."""
+        done = self[SERVER].run(f"exec 2>&1; {command}", LIMIT_S)
+        print(f"{SERVER}# {command}  # {done.duration:.0f} s\n{done.stdout}")
+        return done.stdout
+
+    def unite(self):
+        """Creates the cluster on one network, as the README does."""
+        self.ctl(f"cluster init --address {self[LEADER].address()}", LIMIT_S)
+        join = f"vastskyctl join {self.ctl('cluster token').stdout.strip()} --address"
+        self.hosts.each(lambda guest: guest.run(f"{join} {guest.address()}", LIMIT_S), HOSTS[1:])
+        self.await_managers()
+        self.hosts.each(lambda guest: enrol(guest, DISK), (LEADER, CLIENT))
+        self.ctl(f"disk enrol {SERVER}:{self.devices('sas0')[-1]}", LIMIT_S)
+
+    def devices(self, serial):
+        """Returns the stock host's devices with the serial number HOST-`serial`."""
+        found = self.run(f"lsblk -dnpo NAME -Q 'SERIAL == \"{SERVER}-{serial}\"'")
+        return found.split()
+
+    def start_clients(self):
+        for name, head in (("data", SERVER), ("lun", SERVER), ("remote", LEADER)):
+            self.ctl(f"volume create {name} 32M --copies 3 --attach {head}", LIMIT_S)
+        self.run(f"mkfs.ext4 -q /dev/vastsky/data && echo {FSTAB} >>/etc/fstab && mount /srv")
+        self.run(f"truncate -s {SLOTS * BLOCK_BYTES} /srv/blocks")
+        share = LabShare(self, "docs", f"{BOTH} --copies 3 --head {SERVER} --standby {LEADER}")
+        targets = {
+            "iscsi": (CLIENT, self._export_lun()),
+            "local": (SERVER, "/srv/blocks"),
+            "remote": (LEADER, "/dev/vastsky/remote"),
+        }
+        self.writers = share.start_writers(self[CLIENT])
+        for tag, (host, path) in targets.items():
+            self.writers[tag] = Writer(self[host], path, tag, slots=SLOTS).begin()
+
+    def _export_lun(self):
+        client = self[CLIENT]
+        name = client.run("sed -n s/InitiatorName=//p /etc/iscsi/initiatorname.iscsi").stdout
+        # The client must outwait an emulated reboot.
+        client.run(
+            "sed -i 's/replacement_timeout = .*/replacement_timeout = 900/' /etc/iscsi/iscsid.conf"
+        )
+        serve = f"volume serve lun --initiator {name.strip()} --address {ADDRESS}/24 --json"
+        served = json.loads(self.ctl(serve, LIMIT_S).stdout)
+        wait_until_served(self, "lun", SERVER)
+        return connect(client, served)
+
+    def recover(self):
+        """Waits for a healthy cluster, in which the stock host serves all clients."""
+        self.await_no_problems()
+        for name in SERVED:
+            if self.volume(name).head != SERVER:
+                self.ctl(f"volume failover {name} {SERVER} --yes", LIMIT_S)
+            wait_until_served(self, name, SERVER)
+        self.await_no_problems()
+        keep_writing(self.writers)
+
+    def events(self):
+        return self.hosts.look(views.EventList, "ListEvents").events
+
+    @contextmanager
+    def undisturbed(self):
+        """Checks that all clients continue, with no dropped leg, failover or lasting problem."""
+        last = self.events()[-1].number
+        counts = {tag: writer.count() for tag, writer in self.writers.items()}
+        yield
+        keep_writing(self.writers)
+        self.await_no_problems(30)
+        for tag, writer in self.writers.items():
+            longest_s = max(end - start for start, end in writer.writes()[counts[tag] :])
+            print(f"longest write of {tag}: {longest_s:.1f} s")
+        assert not [e for e in self.events() if e.number > last and e.kind == "leg-lost"]
+        assert {self.volume(name).head for name in SERVED} == {SERVER}
+
+    def await_status(self, *words):
+        """Waits until `status` prints all these words. It may fail, if no manager answers."""
+        shown = ""
+
+        def has_words():
+            nonlocal shown
+            shown = self[LEADER].run("vastskyctl status 2>&1", LIMIT_S, check=False).stdout
+            return all(word in " ".join(shown.split()) for word in words)
+
+        try:
+            eventually(f"status prints {words}", has_words, 30)
+        finally:
+            print(shown)
