@@ -21,11 +21,11 @@ for my $unit (@ARGV) { print "$unit " unless grep { $unit =~ /$_/ && !$rules{$_}
 """
 
 
-def test_needrestart_spares_the_data_path() -> None:
+def test_needrestart_spares_the_daemon_and_the_data_path() -> None:
     units = [path.name.replace("@", "@a") for path in UNITS.glob("*.service")]
     perl = (require_program("perl", "perl-base"), "-e", RESTARTED)
     found = subprocess.check_output([*perl, PACKAGING / "needrestart/vastsky.conf", *units])
-    assert set(found.split()) == {b"vastskyd.service", b"vastsky-notify.service"}
+    assert set(found.split()) == {b"vastsky-notify.service"}
 
 
 def test_both_firewalls_open_the_ports_in_use() -> None:
