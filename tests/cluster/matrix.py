@@ -223,14 +223,17 @@ class Row:
             raise CheckError(f"{error}: it says:\n{said}") from None
 
     def cluster_journal_has(self, events: Sequence[str]) -> None:
-        """The manager's journal, by its fields. journald may take a moment to write them."""
+        """Searches all hosts, because the leader changes when guests are short of CPU time.
+        journald may take a moment to write the fields."""
         for kind in events:
             told = partial(self._is_in_journal, kind)
-            within(f"the journal of {MANAGER} has {kind}", told, SLACK * SAY_S)
+            within(f"a manager's journal has {kind}", told, SLACK * SAY_S)
 
     def _is_in_journal(self, kind: str) -> bool:
         asked = f"journalctl -q -o cat --since @{self._clock_s - 1:.0f} VASTSKY_EVENT={kind}"
-        return bool(self.cluster[MANAGER].run(asked).stdout.strip())
+        guests = (self.cluster[name] for name in self.cluster.all)
+        awake = (each for each in guests if each.state() == "running")
+        return any(each.run(asked).stdout.strip() for each in awake)
 
     def journal_has(self, host: str, pattern: str) -> None:
         """The host's own journal, since the fault."""

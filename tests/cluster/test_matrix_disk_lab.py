@@ -18,7 +18,7 @@ def test_disk_pulled(cluster: Cluster) -> None:
     """And plugged in again: what was on it is old, and is wiped."""
     free = cluster.hosts.free()
     with row(cluster, "disk-pulled", "two") as it:
-        node, disk = cluster.leg_disks("two")[0]
+        node, disk = min(cluster.leg_disks("two"))
         it.strike(lambda: cluster[node].unplug_disk(disk))
         it.says(
             status=[f"disk {node}:.*{disk} is missing"],
@@ -46,7 +46,7 @@ def test_disk_of_a_detached_volume_pulled(cluster: Cluster) -> None:
     with row(cluster, "disk-of-a-detached-volume-pulled", "two") as it:
         it.stop("two")
         cluster.ctl("volume detach two", 90)
-        node, disk = cluster.leg_disks("two")[0]
+        node, disk = min(cluster.leg_disks("two"))
         it.strike(lambda: cluster[node].unplug_disk(disk))
         it.says(
             status=[f"disk {node}:.*{disk} is missing", "volume two is (degraded|rebuilding)"],
@@ -70,7 +70,7 @@ def test_disk_of_a_detached_volume_pulled(cluster: Cluster) -> None:
 
 def test_disk_bad_sectors(cluster: Cluster) -> None:
     with row(cluster, "disk-bad-sectors", "two") as it:
-        node, disk = cluster.leg_disks("two")[0]
+        node, disk = min(cluster.leg_disks("two"))
         before = cluster.leg_disks("two")
         start = extent_start(cluster, node, disk) + 16 * MIB // SECTOR
         bad = range(start, start + 64 * 8, 8)
@@ -99,7 +99,7 @@ def extent_start(cluster: Cluster, node: str, disk: str) -> int:
 def test_disk_slow(cluster: Cluster) -> None:
     """Each block takes seconds: writes are as slow, nothing is lost, and it is named."""
     with row(cluster, "disk-slow", "two") as it:
-        node, disk = cluster.leg_disks("two")[0]
+        node, disk = min(cluster.leg_disks("two"))
         # A block takes 4 s. md's writes of 512 bytes count too, and the average has to exceed 1 s.
         it.strike(lambda: cluster[node].slow_disk(disk, 1000))
         it.says(
@@ -114,7 +114,7 @@ def test_disk_slow(cluster: Cluster) -> None:
 def test_disk_says_it_is_failing(cluster: Cluster) -> None:
     """Its legs are copied elsewhere while they are used: no copy is missing at any time."""
     with row(cluster, "disk-says-it-is-failing", "two") as it:
-        node, disk = cluster.leg_disks("two")[0]
+        node, disk = min(cluster.leg_disks("two"))
         guest = cluster[node]
         guest.run("mkdir -p /etc/vastsky/vastskyd.toml.d")
         guest.put(SMART_SETTINGS, b"[smart]\ninterval_s = 10\n")
@@ -148,7 +148,7 @@ def test_disk_says_it_is_failing(cluster: Cluster) -> None:
 def test_disk_moved(cluster: Cluster) -> None:
     """To another storage host, which knows it by what is on it: no copy is made."""
     cluster.ctl("volume detach two")
-    node, disk = cluster.leg_disks("two")[0]
+    node, disk = min(cluster.leg_disks("two"))
     other = next(store for store in cluster.hosts.stores if store not in cluster.stores_of("two"))
     cluster[other].take_disk(cluster[node], disk, "moved")
     eventually(
@@ -174,7 +174,7 @@ def test_disk_moved(cluster: Cluster) -> None:
 def test_disk_foreign(cluster: Cluster) -> None:
     """In the place of one that was pulled: it is offered, and not touched."""
     with row(cluster, "disk-foreign", "two") as it:
-        node, disk = cluster.leg_disks("two")[0]
+        node, disk = min(cluster.leg_disks("two"))
         guest = cluster[node]
         guest.plug_disk(Disk("foreign", 96 * MIB))
         guest.run(f"mkfs.ext4 -q {guest.disk_link('foreign')}")

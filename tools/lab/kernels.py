@@ -15,6 +15,14 @@ STABLE, BACKPORTS, UML, STOCK = "stable", "backports", "uml", "stock"
 DEFAULT_KERNEL = os.environ.get("VASTSKY_LAB_KERNEL") or STABLE
 
 
+def kernels_by_host() -> dict[str, str]:
+    """Returns the exceptions to the default, from HOST=KERNEL words in the environment."""
+    words = os.environ.get("VASTSKY_LAB_HOST_KERNELS", "").split()
+    if not all("=" in word for word in words):
+        raise LabError("VASTSKY_LAB_HOST_KERNELS: use HOST=KERNEL, separated by spaces")
+    return dict(word.split("=", 1) for word in words)
+
+
 def package_of(kernel: str) -> str:
     """Returns apt's name of the newest kernel of the backports, or of a version there."""
     if kernel == BACKPORTS:

@@ -18,7 +18,7 @@ from .disks import Disk
 from .guest import Guest, Result
 from .host import LabError, artifacts_dir, labs_dir, read_json, say, write_json
 from .installed import ensure_installed
-from .kernels import DEFAULT_KERNEL, STOCK
+from .kernels import DEFAULT_KERNEL, STOCK, kernels_by_host
 from .network import JUMBO_MTU, STANDARD_MTU, Segments, namespace_name
 from .stock.template import ensure_stock_template
 from .template import DEFAULT_MEMORY_MIB, Template, copy_of, ensure_template
@@ -78,7 +78,7 @@ class Lab:
             raise LabError(f"lab name {self.name!r}: use letters, digits, dots and dashes")
         self.memory_mib = memory_mib
         self.packages = packages
-        self.kernels = kernels or {}
+        self.kernels = {**kernels_by_host(), **(kernels or {})}
         self.folder = labs_dir() / self.name
         mtu = JUMBO_MTU if STOCK in self.kernels.values() else STANDARD_MTU
         self.segments = Segments(namespace_name(self.name), mtu)
