@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from tests.metrics.host_fixtures import of
+from tests.metrics.scraping import Scraper
 from tests.sim.backups import BACK_UP, add_target, fails
 from tests.sim.cluster import APART, SimCluster, data_grain
 from tests.sim.fixtures.recovery import lose, recover
@@ -61,6 +63,10 @@ async def test_a_rebuild_loses_one_block_until_it_is_overwritten(cluster: SimClu
     await lose_a_block(cluster)
     assert await unreadable(cluster) == {BAD}
     assert NAMED in "".join((await cluster.status()).problems)
+    scraper = Scraper(cluster)
+    with scraper.endpoint:
+        pages = [scraper.scrape(host) for host in cluster.world.hosts]
+    assert [n for page in pages for n in of(page, "vastsky_volume_lost_bytes")] == [MIB]
     assert (await cluster.volume("v")).segments[0].kept
     with pytest.raises(ConflictError, match=NAMED):
         await cluster.do(requests.SetLayout(volume="v", layout=Layout.MIRROR))
