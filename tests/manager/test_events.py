@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from vastskyd.manager.derived.health import CRITICAL, Health
-from vastskyd.manager.derived.problems import LOST_DISKS
+from vastskyd.manager.derived.problems import LOST_DISKS, ROUTE_KINDS
 
 TOP = Path(__file__).resolve().parents[2]
 PAGE = TOP / "docs/man/vastskyd.8.md"
@@ -73,6 +73,7 @@ STATES = {
 
 def made() -> Iterator[tuple[str, str]]:
     """Yields the kinds and severities in the calls that make problems."""
+    yield from ((kind, "warning") for kind in ROUTE_KINDS.values())
     manager = TOP / "vastskyd/manager"
     views = (str(each.relative_to(manager)) for each in manager.glob("features/*/views.py"))
     derived = ("derived/problems.py", "derived/stalls.py", "features/policies.py")

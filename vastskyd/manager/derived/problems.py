@@ -68,7 +68,7 @@ _MEMBER_HINTS = {
     MemberCondition.DAMAGED: "it is rebuilt automatically while the other managers have a majority",
     MemberCondition.JOINING: "wait until it has copied the records",
 }
-_ROUTE_KINDS = {
+ROUTE_KINDS = {
     Symptom.NO_ROUTE: "route-broken",
     Symptom.SILENT: "route-broken",
     Symptom.BLOCKED: "port-closed",
@@ -143,7 +143,7 @@ def _of_routes(context: PlanningContext) -> Iterator[Problem]:
     groups: dict[tuple[str, str], list[RouteFault]] = {}
     faults = route_faults(context.records, context.node_status, context.monotonic_s)
     for fault in sorted(faults, key=lambda each: (each.target, each.source, each.port)):
-        groups.setdefault((fault.target, _ROUTE_KINDS[fault.symptom]), []).append(fault)
+        groups.setdefault((fault.target, ROUTE_KINDS[fault.symptom]), []).append(fault)
     for (node, kind), (first, *rest) in groups.items():
         others = sorted({each.source for each in rest} - {first.source})
         message = first.message + (f" (also from {join_names(others)})" if others else "")
