@@ -60,3 +60,10 @@ async def test_rebuilding_leg_never_counts_as_the_last(array: Path) -> None:
 async def test_leg_that_is_already_gone(array: Path) -> None:
     await fail_leg.fail("md9", "dm-7")
     assert not (array / "dev-dm-7").exists()
+
+
+@pytest.mark.parametrize("state", ["faulty,in_sync,blocked", "faulty,blocked,spare"])
+async def test_leg_with_unstored_bad_blocks_is_failed(array: Path, state: str) -> None:
+    (array / "dev-dm-1" / "state").write_text(f"{state}\n")
+    await fail_leg.fail("md9", "dm-1")
+    assert (array / "dev-dm-1" / "state").read_text() == "faulty\n"

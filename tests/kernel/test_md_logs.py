@@ -71,6 +71,8 @@ def test_markers_spare_the_rest_of_a_block(leg: bytearray) -> None:
         ("in_sync,write_error,want_replacement", "9000 8", "9000 8", "in-sync"),
         ("in_sync,write_error,want_replacement", "9000 8", "9900 8", "in-sync"),
         ("in_sync,write_error", "9000 8", "", "in-sync"),
+        ("faulty,in_sync,blocked", "9000 8", "", "in-sync"),
+        ("faulty,in_sync,blocked,write_error,want_replacement", "9000 8", "", "faulty"),
     ],
 )
 def test_a_write_error_fails_a_dispensable_leg(

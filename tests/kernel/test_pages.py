@@ -86,3 +86,9 @@ def test_names_of_a_certificate() -> None:
     }
     assert tuple(peer_names(certificate)) == ("store1", "store1.lan")
     assert tuple(peer_names({})) == ()
+
+
+def test_a_member_with_unstored_bad_blocks_has_not_failed() -> None:
+    assert member_state("faulty,in_sync,blocked", "0") is MemberState.IN_SYNC
+    assert member_state("faulty,blocked,spare", "1") is MemberState.RECOVERING
+    assert member_state("faulty,blocked", "1") is MemberState.FAULTY

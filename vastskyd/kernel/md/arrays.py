@@ -324,7 +324,7 @@ class LinuxMd(Repairs):
         # A leg whose device has gone is still a member by its kernel name.
         member = sysfs.kernel_name(leg) if sysfs.exists(leg) else os.path.basename(leg)
         state = attributes.member_directory(array, member) / "state"
-        goes_on = "faulty" not in (sysfs.attribute(state) or "faulty")
+        goes_on = not attributes.is_faulty(sysfs.attribute(state) or "faulty")
         if goes_on and await self._member(array, member) is MemberState.FAULTY:
             await fail_leg.fail(array, member)  # it has bad blocks, but md considers it in sync
         if attributes.journal_of(array):

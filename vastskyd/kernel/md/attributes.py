@@ -146,7 +146,7 @@ def _with_parity(found: MdArray, array: str, journal: str) -> MdArray:
     return msgspec.structs.replace(
         found,
         # array_state shows "broken" only while the array is clean.
-        broken="faulty" in state.split(",") or spare_redundancy(array) < 0,
+        broken=is_faulty(state) or spare_redundancy(array) < 0,
         paused=waits and not windows.is_moving(array),
     )
 
@@ -249,13 +249,19 @@ def sync_progress(text: str) -> tuple[int, int]:
     return first_number(done) * SECTOR_BYTES, first_number(total) * SECTOR_BYTES
 
 
+def is_faulty(state: str) -> bool:
+    """Interprets a member's `state`. It also has the word "faulty" while md stores new bad blocks,
+    but then keeps "in_sync" or "spare" (drivers/md/md.c, state_show)."""
+    words = set(state.split(","))
+    return "faulty" in words and words.isdisjoint(("in_sync", "spare"))
+
+
 def member_state(state: str, slot: str) -> MemberState:
     """Interprets a member's attributes `state`, a list with commas, and `slot`, a number or
     "none"."""
-    words = state.split(",")
-    if "faulty" in words:
+    if is_faulty(state):
         return MemberState.FAULTY
-    if "in_sync" in words:
+    if "in_sync" in state.split(","):
         return MemberState.IN_SYNC
     return MemberState.SPARE if slot == "none" else MemberState.RECOVERING
 
