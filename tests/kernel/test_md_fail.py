@@ -1,11 +1,13 @@
 """Runs the program that makes md fail a leg, on files like those of sysfs."""
 
+import fcntl
+import os
 from pathlib import Path
 
 import pytest
 
 from vastskyd.kernel.md import attributes, fail_leg
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, DeviceError
 
 
 @pytest.fixture
@@ -67,3 +69,25 @@ async def test_leg_with_unstored_bad_blocks_is_failed(array: Path, state: str) -
     (array / "dev-dm-1" / "state").write_text(f"{state}\n")
     await fail_leg.fail("md9", "dm-1")
     assert (array / "dev-dm-1" / "state").read_text() == "faulty\n"
+
+
+async def test_a_parity_leg_that_fails_as_its_rebuild_ends(array: Path) -> None:
+    (array / "level").write_text("raid5\n")
+    (array / "degraded").write_text("1\n")
+    (array / "dev-md8").mkdir()
+    (array / "dev-dm-1" / "slot").write_text("0\n")
+    for state in ("faulty,in_sync,blocked", "faulty,in_sync"):
+        (array / "dev-dm-1" / "state").write_text(f"{state}\n")
+        assert attributes.members_of("md9")["dm-1"] == "faulty"
+        await fail_leg.fail("md9", "dm-1")
+
+
+@pytest.mark.parametrize("state", ["journal", "faulty,in_sync,blocked"])
+async def test_a_refused_request_is_reported(array: Path, state: str) -> None:
+    with open(os.memfd_create("state", os.MFD_ALLOW_SEALING), "wb", 0) as file:  # noqa: ASYNC230
+        file.write(f"{state}\n".encode())
+        fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SHRINK)
+        (array / "dev-dm-1" / "state").unlink()
+        (array / "dev-dm-1" / "state").symlink_to(f"/proc/{os.getpid()}/fd/{file.fileno()}")
+        with pytest.raises(DeviceError):
+            await fail_leg.fail("md9", "dm-1")

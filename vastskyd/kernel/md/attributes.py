@@ -146,7 +146,7 @@ def _with_parity(found: MdArray, array: str, journal: str) -> MdArray:
     return msgspec.structs.replace(
         found,
         # array_state shows "broken" only while the array is clean.
-        broken=is_faulty(state) or spare_redundancy(array) < 0,
+        broken=is_faulty(state, parity=True) or spare_redundancy(array) < 0,
         paused=waits and not windows.is_moving(array),
     )
 
@@ -249,17 +249,21 @@ def sync_progress(text: str) -> tuple[int, int]:
     return first_number(done) * SECTOR_BYTES, first_number(total) * SECTOR_BYTES
 
 
-def is_faulty(state: str) -> bool:
+def is_faulty(state: str, *, parity: bool = False) -> bool:
     """Interprets a member's `state`. It also has the word "faulty" while md stores new bad blocks,
-    but then keeps "in_sync" or "spare" (drivers/md/md.c, state_show)."""
+    but then keeps "in_sync" or "spare" (drivers/md/md.c, state_show).
+
+    Members of a parity array have no log, and keep "in_sync" if they fail just as their rebuild
+    ends (drivers/md/raid5.c: raid5_spare_active lacks the lock of raid5_error).
+    """
     words = set(state.split(","))
-    return "faulty" in words and words.isdisjoint(("in_sync", "spare"))
+    return "faulty" in words and (parity or words.isdisjoint(("in_sync", "spare")))
 
 
-def member_state(state: str, slot: str) -> MemberState:
+def member_state(state: str, slot: str, *, parity: bool = False) -> MemberState:
     """Interprets a member's attributes `state`, a list with commas, and `slot`, a number or
     "none"."""
-    if is_faulty(state):
+    if is_faulty(state, parity=parity):
         return MemberState.FAULTY
     if "in_sync" in state.split(","):
         return MemberState.IN_SYNC
@@ -281,13 +285,13 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
     narrow_write_error). Such a leg counts as failed if an in-sync leg has all its blocks, and more.
     """
     found, refusing = {}, []
-    for device in members(kernel_name):
-        if device.startswith("md"):
-            continue  # the journal
+    devices = members(kernel_name)
+    legs = tuple(device for device in devices if not device.startswith("md"))  # not the journal
+    for device in legs:
         member = str(member_directory(kernel_name, device))
         state, slot = sysfs.attribute(f"{member}/state"), sysfs.attribute(f"{member}/slot")
         if state is not None and slot is not None:  # otherwise it has just left
-            found[device] = member_state(state, slot)
+            found[device] = member_state(state, slot, parity=legs != devices)
             refusing += [device] if _REFUSED.issubset(state.split(",")) else []
     for device in refusing:
         own = logged(kernel_name, device)

@@ -33,14 +33,15 @@ raid5) allowed=1;;
 raid6) allowed=2;;
 *) allowed=$((places - 1));;
 esac
-# A working member can show "faulty" too (attributes.is_faulty).
-case $state in
+# A working member of a raid1 can show "faulty" too (attributes.is_faulty).
+case $level,$state in
+raid[56],faulty*) exit 0;;
 *in_sync*) [ "$missing" -lt $allowed ] || [ "$3" ] || exit {_LAST};;
 *spare*) ;;
 *faulty*) exit 0;;
 esac
 # A broken array returns an error although it has failed the member.
-echo faulty > "$1/dev-$2/state" || grep -qv -e in_sync -e spare "$1/dev-$2/state"
+echo faulty > "$1/dev-$2/state" || grep faulty "$1/dev-$2/state" | grep -qv -e in_sync -e spare
 """
 
 

@@ -135,7 +135,7 @@ def vacate_slot(array: str, member: str) -> None:
     """Lets md take a failed leg out of its slot, which it does only between syncs. A paused sync
     does not notice the failure (drivers/md/md.c, md_do_sync), so it is stopped."""
     directory = attributes.member_directory(array, member)
-    failed = attributes.is_faulty(sysfs.attribute(directory / "state") or "")
+    failed = attributes.is_faulty(sysfs.attribute(directory / "state") or "", parity=True)
     if failed and (sysfs.attribute(directory / "slot") or "").isdigit():
         sysfs.write_attribute(attributes.directory(array) / "sync_action", "idle")
 
