@@ -166,8 +166,9 @@ async def test_an_overwrite_survives_a_crash_only_with_a_guard(stack: Stack, gua
     await asyncio.wait_for(stack.whole(), 20)
     expected = [None if guard == "none" else OTHER, BLOCK, None]
     assert [await read(stack, FAR + n) for n in (0, 4096, 8192)] == expected
-    assert (await stack.shown()).skips_bad_blocks
-    await md.store_bad_blocks(stack.array)
+    protected = (await stack.shown()).protected
+    assert len(protected) == 2
+    await md.store_bad_blocks(stack.array, tuple(protected))
     await stack.world.write(stack.array, FAR + 8192, OTHER)
     assert await read(stack, FAR + 8192) == OTHER
 
@@ -186,6 +187,22 @@ async def test_a_leg_that_refuses_a_write_is_out_and_returns_complete(stack: Sta
     assert await md.read_leg(stack.legs[1], FAR, len(BLOCK)) == OTHER
 
 
+async def test_a_leg_that_refuses_a_write_stays_for_a_masked_block(stack: Stack) -> None:
+    world, dm, mask = stack.world, stack.world.kernel.dm, MaskName.of(stack.name(0))
+    await start(stack, 2, 2)
+    await world.refuse_writes(stack.paths[1], MD_DATA_OFFSET_BYTES + FAR)
+    await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
+    await world.mend_path(stack.paths[1])
+    path = await dm.ensure_mask(mask, stack.paths[0], at(FAR + 8192), LEG_SIZE)
+    await dm.ensure_leg(stack.name(0), (path,), LEG_SIZE)
+    with_mask = await stack.states()
+    await dm.ensure_leg(stack.name(0), (stack.paths[0],), LEG_SIZE)
+    for part in MASK_PARTS:
+        await dm.remove(mask.dm_name(part))
+    assert with_mask == WHOLE
+    assert await stack.states() == [MemberState.IN_SYNC, MemberState.FAULTY]
+
+
 async def test_two_damaged_legs_yield_a_complete_third(stack: Stack) -> None:
     await start(stack, 2, 3)
     log(stack, 0, FAR)
@@ -197,6 +214,22 @@ async def test_two_damaged_legs_yield_a_complete_third(stack: Stack) -> None:
     await stack.whole()
     assert await logs(stack) == [at(FAR), at(FAR + 8192), ()]
     assert await stack.world.kernel.md.read_leg(stack.legs[2], FAR, 16384) == BLOCK * 4
+
+
+async def test_a_target_keeps_its_entries_if_the_logs_of_its_sources_differ(stack: Stack) -> None:
+    md = stack.world.kernel.md
+    await start(stack, 2, 3)
+    for leg, offset in ((0, FAR), (1, FAR), (0, FAR + 8192)):
+        log(stack, leg, offset)
+    await md.set_write_mostly(stack.array, stack.legs[1], on=True)
+    await add(stack)
+    shown, target = await stack.whole(), Path(stack.legs[2]).name
+    assert shown.protected == shown.write_mostly == {target}
+    for release, left in (((), at(FAR)), ((target,), ())):
+        await md.store_bad_blocks(stack.array, release)
+        await stack.world.write(stack.array, FAR, OTHER)
+        assert await logs(stack) == [at(FAR + 8192), (), left]
+        assert await read(stack, FAR) == OTHER
 
 
 async def test_a_rebuilt_leg_has_wrong_data_in_a_logged_block(stack: Stack) -> None:

@@ -2,17 +2,21 @@
 
 from collections.abc import Sequence
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from tests.kernel.calls_here import CallsHere
 from vastskyd.kernel import direct_io, subprocesses, sysfs
 from vastskyd.kernel.md import mdadm as commands
 from vastskyd.kernel.md.arrays import SAFE_MODE_DELAY_S, LinuxMd, add_leg, attributes
 from vastskyd.kernel.subprocesses import Outcome
-from vastskyd.ports.md import MdArray
+from vastskyd.model.cluster.parity import JOURNAL_INDEXES
+from vastskyd.ports.md import MdArray, MemberState
 
 UUID = "0123456789abcdef" * 2
+JOURNAL = f"{UUID[:24]}{JOURNAL_INDEXES[0]:08x}"
 LEGS = ("/dev/dm-1", "/dev/dm-2")
 
 
@@ -95,15 +99,34 @@ async def test_a_leg_that_md_no_longer_knows_is_filled_whole(mdadm: Mdadm) -> No
     assert mdadm.added == [LEGS[1]]
 
 
-@pytest.mark.parametrize("has_logs", [False, True])
-async def test_no_write_clears_the_only_log(
-    mdadm: Mdadm, monkeypatch: pytest.MonkeyPatch, has_logs: bool
+@pytest.mark.parametrize(
+    ("release", "differences", "expected"),
+    [
+        ("6.12.0", {}, []),
+        ("6.12.0", {"bad_blocks": {"a": ((0, 1),), "b": ((0, 1),)}}, []),
+        ("6.12.0", {"bad_blocks": {"a": ((0, 1),)}}, ["-writemostly", "write_error"]),
+        ("6.12.0", {"logs_bad_blocks": False}, ["-writemostly", "write_error"]),
+        ("6.10.0", {"logs_bad_blocks": False}, ["write_error"]),
+        ("6.12.0", {"logs_bad_blocks": False, "uuid": JOURNAL}, ["write_error"]),
+    ],
+)
+async def test_a_target_is_protected_if_md_may_skip_an_area(
+    mdadm: Mdadm,
+    monkeypatch: pytest.MonkeyPatch,
+    release: str,
+    differences: dict,
+    expected: list[str],
 ) -> None:
     written: list[str] = []
-    monkeypatch.setattr("vastskyd.kernel.md.arrays._may_read_gap", lambda _: not has_logs)
+    members = dict.fromkeys("ab", MemberState.IN_SYNC)
+    array = MdArray("/dev/md9", UUID, members, True, 3, False, "idle", 0, 0, logs_bad_blocks=True)
+    array = replace(array, write_mostly=frozenset("b"), **differences)
+    monkeypatch.setattr(attributes, "array", lambda _: array)
+    monkeypatch.setattr("os.uname", lambda: Mock(release=release))
     monkeypatch.setattr(sysfs, "write_attribute", lambda _, word: written.append(word))
     await LinuxMd(CallsHere()).add("/dev/md9", LEGS[1], fresh=False)
-    assert written == ([] if has_logs else ["write_error"])
+    assert written == expected
+    assert ("--write-mostly" in mdadm.told[0]) == ("-writemostly" in expected)
 
 
 async def test_a_new_leg_is_never_added_by_a_bitmap(mdadm: Mdadm) -> None:

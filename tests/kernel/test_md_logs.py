@@ -1,5 +1,6 @@
 """Tests the bad block log on a leg's image, and how md's attributes show it."""
 
+import errno
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -7,11 +8,16 @@ import pytest
 
 from tests.kernel.device_fixtures import CAPTURED
 from vastskyd.kernel import direct_io, sysfs
+from vastskyd.kernel.devicemapper import active_table
+from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.kernel.md import attributes, bad_blocks, superblock
+from vastskyd.model.device_names import LegName, MaskName
 from vastskyd.model.errors import DeviceError
+from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.units import MIB
 
 LOG, LOST = 12288, 5 * MIB
+VOLUME = VolumeId("0" * 24)
 
 
 def entry(offset: int, sectors: int) -> bytes:
@@ -64,6 +70,38 @@ def test_markers_spare_the_rest_of_a_block(leg: bytearray) -> None:
     assert leg[LOST : LOST + 512] + leg[LOST + 1024 : LOST + 4096] == b"d" * 3584
 
 
+@pytest.fixture(autouse=True)
+def tables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Target]]:
+    """Replaces sysfs, and returns the tables of device-mapper."""
+    found: dict[str, list[Target]] = {}
+
+    def read(name: str, _: str) -> list[Target]:
+        if name not in found:
+            raise OSError(errno.ENXIO, name)
+        return found[name]
+
+    monkeypatch.setattr(sysfs, "BLOCK", tmp_path)
+    monkeypatch.setattr(active_table, "read_own", read)
+    return found
+
+
+def leg_name(member: str) -> LegName:
+    return LegName(VOLUME, 0, ExtentId(member * 16), 1)
+
+
+def show(**members: tuple[str, str]) -> None:
+    """Creates the attributes of md1 from each member's state and log."""
+    files = {"md1/md/array_state": "active", "md1/md/resync_start": "none"}
+    files["md1/md/max_read_errors"] = attributes.WITH_LOGS
+    for slot, (name, (state, log)) in enumerate(members.items()):
+        files[f"{name}/dm/uuid"] = leg_name(name).dm_uuid()
+        for file, text in {"state": state, "slot": str(slot), "bad_blocks": log}.items():
+            files[f"md1/md/dev-{name}/{file}"] = text
+    for file, text in files.items():
+        (sysfs.BLOCK / file).parent.mkdir(parents=True, exist_ok=True)
+        (sysfs.BLOCK / file).write_text(text)
+
+
 @pytest.mark.parametrize(
     ("state", "own", "other", "expected"),
     [
@@ -76,13 +114,21 @@ def test_markers_spare_the_rest_of_a_block(leg: bytearray) -> None:
     ],
 )
 def test_a_write_error_fails_a_dispensable_leg(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: str, own: str, other: str, expected: str
+    state: str, own: str, other: str, expected: str
 ) -> None:
-    monkeypatch.setattr(sysfs, "BLOCK", tmp_path)
-    for name, values in {"a": (state, "0", own), "b": ("in_sync", "1", other)}.items():
-        (member := tmp_path / f"md1/md/dev-{name}").mkdir(parents=True)
-        for file, value in zip(("state", "slot", "bad_blocks"), values, strict=True):
-            (member / file).write_text(value)
+    show(a=(state, own), b=("in_sync", other))
+    assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
+
+
+@pytest.mark.parametrize(
+    ("state", "masked", "expected"),
+    [("in_sync", 9900, "in-sync"), ("in_sync", 9000, "faulty"), ("spare", 9900, "faulty")],
+)
+def test_a_leg_is_needed_for_a_block_that_the_other_masks(
+    tables: dict[str, list[Target]], state: str, masked: int, expected: str
+) -> None:
+    show(a=(f"{state},write_error,want_replacement", "9000 8"), b=("in_sync", ""))
+    tables[MaskName.of(leg_name("b")).dm_name()] = [Target(masked, 8, "delay", "")]
     assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
 
 
@@ -93,3 +139,18 @@ def test_a_leg_that_gets_no_log_is_reported(
     leg[4096 : 4096 + len(CAPTURED)] = CAPTURED
     monkeypatch.setattr(direct_io, "write", Mock(side_effect=DeviceError("I/O error")))
     assert not bad_blocks.prepare(("leg",))
+
+
+@pytest.mark.usefixtures("leg")
+@pytest.mark.parametrize(
+    ("other", "target", "expected"),
+    [
+        ("", "spare", "write_error"),
+        ("9000 8", "spare", "spare"),
+        ("", *["in_sync,write_error"] * 2),
+    ],
+)
+def test_storing_the_logs_protects_a_target(other: str, target: str, expected: str) -> None:
+    show(a=("in_sync", "9000 8"), b=("in_sync", other), c=(target, ""))
+    bad_blocks.store("md1")
+    assert sysfs.attribute(attributes.member_directory("md1", "c") / "state") == expected

@@ -14,12 +14,14 @@ from tests.sim.fixtures.replicas import Replica, apart, masks, replaced, replica
 from tests.sim.shapes import simulated
 from tests.sim.sharing import SLOW_COPIES
 from vastskyd.head.observer import observe
+from vastskyd.head.planning.lost_blocks import needlessly_protected
 from vastskyd.head.planning.observed import LegFailure
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.errors import ConflictError, DeviceError
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.blocks import MediumError
 from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 BAD = 2
@@ -290,6 +292,40 @@ async def test_a_rebuild_is_repeated_if_md_has_logged_a_block_twice(cluster: Sim
     assert await unreadable(cluster) == {BAD}
 
 
+@pytest.mark.parametrize("is_logged_late", [False, True])
+@simulated(lambda: SimCluster(1, APART, policy=SLOW_COPIES))
+async def test_an_overwrite_does_not_hide_that_a_block_was_logged_twice(
+    cluster: SimCluster, is_logged_late: bool
+) -> None:
+    worn, other = await replicas(cluster)
+    md, reached, may_fail = array(cluster), asyncio.Event(), asyncio.Event()
+    (member,) = (m for m in md.members if worn.extent.id in m.block.uuid)
+    member.bad = frozenset(() if is_logged_late else {1 + BAD})
+    read = md._read_first
+
+    async def fail_once(grain: int) -> object:
+        if grain != 1 + BAD or reached.is_set():
+            return await read(grain)
+        reached.set()
+        await may_fail.wait()
+        raise MediumError(other.extent.id)
+
+    md._read_first = fail_once
+    await cluster.start_job(requests.RetireDisk(disk=worn.disk.id))
+    await cluster.until("the rebuild is at the block", 60, reached.is_set)
+    member.bad = frozenset({1 + BAD})
+    await cluster.until(
+        "the entry is known", 60, lambda: cluster.state().extents[worn.extent.id].damaged
+    )
+    cluster.world.kill_daemon("h1", 2)
+    may_fail.set()
+    assert await cluster.checker.write("h1", "v", BAD)
+    await replaced(cluster, worn)
+    for leg in cluster.state_of("v").segments[0].legs:
+        assert Replica(cluster, cluster.state().extents[leg.extent]).contents()[BAD + 1]
+    assert not await unreadable(cluster)
+
+
 @simulated(lambda: SimCluster(1, APART, policy=SLOW_COPIES))
 async def test_a_restart_does_not_hide_that_a_block_was_logged_twice(cluster: SimCluster) -> None:
     worn, other = await replicas(cluster)
@@ -308,3 +344,25 @@ async def test_a_restart_does_not_hide_that_a_block_was_logged_twice(cluster: Si
     await replaced(cluster, worn)
     for leg in cluster.state_of("v").segments[0].legs:
         assert Replica(cluster, cluster.state().extents[leg.extent]).contents()[BAD + 1]
+
+
+@pytest.mark.parametrize("writes_early", [False, True])
+@simulated(lambda: SimCluster(1, APART, policy=SLOW_COPIES))
+async def test_a_protected_target_ends_up_complete(cluster: SimCluster, writes_early: bool) -> None:
+    worn, _ = await replicas(cluster)
+    md = array(cluster)
+    for member in md.members:
+        member.bad = frozenset({1, 1 + BAD} if worn.extent.id in member.block.uuid else {1})
+    await cluster.start_job(requests.RetireDisk(disk=worn.disk.id))
+    await cluster.until(
+        "it has the entry", 60, lambda: any(m.protected and m.bad for m in md.members)
+    )
+    seen = await observe(cluster.world.ports("h1").kernel)
+    assert not needlessly_protected(cluster.state_of("v").segments[0], *seen.arrays.values(), seen)
+    if not writes_early:
+        await cluster.until("it is released", 60, lambda: not any(m.protected for m in md.members))
+    assert await cluster.checker.write("h1", "v", 0)
+    await replaced(cluster, worn)
+    await cluster.until("the old leg has left", 10, lambda: len(md.members) == 2)
+    assert not any(member.bad for member in md.members)
+    assert (await cluster.events()).count("leg-damaged") == 1

@@ -21,6 +21,20 @@ MUTANTS = (
         _LOST + "a_rebuild_is_repeated_if_md_has_logged_a_block_twice",
     ),
     mutant(
+        "sectors-overwrite-missed",
+        "a rebuilt leg lacks a block that was overwritten during its rebuild",
+        "vastskyd/head/leg_monitor.py",
+        ("name in array.protected", "False"),
+        _LOST + "a_protected_target_ends_up_complete[True]",
+    ),
+    mutant(
+        "sectors-mask-ignored",
+        "a write error drops the only good copy of a masked block",
+        "vastskyd/kernel/md/attributes.py",
+        ("(*masked, *log)", "log"),
+        _LOGS + "a_leg_is_needed_for_a_block_that_the_other_masks",
+    ),
+    mutant(
         "sectors-source-not-read",
         "a media error of the head's own disk destroys the last good copy",
         "vastskyd/head/source_checks.py",

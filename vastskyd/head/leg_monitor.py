@@ -345,6 +345,9 @@ def _is_doubtful(watched: _Watched, target: ObservedLeg, observed: ObservedDevic
     before = own if watched.partly_logged is None else watched.partly_logged
     watched.partly_logged = merged((*before, *without_ranges(partly_logged(array), own)))
     watched.doubtful |= bool(intersection(own, watched.partly_logged))
+    if name in array.protected:  # it misses the overwrites of its logged blocks
+        sources = (each for each, state in array.members.items() if state is MemberState.IN_SYNC)
+        watched.doubtful |= any(without_ranges(own, array.bad_blocks.get(s, ())) for s in sources)
     return watched.doubtful
 
 

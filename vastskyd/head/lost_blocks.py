@@ -10,7 +10,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from vastskyd.head.planning.lost_blocks import common, gaps, lost_ranges
+from vastskyd.head.planning.lost_blocks import common, gaps, lost_ranges, needlessly_protected
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.model.cluster.lost_ranges import IN_POOL, IN_VOLUME, LOST_RANGES_MAX, Located
 from vastskyd.model.cluster.records import LegState
@@ -95,8 +95,9 @@ class LostBlocks:
         array = observed.array(volume.id, spec)
         if array is None or array.read_only or not array.running:
             return status
-        if known.stored.get(array.uuid, {}) != array.bad_blocks or array.skips_bad_blocks:
-            self._start(f"logs of {array.device}", partial(self._store, known, array))
+        release = needlessly_protected(spec, array, observed)
+        if known.stored.get(array.uuid, {}) != array.bad_blocks or release:
+            self._start(f"logs of {array.device}", partial(self._store, known, array, release))
         found, now_s = gaps(volume, spec, observed), self._clock.monotonic_s()
         lost, legs = common(found), {leg.extent: leg for leg in status.legs}
         # md rewrites no logged block. A leg with a mask or without a path may yet get the entry.
@@ -118,9 +119,9 @@ class LostBlocks:
                 self._run_alone(array.device, mark)
         return replace(status, legs=tuple(legs.values()), has_gaps=bool(lost))
 
-    async def _store(self, known: _Known, array: MdArray) -> None:
+    async def _store(self, known: _Known, array: MdArray, release: tuple[str, ...]) -> None:
         known.stored[array.uuid] = array.bad_blocks  # one attempt: md stores them later anyway
-        await self._kernel.md.store_bad_blocks(array.device)
+        await self._kernel.md.store_bad_blocks(array.device, release)
 
     async def _mark(
         self, known: _Known, spec: SegmentSpec, array: str, extent: ExtentId, leg: str

@@ -58,10 +58,17 @@ class MdArray(msgspec.Struct, frozen=True):
     logs_bad_blocks: bool = False
     """md can record more of them, so a rebuild skips an unreadable block, and all are listed.
     Otherwise only the rebuild's target records the block, and may lack the area around it."""
-    skips_bad_blocks: bool = False
-    """They cannot be overwritten before store_bad_blocks, although the resync has ended."""
+    protected: frozenset[str] = frozenset()
+    """The members whose entries no write clears, until store_bad_blocks releases them: all after a
+    resync, and targets if `may_skip`. Empty during the resync, and while no log has entries."""
     corrected: Mapping[str, int] = {}
     """How many blocks of such an array's members md has rewritten after a read, not in a check."""
+
+    def may_skip(self) -> bool:
+        """Returns whether a rebuild of this raid1 may leave out an area around an unreadable
+        block, because a source cannot log that block, or has logged it already."""
+        whole = (name for name, state in self.members.items() if state is MemberState.IN_SYNC)
+        return not self.logs_bad_blocks or len({self.bad_blocks.get(name) for name in whole}) > 1
 
 
 class ParityGeometry(msgspec.Struct, frozen=True):
@@ -231,8 +238,9 @@ class Md(Protocol):
         """Unfreezes an array whose `sync_action` is "frozen"; does nothing for other arrays. mdadm
         freezes an array before it adds a leg, and leaves it frozen if it is killed."""
 
-    async def store_bad_blocks(self, device: str) -> None:
-        """Makes the bad block logs durable. md itself defers that after it has cleared entries."""
+    async def store_bad_blocks(self, device: str, release: tuple[str, ...] = ()) -> None:
+        """Makes the bad block logs durable. md itself defers that after it has cleared entries.
+        Also protects the targets if `may_skip`, and releases the members with these names."""
 
     async def mark_bad_blocks(self, device: str, leg: str) -> None:
         """Fills a rebuilt leg's bad blocks with a marker, by which `assemble` recognizes those that

@@ -57,6 +57,18 @@ def partly_logged(array: MdArray) -> tuple[Range, ...]:
     return without_ranges(sum(logs, ()), everywhere)
 
 
+def needlessly_protected(
+    segment: SegmentSpec, array: MdArray, observed: ObservedDevices
+) -> tuple[str, ...]:
+    """Returns the members whose entries writes may clear again. A target's entries are the only
+    evidence of a skipped area, so they stay until its rebuild has been accepted."""
+    whole = {
+        leg.extent for leg in segment.legs if leg.state in (LegState.IN_SYNC, LegState.JOINING)
+    }
+    names = (kernel_name(leg.device) for leg in observed.members(array) if leg.name.extent in whole)
+    return tuple(name for name in names if name in array.protected)
+
+
 class Resync(NamedTuple):
     """The device of the `source` leg, the `path` below it, and the array's size."""
 

@@ -284,9 +284,15 @@ class LinuxMd(Repairs):
             await self._calls.call(partial(parity.expect_free_slot, array), CALL_TIMEOUT_S, what)
             await self._start_sync(device, what, partial(parity.add, leg=leg))
             return
-        unread = _may_read_gap(await self._array(array))
+        found = await self._array(array)
+        unread = _may_read_gap(found)
+        if found and unread:
+            # Among write-mostly legs, md may read the target (raid1.c, choose_slow_rdev).
+            for source in sorted(found.write_mostly):
+                if found.members[source] is MemberState.IN_SYNC:
+                    await self.set_write_mostly(device, f"/dev/{source}", on=False)
         await self._add_replica(device, leg, fresh=fresh, unread=unread)
-        if unread:
+        if found and found.may_skip():
             # With this flag, no write clears the entry that shows a skipped area
             # (drivers/md/raid1.c, raid1_write_request).
             flags = attributes.member_directory(array, member) / "state"
@@ -492,7 +498,7 @@ def _has_log(uuid: str) -> bool:
 
 def _may_read_gap(array: MdArray | None) -> bool:
     """Returns whether to keep reads off a rebuild's target, of which md may skip an area."""
-    if array is None or array.logs_bad_blocks or is_journal(parse_array_uuid(array.uuid)[1]):
+    if array is None or not array.may_skip() or is_journal(parse_array_uuid(array.uuid)[1]):
         return False
     return not os.uname().release.startswith(attributes.READS_WRONG)
 

@@ -4,6 +4,7 @@ Unlike these attributes, /proc/mdstat and `mdadm -D` can hang while a leg queues
 6.12).
 """
 
+import errno
 import os
 from collections.abc import Iterable
 from functools import lru_cache
@@ -12,12 +13,12 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.devicemapper import ioctl
+from vastskyd.kernel.devicemapper import ioctl, masks
 from vastskyd.kernel.md import bitmap, windows
 from vastskyd.kernel.sysfs import first_number
 from vastskyd.model import device_names
 from vastskyd.model.cluster.parity import Parity, array_number
-from vastskyd.model.device_names import LegName
+from vastskyd.model.device_names import LegName, MaskName
 from vastskyd.model.ranges import Range, without_ranges
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES
 from vastskyd.ports.md import CheckStatus, MdArray, MemberState
@@ -118,7 +119,7 @@ def _with_logs(found: MdArray, array: str) -> MdArray:
         found,
         members={**found.members, **dict.fromkeys(failed, MemberState.FAULTY)},
         bad_blocks=logs,
-        skips_bad_blocks=bool(logs and needlessly_skipping(array)),
+        protected=frozenset(_protected(array) if logs else ()),
         logs_bad_blocks=has_logs and not is_full,
         corrected={name: -(-n // _PAGE_SECTORS) for name, t in errors if (n := first_number(t))},
     )
@@ -294,15 +295,33 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
             found[device] = member_state(state, slot, parity=legs != devices)
             refusing += [device] if _REFUSED.issubset(state.split(",")) else []
     for device in refusing:
-        own = logged(kernel_name, device)
-        whole = (logged(kernel_name, name) for name in found if found[name] is MemberState.IN_SYNC)
-        if any(other != own and not without_ranges(other, own) for other in whole):
+        whole = [name for name in found if found[name] is MemberState.IN_SYNC]
+        if _is_superseded(kernel_name, device, whole):
             found[device] = MemberState.FAULTY
     return found
 
 
-def needlessly_skipping(array: str) -> list[str]:
-    """Returns the members that keep the flag of bad_blocks.skip_in_resync after that resync."""
+def _is_superseded(array: str, member: str, whole: list[str]) -> bool:
+    own = logged(array, member)
+    for other in (name for name in whole if name != member and own):
+        # A mask is removed once its blocks are logged, so it is read first.
+        masked = _masked(other) if member in whole else ()
+        if (log := logged(array, other)) != own and not without_ranges((*masked, *log), own):
+            return True
+    return False
+
+
+def _masked(member: str) -> tuple[Range, ...]:
+    try:
+        return masks.masked_ranges(MaskName.of(leg)) if (leg := _leg([member])) else ()
+    except OSError as error:
+        if error.errno != errno.ENXIO:
+            raise
+        return ()
+
+
+def _protected(array: str) -> list[str]:
+    """Returns the members that have the flag write_error without an error, outside a resync."""
     if sysfs.attribute(directory(array) / "resync_start") != "none":
         return []
     states = {m: sysfs.attribute(member_directory(array, m) / "state") for m in members(array)}

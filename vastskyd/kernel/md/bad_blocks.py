@@ -22,6 +22,7 @@ from vastskyd.kernel.md import attributes, scrub, superblock
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.ranges import Range, intersection, merged, without_ranges
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down
+from vastskyd.ports.md import MemberState
 
 _LOG_AT = MD_DATA_OFFSET_BYTES - 2 * BLOCK_BYTES
 _MARKED_AT = MD_DATA_OFFSET_BYTES - BLOCK_BYTES
@@ -83,7 +84,7 @@ def lacks_data(leg: str) -> bool:
 
 
 def skip_in_resync(array: str) -> None:
-    """Keeps all writes off the logged blocks, until `store` is called after the pending resync.
+    """Keeps all writes off the logged blocks, until `store` releases the legs after the resync.
 
     A resync logs a lost block again on the legs that it may write to. Linux 6.12 takes that for a
     failure (block/badblocks.c, _badblocks_set), and restarts the resync there forever.
@@ -99,10 +100,15 @@ def _set_state(array: str, member: str, word: str) -> None:
     sysfs.write_attribute(attributes.member_directory(array, member) / "state", word)
 
 
-def store(array: str) -> None:
+def store(array: str, release: tuple[str, ...] = ()) -> None:
     """Makes md write the logs of a running array, given by its kernel name."""
-    for member in attributes.needlessly_skipping(array):
-        _set_state(array, member, "-write_error")
+    if (found := attributes.array(array)) is None:
+        return
+    for member, state in found.members.items():
+        if state in (MemberState.RECOVERING, MemberState.SPARE) and found.may_skip():
+            _set_state(array, member, "write_error")
+        elif member in release and member in found.protected:
+            _set_state(array, member, "-write_error")
     logs = {member: attributes.logged(array, member) for member in attributes.in_sync(array)}
     for member in islice(logs, 1):
         # No leg has this flag, but state_store writes all superblocks.

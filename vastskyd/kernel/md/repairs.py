@@ -59,8 +59,9 @@ class Repairs(ArrayCalls):
             exclusive_key=_repair_lane(os.path.basename(leg)),
         )
 
-    async def store_bad_blocks(self, device: str) -> None:
-        await self._scrub("log", f"store the bad blocks of {device}", device, bad_blocks.store)
+    async def store_bad_blocks(self, device: str, release: tuple[str, ...] = ()) -> None:
+        act = partial(bad_blocks.store, release=release)
+        await self._scrub("log", f"store the bad blocks of {device}", device, act)
 
     async def mark_bad_blocks(self, device: str, leg: str) -> None:
         member, what = os.path.basename(leg), f"mark the bad blocks of {leg}"

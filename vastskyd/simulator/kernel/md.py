@@ -292,6 +292,7 @@ class FakeMd:
         await array.locked(partial(array.join, member))
         if isinstance(array, Raid1Array):
             member.todo |= array.needed
+            member.protected = _describe(array).may_skip()
             await array.write_bitmap([member])
         array.supers_changed()
         array.start_sync()
@@ -359,9 +360,15 @@ class FakeMd:
             array = self._array(device)
             await self._change(array, "thaw", array.locked(array.thaw))
 
-    async def store_bad_blocks(self, device: str) -> None:
+    async def store_bad_blocks(self, device: str, release: tuple[str, ...] = ()) -> None:
         async with self._door.step("md.store_bad_blocks"):
-            self._raid1(device).supers_changed()
+            array = self._raid1(device)
+            for member in array.working():
+                if member.state is not MemberState.IN_SYNC and _describe(array).may_skip():
+                    member.protected = True
+                elif member.block.name in release:
+                    member.protected = False
+            array.supers_changed()
 
     async def mark_bad_blocks(self, device: str, leg: str) -> None:
         async with self._door.step("md.mark_bad_blocks"):
@@ -508,6 +515,7 @@ def _is_ours(array: FakeArray) -> bool:
 def _describe(array: FakeArray) -> MdArray:
     syncing = array.sync_action != "idle"
     journal = array.journal if isinstance(array, ParityArray) else None
+    has_entries = any(m.bad for m in array.members)
     return MdArray(
         device=array.path,
         uuid=array.uuid,
@@ -528,6 +536,7 @@ def _describe(array: FakeArray) -> MdArray:
         paused=array.paused,
         refuses_writes=journal is None and array.broken and array.clean,
         bad_blocks={m.block.name: bad_ranges(m) for m in array.members if m.bad},
+        protected=frozenset(m.block.name for m in array.members if m.protected and has_entries),
         corrected={m.block.name: m.corrected for m in array.members if m.corrected},
         logs_bad_blocks=isinstance(array, Raid1Array) and array.has_log,
     )

@@ -171,7 +171,8 @@ class Raid1Array(FakeArray):
         down = bio.at(DATA_GRAIN + bio.grain)
         targets = [m for m in self.working() if m.state is not MemberState.SPARE]
         whole = self.in_sync()
-        written = await self._put(targets, down)
+        takers = [m for m in targets if not (m.protected and bio.grain in m.bad)]
+        written = await self._put(takers, down)
         await self.flush_supers()
         if not any(member in whole for member in written):
             raise IoError(f"{self.name}: no leg took the write")
