@@ -5,11 +5,12 @@ stale one no longer matches the source.
 """
 
 import argparse
+import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
 from tools.mutants.mutant import Mutant
-from tools.mutants.runner import Outcome, Verdict, tried, unmutated
+from tools.mutants.runner import STOPPING, Outcome, Verdict, tried, unmutated
 from tools.mutants.table import MUTANTS
 
 
@@ -31,7 +32,14 @@ def main() -> int:
     chosen = [m for m in chosen if options.lab or not m.lab]
     if not chosen:
         parser.error("there is no such mutant")
-    return _run(chosen, options.jobs)
+    # The tests have sessions of their own, which these signals do not reach.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: STOPPING.set())
+    try:
+        return _run(chosen, options.jobs)
+    except KeyboardInterrupt:
+        print("interrupted")
+        return 130
 
 
 def _is_chosen(mutant: Mutant, names: list[str]) -> bool:

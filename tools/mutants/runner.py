@@ -7,8 +7,10 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -24,6 +26,9 @@ _LEFT_OUT = shutil.ignore_patterns(
     ".pytest_cache", "*.egg-info",
 )  # fmt: skip
 _PASSED, _FAILED = 0, 1
+_POLL_S = 0.1
+STOPPING = threading.Event()
+"""Makes the runs of all threads end their tests, and raise KeyboardInterrupt."""
 
 
 class Verdict(StrEnum):
@@ -81,6 +86,8 @@ def tried(mutant: Mutant) -> Outcome:
 
 
 def _in_copy(mutant: Mutant | None, tests: tuple[str, ...], narrow: str, *, lab: bool) -> _Run:
+    if STOPPING.is_set():
+        raise KeyboardInterrupt
     with tempfile.TemporaryDirectory(prefix="vastsky-mutant-") as name:
         tree = Path(name) / "tree"
         shutil.copytree(ROOT, tree, ignore=_LEFT_OUT, symlinks=True)
@@ -111,17 +118,23 @@ def _pytest(tree: Path, tests: tuple[str, ...], narrow: str, limit_s: float) -> 
         text=True,
         start_new_session=True,
     ) as process:
-        try:
-            output, _ = process.communicate(timeout=limit_s)
-            status: int | None = process.returncode
-        except subprocess.TimeoutExpired:
-            # SIGINT comes first, so that the tests stop their guests and servers.
-            status, output = None, _ended(process)
+        status, output = _wait(process, began_s + limit_s)
+    if STOPPING.is_set():
+        raise KeyboardInterrupt
     found = json.loads(witness.read_text()) if witness.exists() else {}
     return _Run(status, output, time.monotonic() - began_s, found)
 
 
+def _wait(process: "subprocess.Popen[str]", end_s: float) -> tuple[int | None, str]:
+    while time.monotonic() < end_s and not STOPPING.is_set():
+        with suppress(subprocess.TimeoutExpired):
+            output, _ = process.communicate(timeout=_POLL_S)
+            return process.returncode, output
+    return None, _ended(process)
+
+
 def _ended(process: "subprocess.Popen[str]") -> str:
+    # SIGINT comes first, so that the tests stop their guests and servers.
     for number in (signal.SIGINT, signal.SIGKILL):
         os.killpg(process.pid, number)
         try:
