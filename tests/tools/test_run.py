@@ -55,6 +55,18 @@ def test_try_asks_for_all_missing_packages_at_once():
     assert output.split() == ["python3-venv", "dbus-daemon"]
 
 
+@pytest.mark.parametrize(
+    ("accelerator", "chosen", "kernel"),
+    [("tcg", "", "uml"), ("kvm", "", ""), ("tcg", "stable", "stable")],
+)
+def test_soak_uses_user_mode_linux_without_kvm(accelerator, chosen, kernel):
+    output = call_run(
+        f"prepare_lab() {{ :; }}; guest_accelerator() {{ echo {accelerator}; }};"
+        f" exec() {{ printenv VASTSKY_LAB_KERNEL; }}; export VASTSKY_LAB_KERNEL={chosen}; cmd_soak"
+    )
+    assert output.strip() == kernel
+
+
 def test_failure_of_vagrant_is_reported_from_its_first_line(tmp_path, monkeypatch):
     (tmp_path / "vagrant").write_text("#!/bin/sh\necho qemu-img is missing; seq 5000; exit 1")
     (tmp_path / "vagrant").chmod(0o755)
