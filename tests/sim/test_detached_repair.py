@@ -19,6 +19,7 @@ from tests.sim.cluster import (
 from tests.sim.fixtures.disks import SPREAD, is_ok, media_of, says
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.replicas import replicas
 from tests.sim.fixtures.volumes import SMALL, Recorder, legs_on
 from tests.sim.put_away import (
     BEGUN_S,
@@ -42,8 +43,9 @@ from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.manager.rules.attachment.detached_repair import REST_S, START_DELAY_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import FailureDomain
+from vastskyd.model.cluster.records import FailureDomain, Layout
 from vastskyd.model.ids import NodeId
+from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 from vastskyd.simulator.kernel.disks import FAILING, FakeMedia
 
@@ -419,3 +421,22 @@ def test_a_crash_anywhere_during_a_repair(
 
 def _with(plan: ScriptedFaults) -> Callable[[SimCluster], Awaitable[None]]:
     return lambda cluster: _mended(cluster, plan)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    long_except(
+        [(Layout.RAID5, Layout.RAID1), (Layout.RAID1, Layout.RAID5)], (Layout.RAID5, Layout.RAID1)
+    ),
+)
+@simulated(lambda: SimCluster(1, disk_bytes=512 * MIB))
+async def test_detach_does_not_wait_for_the_released_legs_of_a_layout_change(
+    cluster: SimCluster, caplog: pytest.LogCaptureFixture, old: Layout, new: Layout
+) -> None:
+    await replicas(cluster, layout=old)
+    await cluster.detach()
+    await cluster.do(requests.SetLayout(volume="v", layout=new))
+    await cluster.until("it is detached", 5, lambda: cluster.state_of("v").attachment is None)
+    assert "not done within" not in caplog.text
+    await cluster.attach(head="h2")
+    await cluster.checker.read_all("h2", "v")

@@ -28,6 +28,7 @@ from vastskyd.head.planning.layout_changes import (
     find_target,
     plan_change,
     stop_released_arrays,
+    unblock_released_arrays,
 )
 from vastskyd.head.planning.layouts.array_legs import is_complete
 from vastskyd.head.planning.layouts.contract import Draft
@@ -201,7 +202,8 @@ def _plan_detach(draft: Draft, segments: list[ObservedSegment], users: tuple[str
         _reach_legs(draft, segment, only_queueing=not users)
     awaits_commit = spec.id not in observed.volumes and any(map(_has_unrecorded_drop, active))
     if draft.only_connects() and not awaits_commit:
-        draft.actions += plan_teardown(spec.id, observed, draft.failures, force=False)
+        teardown = plan_teardown(spec.id, observed, draft.failures, force=False)
+        draft.actions += (*unblock_released_arrays(draft, teardown), *teardown)
     condition = VolumeCondition.IN_USE if users else VolumeCondition.DETACHING
     status = _status(spec, active, condition, users=users)
     return Plan(tuple(draft.actions), _with_changes(status, targets, observed))

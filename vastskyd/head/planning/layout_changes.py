@@ -273,6 +273,22 @@ def _release_journals(draft: Draft) -> list[StopQueueing]:
     ]
 
 
+def unblock_released_arrays(draft: Draft, teardown: tuple[DeviceAction, ...]) -> list[StopQueueing]:
+    """Returns the actions without which a detach could not stop the arrays that the manager has
+    just released: md writes to their legs, which are no longer exported."""
+    if not any(isinstance(action, StopArray) for action in teardown):
+        return []
+    wanted = {leg.extent for each in draft.spec.active_segments() for leg in each.all_legs()}
+    arrays = (each for (owner, _), each in draft.observed.arrays.items() if owner == draft.spec.id)
+    return [
+        StopQueueing(leg.name)
+        for legs in map(draft.observed.members, arrays)
+        if wanted.isdisjoint(leg.name.extent for leg in legs)
+        for leg in legs
+        if leg.queues_io
+    ]
+
+
 def stop_released_arrays(draft: Draft) -> None:
     """Stops the parity arrays that the manager has released, once no copy device uses them, and
     then their journals. An array and its journal leave the desired state together."""
