@@ -244,11 +244,6 @@ class Row:
             SLACK * SAY_S,
         )
 
-    def says_nothing(self) -> None:
-        """Nothing is wrong that anybody should know; a host that is too busy to speak may be missed
-        for a moment."""
-        within("status has no problems", lambda: not self.problems(), SLACK * SAY_S)
-
     def problems(self) -> tuple[str, ...]:
         return self.cluster.hosts.look(views.ClusterStatus, "Status").problems
 
@@ -291,6 +286,8 @@ class Row:
         begun_s = time.monotonic()
         for name in VOLUMES:
             self.cluster.healthy(name, limit_s=limit_s)
+        self.measured["redundant_after_s"] = round(time.monotonic() - begun_s, 1)
+        # This includes the warning about a leg that has dropped out in five rows.
         eventually("status is content", lambda: not self.problems(), limit_s)
         self.measured["mended_after_s"] = round(time.monotonic() - begun_s, 1)
 

@@ -59,7 +59,8 @@ def unstable_legs(context: PlanningContext) -> Iterator[Problem]:
             message=f"disk {disk_name(disk)}: the leg of volume {min(volumes)}{more} has dropped"
             f" out at least {DROPOUTS_MAX} times within an hour",
             hint=f"check the disk, the kernel's log and the data networks of {disk.node}, or move"
-            f" its legs: `vastskyctl disk retire {disk_name(disk)}`",
+            f" its legs: `vastskyctl disk retire {disk_name(disk)}`. The warning ends at most an"
+            " hour after the last dropout",
         )
 
 
