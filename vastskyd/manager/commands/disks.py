@@ -5,7 +5,13 @@ import shlex
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, begin_enrolment, was_missed
 from vastskyd.manager.rules.hosts.disk_health import follow_verdict
 from vastskyd.manager.rules.hosts.disk_retirement import retire
-from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk, names_of
+from vastskyd.manager.state.context import (
+    NotYetError,
+    PlanningContext,
+    disk_name,
+    find_disk,
+    names_of,
+)
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.api.requests import EnrolDisk, RetireDisk, SetSmartIgnored
 from vastskyd.model.cluster.disks import Disk, DiskState
@@ -15,6 +21,8 @@ from vastskyd.model.disk_selection import FROM_DISKS, is_in_use
 from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError, UnreachableError
 from vastskyd.model.ids import DiskId
 from vastskyd.model.state.reported_state import CandidateStatus
+
+_REPORT_S = 5.0
 
 
 def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
@@ -28,7 +36,12 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
     for known in context.records.disks.values():
         if f"{request.node}:{request.path}" in names_of(context, known):
             return _enrolled_already(context, known, wipe=request.wipe)
-    candidate = _candidate(node_status.report.storage.candidates, request)
+    try:
+        candidate = _candidate(node_status.report.storage.candidates, request)
+    except NotFoundError:
+        if context.may_wait and _has_just_retired(context, request):
+            raise NotYetError from None
+        raise
     _check_not_enrolled(context, candidate, request)
     if candidate.found and not request.wipe:
         raise ConflictError(
@@ -39,6 +52,14 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
     claimed = candidate.claim.disk if candidate.claim else DiskId("")
     overwrites = claimed if request.wipe else None
     return begin_enrolment(context, node.id, candidate, overwrites=overwrites, **flags)
+
+
+def _has_just_retired(context: PlanningContext, request: EnrolDisk) -> bool:
+    """A retirement ends before the host reports the disk as free."""
+    return any(
+        each.node == request.node and 0 <= context.wall_s - each.at_s < _REPORT_S
+        for each in context.records.retired.values()
+    )
 
 
 def _check_not_enrolled(
