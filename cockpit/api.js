@@ -7,11 +7,10 @@ const ROWS_PER_PAGE = 200;
 // The manager keeps this many events, and lists this many problems.
 const MAX_EVENTS = 1000;
 const MAX_PROBLEMS = 20;
-const UNKNOWN_OPTION = / has no option '(\w+)'/;
 // The reply of a manager of an older release.
 const UNKNOWN_REQUEST = /unknown request '\w+'/;
 
-// What the local vastskyd does not support: "Method" or "Method option".
+// The methods that the local vastskyd lacks.
 const unsupported = new Set();
 let clock_offset_ms = 0;
 let eventLog = [];
@@ -25,57 +24,23 @@ export function reset() {
 /** The time by the manager's clock. */
 export const now_ms = () => Date.now() + clock_offset_ms;
 
-/** Leaves out the `optional` options that vastskyd rejects. Returns the reply and their names. */
-async function query(member, options = {}, optional = {}) {
-    const remaining = Object.fromEntries(
-        Object.entries(optional).filter(([name]) => !unsupported.has(`${member} ${name}`)));
-    for (;;) {
-        try {
-            const reply = await call(ROOT, member, "", [], { ...options, ...remaining });
-            return [reply, Object.keys(optional).filter(name => !(name in remaining))];
-        } catch (error) {
-            const name = UNKNOWN_OPTION.exec(error.message)?.[1];
-            if (!(name in remaining))
-                throw error;
-            unsupported.add(`${member} ${name}`);
-            delete remaining[name];
-        }
-    }
-}
-
-/** Returns undefined if vastskyd lacks the method. */
-async function queryIfSupported(member, options = {}) {
-    if (unsupported.has(member))
-        return undefined;
-    try {
-        const [reply] = await call(ROOT, member, "", [], options);
-        return reply ?? true;
-    } catch (error) {
-        if (error.code !== "UnknownMethod")
-            throw error;
-        unsupported.add(member);
-        return undefined;
-    }
-}
+const query = (member, options = {}) => call(ROOT, member, "", [], options);
 
 /** Drops empty strings, false and undefined. */
 export const compact = options => Object.fromEntries(Object.entries(options).filter(([, value]) => value));
 
 export async function local() {
-    const [[reply]] = await query("Local");
+    const [reply] = await query("Local");
     return reply;
 }
 
 /** Returns the cluster's status. `problems` are records, worst first. `problem_count` does not
  * count a volume that is listed under the host or disk that degrades it. */
 export async function status() {
-    const [[reply]] = await query("Status", {}, { brief: true });
+    const [reply] = await query("Status", { brief: true });
     if (reply.time)
         clock_offset_ms = reply.time / 1000 - Date.now();
-    // Release 0.2.0 has messages only.
-    const problems = reply.worst_problems?.length ? reply.worst_problems : reply.problems.map(message => ({
-        kind: "", severity: "warning", message, hint: "", subject_type: "", subject: "", about: "", volumes: 0,
-    }));
+    const problems = reply.worst_problems ?? [];
     const explained = problems.reduce((sum, problem) => sum + problem.volumes, 0);
     const problem_count = problems.length < MAX_PROBLEMS
         ? problems.length
@@ -83,9 +48,8 @@ export async function status() {
     return { ...reply, ...(reply.node_states ? {} : coarseCounts(reply)), problems, problem_count };
 }
 
-/** Managers before protocol level 2 report totals only, and count unreachable space as free. */
+/** A manager that has lost its database reports totals only. */
 const coarseCounts = reply => ({
-    is_legacy: true,
     node_states: { online: reply.nodes_online, unreachable: reply.nodes - reply.nodes_online },
     disk_states: { online: reply.disks_online, offline: reply.disks - reply.disks_online },
     volume_healths: { healthy: reply.volumes_redundant, unhealthy: reply.volumes - reply.volumes_redundant },
@@ -93,31 +57,20 @@ const coarseCounts = reply => ({
 });
 
 /** Returns a page of volumes. `show` is "unhealthy", "attached" or "detached". Without `sort`,
- * unhealthy volumes come first. `counts` is undefined if vastskyd cannot filter, and `sorted` is
- * false if the manager cannot sort. */
+ * unhealthy volumes come first. */
 export async function volumes({ match, head, show, sort, order, after, limit = VOLUMES_PER_PAGE } = {}) {
     const filter = compact({ match: match?.trim(), head });
-    const options = compact({ limit, after });
-    const optional = compact({
-        brief: true, ...filter,
+    const options = compact({
+        limit, after, brief: true, ...filter,
         unwell: show === "unhealthy", attached: show === "attached", detached: show === "detached",
+        ...(sort ? { sort, descending: order === "descending" } : { unwell_first: true }),
     });
-    const unsorted = () => query("ListVolumes", options, { ...optional, unwell_first: true });
-    let sorted = sort ? true : undefined;
-    const list = !sort
-        ? unsorted()
-        : query("ListVolumes", { ...options, sort, descending: order === "descending" }, optional).catch(error => {
-            if (error.code !== "Conflict" && !UNKNOWN_OPTION.test(error.message))
-                throw error;
-            sorted = false;
-            return unsorted();
-        });
-    const [[[found, next]], counts] = await Promise.all([list, queryIfSupported("CountVolumes", filter)]);
-    return { volumes: found, next, counts, sorted };
+    const [[found, next], [counts]] = await Promise.all([query("ListVolumes", options), query("CountVolumes", filter)]);
+    return { volumes: found, next, counts };
 }
 
 export async function volume(name) {
-    const [[[found]]] = await query("ListVolumes", { volume: name });
+    const [[found]] = await query("ListVolumes", { volume: name });
     return found;
 }
 
@@ -133,29 +86,29 @@ export async function load() {
 }
 
 export async function disks({ node, state, match, after, limit = ROWS_PER_PAGE } = {}) {
-    const [[found, next]] = await query("ListDisks", compact({ limit, node, after }), compact({ state, match }));
-    return { disks: found.filter(disk => !state || disk.state === state), next };
+    const [found, next] = await query("ListDisks", compact({ limit, node, after, state, match }));
+    return { disks: found, next };
 }
 
 export async function disk(name) {
-    const [[[found]]] = await query("ListDisks", { disk: name });
+    const [[found]] = await query("ListDisks", { disk: name });
     return found;
 }
 
 export async function nodes(after = "") {
-    const [[found, next]] = await query("ListNodes", compact({ limit: ROWS_PER_PAGE, after }));
+    const [found, next] = await query("ListNodes", compact({ limit: ROWS_PER_PAGE, after }));
     return { nodes: found, next };
 }
 
 export async function node(name) {
-    const [[[found]]] = await query("ListNodes", { node: name });
+    const [[found]] = await query("ListNodes", { node: name });
     return found;
 }
 
 /** Returns an empty reply if vastskyd or the manager has an older release than the method. */
 async function queryIfNew(member, options) {
     try {
-        return unsupported.has(member) ? [] : (await query(member, options))[0];
+        return unsupported.has(member) ? [] : await query(member, options);
     } catch (error) {
         if (error.code === "UnknownMethod")
             unsupported.add(member);
@@ -172,7 +125,7 @@ export async function shares(after = "") {
 }
 
 export async function share(name) {
-    const [[[found]]] = await query("ListShares", { share: name });
+    const [[found]] = await query("ListShares", { share: name });
     return found;
 }
 
@@ -183,7 +136,7 @@ export async function objectStores(after = "") {
 }
 
 export async function objectStore(name) {
-    const [[[found]]] = await query("ListStores", { store: name });
+    const [[found]] = await query("ListStores", { store: name });
     return found;
 }
 
@@ -204,25 +157,25 @@ export async function backupTargets() {
 }
 
 export async function volumesWithBackups(after = "") {
-    const [[found, next]] = await query(
+    const [found, next] = await query(
         "ListVolumes", compact({ limit: VOLUMES_PER_PAGE, after, brief: true, with_backups: true }));
     return { volumes: found, next };
 }
 
 /** While a head is reading the target, a page is empty but has a `next`. */
 export async function backups({ target, volume, after }) {
-    const [[page]] = await query("ListBackups", compact({ limit: ROWS_PER_PAGE, target, volume, after }));
+    const [page] = await query("ListBackups", compact({ limit: ROWS_PER_PAGE, target, volume, after }));
     return page;
 }
 
 /** Returns running and finished jobs, oldest first. */
 export async function allJobs(after = "") {
-    const [[found, next]] = await query("ListJobs", compact({ after }));
+    const [found, next] = await query("ListJobs", compact({ after }));
     return next ? [...found, ...await allJobs(next)] : found;
 }
 
 export async function runningJobs() {
-    const [[found]] = await query("ListJobs", { running: true });
+    const [found] = await query("ListJobs", { running: true });
     return found;
 }
 
@@ -231,7 +184,7 @@ export async function runningJobs() {
 export async function events() {
     const cached = eventLog;
     const last = cached.at(-1);
-    const [[found]] = await query("ListEvents", { limit: MAX_EVENTS, after: last ? last.number - 1 : 0 });
+    const [found] = await query("ListEvents", { limit: MAX_EVENTS, after: last ? last.number - 1 : 0 });
     if (last && (found[0]?.number !== last.number || found[0].time !== last.time)) {
         eventLog = []; // the log was rebuilt, or has moved past the cache
         return events();
@@ -255,8 +208,8 @@ export async function defaultAddresses(name) {
     }
 }
 
-/** Subscribes to the signal Changed. Returns whether vastskyd supports it. */
-export const subscribe = async () => await queryIfSupported("Subscribe") !== undefined;
+/** Subscribes to the signal Changed. */
+export const subscribe = () => query("Subscribe");
 
 /** `policies` is undefined if the cluster does not support them. */
 export async function policies() {

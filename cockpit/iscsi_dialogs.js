@@ -1,6 +1,5 @@
 // Dialogs that export a volume by iSCSI to machines outside the cluster.
 
-import * as api from "./api.js";
 import { properties } from "./components.js";
 import { call } from "./dbus.js";
 import { openDialog } from "./dialog.js";
@@ -11,9 +10,8 @@ import { volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 
-export async function configure(volume) {
+export function configure(volume) {
     const isExported = volume.initiators.length > 0;
-    const isAddressUnknown = isExported && (await api.status()).is_legacy;
     const removesAddress = address => Boolean(volume.served_address) && !address.trim();
     const request = ({ initiators, address }) => volumeRequest(
         volume, "Serve", "as", [splitList(initiators)], { address: address.trim(), no_address: removesAddress(address) });
@@ -31,8 +29,6 @@ export async function configure(volume) {
             {
                 name: "address", label: _("Floating IP address (optional)"),
                 help: _("Follows the volume on failover, for example 192.0.2.10/24. Defaults to the host's addresses."),
-                error: isAddressUnknown &&
-                    _("The manager's release does not report the current address. Enter it again, or it is removed."),
             },
         ],
         valid: ({ initiators }) => splitList(initiators).length > 0,

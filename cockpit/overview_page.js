@@ -184,11 +184,8 @@ function capacityTile(status) {
         [_("Unschedulable"), "warning", status.free_unschedulable_bytes],
         [_("Unreachable"), "bad", status.free_unreachable_bytes],
     ].map(([label, kind, value = 0]) => ({ label, kind, value, text: size(value) }));
-    const mayOverstate = status.is_legacy && status.nodes_online < status.nodes;
     return tile(_("Raw capacity"), _("Raw capacity"), size(status.capacity_bytes), parts, swatch,
-        mayOverstate
-            ? _("Free space includes unreachable hosts until the manager is upgraded.")
-            : status.volume_bytes > 0 && format(_("The volumes have a usable size of $0."), size(status.volume_bytes)));
+        status.volume_bytes > 0 && format(_("The volumes have a usable size of $0."), size(status.volume_bytes)));
 }
 
 export function welcome() {

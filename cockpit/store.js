@@ -80,7 +80,9 @@ async function refreshOnce() {
     overdue_ms = performance.now() + OVERDUE_MS;
     try {
         store.host = await api.local();
-        subscribed ||= await api.subscribe();
+        if (!subscribed)
+            await api.subscribe();
+        subscribed = true;
         const page = store.host.node ? await loadPage() : null;
         if (started !== generation)
             return; // another page was opened meanwhile

@@ -66,7 +66,7 @@ export function leave() {
     selection.clear();
 }
 
-export function view({ volumes, next, counts, sorted }, options) {
+export function view({ volumes, next, counts }, options) {
     for (const id of selection) {
         if (!volumes.some(volume => volume.id === id))
             selection.delete(id);
@@ -75,8 +75,8 @@ export function view({ volumes, next, counts, sorted }, options) {
     const descending = options.order === "descending";
     const isFiltered = options.match || options.show || options.head || options.after;
     return card(_("Volumes"), { actions: button(_("Create volume"), withErrorReport(dialogs.create), { kind: "primary" }) },
-        counts && filters(options, counts),
-        counts && options.head && h("p", { class: "note", key: "head" },
+        filters(options, counts),
+        options.head && h("p", { class: "note", key: "head" },
             format(_("Showing the volumes that are attached to $0."), options.head), " ",
             link(PATH, { ...options, after: "", head: "" }, _("Show all"))),
         volumes.length === 0
@@ -85,12 +85,11 @@ export function view({ volumes, next, counts, sorted }, options) {
                 bulkActions(volumes.filter(volume => selection.has(volume.id))),
                 h("div", { class: "wide", key: "table" }, table({
                     label: _("Volumes"), columns: VOLUME_COLUMNS, rows: sortRows(volumes, sortBy, descending),
-                    key: volume => volume.id, selection, sorting: sorted || sortBy ? { sort: options.sort, descending } : {},
+                    key: volume => volume.id, selection, sorting: sortColumn(options)?.sort ? { sort: options.sort, descending } : {},
                     onSort: chosen => cockpit.location.go(PATH,
                         api.compact({ ...options, after: "", sort: chosen.sort, order: chosen.descending && "descending" })),
                 })),
             ],
-        sorted === false && h("p", { class: "note" }, _("Upgrade vastskyd on the manager to sort this list.")),
         sortBy && pageSortNote(options, next),
         pager(PATH, options, next));
 }

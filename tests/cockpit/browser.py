@@ -131,12 +131,6 @@ class Browser:
             actions += [{"type": "keyDown", "value": value}, {"type": "keyUp", "value": value}]
         self.command("POST", "/actions", {"actions": [_keyboard(actions)]})
 
-    def press_together(self, *keys: str) -> None:
-        values = [KEYS.get(key, key) for key in keys]
-        down = [{"type": "keyDown", "value": value} for value in values]
-        up = [{"type": "keyUp", "value": value} for value in reversed(values)]
-        self.command("POST", "/actions", {"actions": [_keyboard([*down, *up])]})
-
     def errors(self) -> list[str]:
         """Returns the errors and warnings that our scripts logged since the last call."""
         entries = self.command("POST", "/se/log", {"type": "browser"})

@@ -15,6 +15,7 @@ from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
 from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job
+from vastskyd.model.cluster.records import Severity
 from vastskyd.model.cluster.serving import ServiceKind, ServiceState
 from vastskyd.model.errors import ConflictError, FailedError, NotFoundError, VastskyError
 from vastskyd.model.ids import VolumeId
@@ -52,7 +53,11 @@ class ScriptedCluster:
 
     def __init__(self) -> None:
         self.received: list[Record] = []
-        self.status = msgspec.structs.replace(fake_cluster.STATUS, capacity_bytes=5 * GIB)
+        (message,) = fake_cluster.STATUS.problems
+        problem = views.Problem(kind="volume", severity=Severity.WARNING, message=message)
+        self.status = msgspec.structs.replace(
+            fake_cluster.STATUS, capacity_bytes=5 * GIB, worst_problems=(problem,)
+        )
         self.nodes = fake_cluster.NODES
         self.disks = fake_cluster.DISKS
         self.volumes: tuple[views.VolumeView, ...] = (fake_cluster.WITH_SNAPSHOTS, REDUNDANT)

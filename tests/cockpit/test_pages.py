@@ -9,7 +9,6 @@ from tests.cockpit.flow_fixtures import ACCESS, MORE
 from tests.cockpit.scripted_cluster import MOUNTED, ScriptedCluster, many
 from tests.dbus.fake_cluster import job
 from vastskyd.dbus.interface_types import Interface
-from vastskyd.dbus.interfaces import MANAGER
 from vastskyd.model.api.requests import DetachVolume, ListVolumes
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import JobState
@@ -138,28 +137,14 @@ def test_local_state_is_shown_without_a_manager(show: Show) -> None:
     page.shows("disk of /var is full", "Volumes attached to this host", "data")
 
 
-def test_unsupported_options_and_methods_are_omitted(
-    show: Show, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    known = {"Status": (), "ListVolumes": ("volume", "after", "limit"), "ListDisks": ("limit",)}
-    known |= {"ListEvents": ("after", "limit")}
-    for name, options in known.items():
-        monkeypatch.setitem(vars(MANAGER.method(name)), "option_names", options)
-    newer = ("CountVolumes", "Subscribe", "ListShares", "ListStores", "ListBackupTargets")
+def test_unsupported_methods_are_omitted(show: Show, monkeypatch: pytest.MonkeyPatch) -> None:
+    newer = ("ListShares", "ListStores", "ListBackupTargets")
     method = Interface.method
     monkeypatch.setattr(
         Interface, "method", lambda self, name: None if name in newer else method(self, name)
     )
     page = show(ScriptedCluster()).go()
     page.shows("1 problem needs attention", "1 new disk can be enrolled", "thing 5 happened")
-    page.texts("[aria-label=Volumes] li", ["Healthy 1", "Unhealthy 1"])
-    page.shows("Free space includes unreachable hosts")
-    page.click("Volumes")
-    page.click("Size")
-    page.shows("Healthy", "Upgrade vastskyd on the manager")
-    assert page.run("return document.querySelector('#match')") is None, "it cannot search"
-    page.click("data")
-    page.shows("Volume data")
     for name in ("Shares", "Object stores", "Backups"):
         page.click(name, css="nav a")
         page.shows("Not available in this release")

@@ -439,10 +439,6 @@ async def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(
     assert device_of(cluster, HEAD, "r") is None, "an incomplete restore has no device"
 
 
-def _disk_of_first_leg(cluster: SimCluster) -> str:
-    return cluster.state().disk_of(cluster.state_of("v").segments[0].legs[0].extent).id
-
-
 def test_its_disks_require_the_feature() -> None:
     async def body(cluster: SimCluster) -> None:
         await written(cluster)
