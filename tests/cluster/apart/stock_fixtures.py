@@ -5,19 +5,25 @@ from contextlib import contextmanager
 
 from tests.cluster.volume_fixtures import ADDRESS, connect
 from tools.cluster.cluster import Cluster, Writer, enrol, eventually
-from tools.cluster.shares import BOTH, SLOTS, LabShare, keep_writing, wait_until_served
+from tools.cluster.shares import BOTH, NFS, SMB, LabShare, wait_until_served
 from tools.cluster.writer import BLOCK_BYTES
 from vastskyd.model.api import views
 
 HOSTS = LEADER, SERVER, CLIENT = "host1", "stock", "host3"
 DISK = "d1"
 LIMIT_S = 240
+# No slot is reused within an hour, so a later write does not hide a lost one.
+SLOTS, PAUSE_S = 3600, 1.0
 SERVED = ("lun", "docs")
 FSTAB = "/dev/vastsky/data /srv ext4 _netdev,x-systemd.wanted-by=dev-vastsky-data.device 0 2"
 
 
 class Site(Cluster):
     """The stock host is a manager, has a leg of each volume, and is the head of all but one."""
+
+    def __init__(self, lab, hosts):
+        super().__init__(lab, hosts)
+        self.writers = {}
 
     def run(self, command):
         """Runs a command on the stock host, and returns its output. A failed test shows both."""
@@ -43,28 +49,48 @@ class Site(Cluster):
         for name, head in (("data", SERVER), ("lun", SERVER), ("remote", LEADER)):
             self.ctl(f"volume create {name} 32M --copies 3 --attach {head}", LIMIT_S)
         self.run(f"mkfs.ext4 -q /dev/vastsky/data && echo {FSTAB} >>/etc/fstab && mount /srv")
-        self.run(f"truncate -s {SLOTS * BLOCK_BYTES} /srv/blocks")
-        share = LabShare(self, "docs", f"{BOTH} --copies 3 --head {SERVER} --standby {LEADER}")
+        options = f"{BOTH} --copies 3 --head {SERVER} --standby {LEADER}"
+        share = LabShare(self, "docs", options, mib=64)
+        share.mount_nfs(self[CLIENT])
+        share.mount_smb(self[CLIENT])
         targets = {
+            "nfs": (CLIENT, f"{NFS}/nfs-blocks"),
+            "smb": (CLIENT, f"{SMB}/smb-blocks"),
             "iscsi": (CLIENT, self._export_lun()),
             "local": (SERVER, "/srv/blocks"),
             "remote": (LEADER, "/dev/vastsky/remote"),
         }
-        self.writers = share.start_writers(self[CLIENT])
         for tag, (host, path) in targets.items():
-            self.writers[tag] = Writer(self[host], path, tag, slots=SLOTS).begin()
+            self[host].run(f"test -b {path} || truncate -s {SLOTS * BLOCK_BYTES} {path}", LIMIT_S)
+            self.writers[tag] = Writer(self[host], path, tag, slots=SLOTS, pause_s=PAUSE_S).begin()
 
     def _export_lun(self):
         client = self[CLIENT]
         name = client.run("sed -n s/InitiatorName=//p /etc/iscsi/initiatorname.iscsi").stdout
-        # The client must outwait an emulated reboot.
+        # The session and its commands must outwait an emulated reboot.
         client.run(
             "sed -i 's/replacement_timeout = .*/replacement_timeout = 900/' /etc/iscsi/iscsid.conf"
         )
         serve = f"volume serve lun --initiator {name.strip()} --address {ADDRESS}/24 --json"
         served = json.loads(self.ctl(serve, LIMIT_S).stdout)
         wait_until_served(self, "lun", SERVER)
-        return connect(client, served)
+        disk = connect(client, served)
+        client.run(f"echo 180 >/sys/block/$(lsblk -dno NAME {disk})/device/timeout")
+        return disk
+
+    def await_writes(self):
+        for writer in self.writers.values():
+            writer.goes_on(1, LIMIT_S)
+
+    def mend(self):
+        """Restarts what a failed test has stopped."""
+        if not self[SERVER].is_running:
+            self.power_on(SERVER)
+        self[SERVER].wait_paths(["/srv/blocks"], LIMIT_S)
+        for writer in self.writers.values():
+            if writer.has_ended:
+                writer.begin()
+        self.recover()
 
     def recover(self):
         """Waits for a healthy cluster, in which the stock host serves all clients."""
@@ -74,23 +100,25 @@ class Site(Cluster):
                 self.ctl(f"volume failover {name} {SERVER} --yes", LIMIT_S)
             wait_until_served(self, name, SERVER)
         self.await_no_problems()
-        keep_writing(self.writers)
+        self.await_writes()
 
-    def events(self):
-        return self.hosts.look(views.EventList, "ListEvents").events
+    def warnings(self):
+        return self.hosts.look(views.EventList, "ListEvents", severity="warning").events
 
     @contextmanager
     def undisturbed(self):
         """Checks that all clients continue, with no dropped leg, failover or lasting problem."""
-        last = self.events()[-1].number
+        last = max((event.number for event in self.warnings()), default=0)
         counts = {tag: writer.count() for tag, writer in self.writers.items()}
         yield
-        keep_writing(self.writers)
+        self.await_writes()
         self.await_no_problems(30)
         for tag, writer in self.writers.items():
             longest_s = max(end - start for start, end in writer.writes()[counts[tag] :])
             print(f"longest write of {tag}: {longest_s:.1f} s")
-        assert not [e for e in self.events() if e.number > last and e.kind == "leg-lost"]
+        new = [event for event in self.warnings() if event.number > last]
+        print(*(event.message for event in new), sep="\n")
+        assert "leg-lost" not in {event.kind for event in new}
         assert {self.volume(name).head for name in SERVED} == {SERVER}
 
     def await_status(self, *words):

@@ -8,9 +8,9 @@ import json
 import pytest
 
 from tests.cluster.apart.stock_fixtures import CLIENT, DISK, HOSTS, LEADER, LIMIT_S, SERVER, Site
+from tests.lab.fixtures import PASSED
 from tools.cluster.cluster import eventually
 from tools.cluster.hosts import Hosts
-from tools.cluster.shares import finish_writers
 from tools.lab.disks import Disk
 from tools.lab.kernels import STOCK
 from tools.lab.lab import Lab
@@ -30,7 +30,7 @@ def lab():
 
 
 @pytest.fixture(scope="module")
-def site(lab, debs):
+def shared_site(lab, debs):
     made = Site(lab, Hosts(lab, heads=HOSTS, stores=()))
     lab.up({LEADER: [Disk(DISK)], SERVER: [], CLIENT: [Disk(DISK)]}, debs, made.hosts.prepare)
     made.unite()
@@ -39,22 +39,20 @@ def site(lab, debs):
     return made
 
 
+@pytest.fixture
+def site(shared_site, request):
+    if not shared_site.whole:
+        shared_site.mend()
+    yield shared_site
+    shared_site.whole = request.node.stash.get(PASSED, False)
+
+
 def test_the_host_is_stock(site):
     assert not site.run("find /etc/systemd /etc/udev -lname /dev/null")
     assert "apparmor" in site.run("cat /sys/kernel/security/lsm")
     assert "memory" in site.run("cat /sys/fs/cgroup/cgroup.controllers")
     assert len(site.run("cat /sys/class/net/bond0/bonding/slaves").split()) == 2
     site.run(f"ping -c 1 -M do -s {JUMBO_MTU - 28} {LEADER}")
-
-
-def test_all_disks_are_enrolled_once(site):
-    assert len(site.devices("sas0")) == 2
-    offered = site.hosts.look(views.DiskList, "ListDisks").disks
-    free = [d.path for d in offered if d.node == SERVER and not d.id and not d.in_use]
-    with site.undisturbed():
-        site.ctl("disk enrol " + " ".join(f"{SERVER}:{path}" for path in free), LIMIT_S)
-    sizes = [disk.sector_bytes for disk in site.hosts.disks() if disk.node == SERVER]
-    assert sorted(sizes) == sorted([*SCSI_SECTOR_BYTES, *[512] * len(NAMESPACES)])
 
 
 def test_timers(site):
@@ -66,7 +64,7 @@ def test_timers(site):
         checks = "journalctl -q -t root -g 'start checking' | wc -l"
         begun = f"test $({checks}) = $(grep -c ^md /proc/mdstat)"
         idle = "! grep -v idle /sys/block/md*/md/sync_action"
-        eventually("all checks have ended", lambda: site.run(f"{begun} && {idle}"), 30)
+        eventually("all checks have ended", lambda: site[SERVER].run(f"{begun} && {idle}"), 30)
     site.run("dmesg | grep 'md0: .*check done'")
 
 
@@ -92,23 +90,6 @@ def test_initramfs_and_boot_menu_update(site):
         site.run("update-initramfs -u && mkdir -p /boot/grub && update-grub")
 
 
-def test_reboot(site):
-    local = site.writers["local"]
-    local.end()
-    site[SERVER].shutdown()
-    try:
-        site.await_status(f"{SERVER} is shut down")
-    finally:
-        site.power_on(SERVER)
-    site[SERVER].wait_paths(["/srv/blocks"], LIMIT_S)
-    local.verify()
-    local.begin()
-    site.recover()
-    site.run(f"mdadm --detail --test {HOST_ARRAY}")
-    assert not site.run("systemctl --failed --no-legend")
-    assert not site.run("journalctl -q -g 'ordering cycle|apparmor=.DENIED|^Traceback' || true")
-
-
 def test_firewall(site):
     """Established connections survive ufw, so a new volume has to open some."""
     site.ctl("volume create late 16M --copies 3", LIMIT_S)
@@ -131,5 +112,39 @@ def test_switch_without_jumbo_frames(site):
     site.recover()
 
 
-def test_no_acknowledged_write_was_lost(site):
-    finish_writers(site.writers)
+def test_all_disks_are_enrolled_once(site):
+    assert len(site.devices("sas0")) == 2
+    offered = site.hosts.look(views.DiskList, "ListDisks").disks
+    free = [d.path for d in offered if d.node == SERVER and not d.id and not d.in_use]
+    with site.undisturbed():
+        site.ctl("disk enrol " + " ".join(f"{SERVER}:{path}" for path in free), LIMIT_S)
+    sizes = [disk.sector_bytes for disk in site.hosts.disks() if disk.node == SERVER]
+    assert sorted(sizes) == sorted([*SCSI_SECTOR_BYTES, *[512] * len(NAMESPACES)])
+
+
+def test_reboot(site):
+    """The host boots with its new initramfs, its firewall and all its disks."""
+    local = site.writers["local"]
+    local.end()
+    site[SERVER].shutdown()
+    try:
+        site.await_status(f"{SERVER} is shut down")
+    finally:
+        site.power_on(SERVER)
+    site[SERVER].wait_paths(["/srv/blocks"], LIMIT_S)
+    local.verify()
+    local.begin()
+    site.recover()
+    site.run(f"mdadm --detail --test {HOST_ARRAY}")
+    assert not site.run("systemctl --failed --no-legend")
+    assert not site.run("journalctl -q -g 'ordering cycle|apparmor=.DENIED|^Traceback' || true")
+
+
+def test_no_acknowledged_write_was_lost(shared_site):
+    """It does not need a healthy cluster, so it has a result even after a failed test."""
+    for writer in shared_site.writers.values():
+        if not writer.has_ended or shared_site.whole:
+            print(writer.notes, writer.end())
+    for writer in shared_site.writers.values():
+        writer.verify()
+        assert 0 < writer.count() <= writer.slots
