@@ -242,7 +242,7 @@ def vagrantfile(folder: Path, accel: str, *, own_emulator: bool) -> str:
     return VAGRANTFILE.format(
         driver="kvm" if accel == "kvm" else "qemu",
         folder=folder,
-        options=lab_emulator.KERNEL_OPTIONS,
+        options=f"{lab_emulator.KERNEL_OPTIONS} {lab_emulator.tsc_option()}",
         more="\n".join(f"    {line}" for line in lines),
     )
 

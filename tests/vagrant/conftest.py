@@ -8,6 +8,7 @@ import pytest
 
 from tests.vagrant.box import ensure_box
 from tests.vagrant.hosts import ROOT, Hosts, chosen, eventually
+from tools.cluster.cluster import is_settled
 from tools.cluster.hosts import DEFAULT_MANAGERS
 from vastskyd.model.api import requests, views
 
@@ -57,5 +58,9 @@ def cluster(hosts: Hosts) -> Hosts:
         disks = host.run(f"ls /dev/disk/by-id/virtio-{host.name}-*").split()
         assert len(disks) == 2
         host.run(f"vastskyctl disk enrol {' '.join(disks)}")
-    eventually("the disks are online", lambda: status().disks_online == 2 * len(hosts.stores), 120)
+
+    def settled_disks() -> int:
+        return sum(map(is_settled, manager.ask(views.DiskList, "disk list").disks))
+
+    eventually("the disks are zeroed", lambda: settled_disks() == 2 * len(hosts.stores), 300)
     return hosts

@@ -16,7 +16,8 @@ import msgspec
 import pytest
 
 from tests.vagrant.box import NAME, Box
-from tools.lab.host import say
+from tools.cluster.cluster import within
+from tools.lab.host import LabError, say
 from vastskyd.model.api import views
 from vastskyd.model.record import Record
 
@@ -27,7 +28,6 @@ NETWORKS = ("10.77.0", "10.78.0")
 UP_LIMIT_S = 900
 VAGRANT_LIMIT_S = 300
 RUN_LIMIT_S = 120
-POLL_S = 2.0
 
 A = TypeVar("A", bound=Record)
 
@@ -99,8 +99,9 @@ class Host:
         return bool(self._machine.status.running)
 
     def run(self, command: str, limit_s: float = RUN_LIMIT_S) -> str:
-        """By root; what it prints. A command that fails is pytest-vagrant's RunResultError, with
-        all that it said."""
+        """Runs a command as root, and returns its output. Raises LabError if it fails."""
+        from pytest_vagrant.errors import RunResultError  # noqa: PLC0415 - as in __init__
+
         if self._session is None:
             self._session = self._machine.ssh()
             self._session.open()
@@ -112,6 +113,8 @@ class Host:
         except NotInTime:
             self.leave()
             raise
+        except RunResultError as error:
+            raise LabError(f"{self.name}: {error}") from None
         return str(result.stdout)
 
     def ask(self, answer: type[A], words: str) -> A:
@@ -191,10 +194,7 @@ def chosen(box: Box) -> tuple[str, ...]:
 
 
 def eventually(what: str, check: Callable[[], Any], limit_s: float) -> None:
-    """Asks until it is so."""
+    """Polls until the result is true. Commands may fail meanwhile, as during an election."""
     begun = time.monotonic()
-    while not check():
-        if time.monotonic() - begun > limit_s:
-            pytest.fail(f"not within {limit_s:.0f} s: {what}")
-        time.sleep(POLL_S)
+    within(what, check, limit_s)
     say(f"{what}: after {time.monotonic() - begun:.0f} s")
