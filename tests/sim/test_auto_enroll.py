@@ -87,6 +87,26 @@ async def test_matching_empty_disk_is_enrolled(cluster: SimCluster) -> None:
     assert [(job.state, job.started_by) for job in jobs] == [(JobState.DONE, "")]
 
 
+@simulated(lambda: SimCluster(91))
+async def test_a_shelf_of_new_disks_does_not_delay_an_attach(cluster: SimCluster) -> None:
+    await cluster.create(copies=3)
+    shelf = [disk(f"new-{number}") for number in range(24)]
+    await plug(cluster, *shelf)
+    for media in shelf:
+        media.slow_s = 0.3
+        path = PATTERN.replace("new-*", media.serial)
+        await cluster.start_job(requests.EnrolDisk(node=NodeId("s1"), path=path))
+
+    def enrolled() -> int:
+        return sum(media.is_member() for media in shelf)
+
+    await cluster.until("the enrolment is in progress", 60, lambda: enrolled() >= 3)
+    await cluster.attach()
+    await cluster.until("all legs are connected", 60, cluster.redundant)
+    assert enrolled() < len(shelf) / 2
+    await cluster.until("all are enrolled", 60, lambda: enrolled() == len(shelf))
+
+
 @simulated(lambda: SimCluster(92))
 async def test_other_disks_are_only_listed_as_candidates(cluster: SimCluster) -> None:
     ask_for(cluster, "/dev/disk/by-id/other-*")

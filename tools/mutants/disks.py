@@ -260,7 +260,7 @@ MUTANTS = (
         "foreign-loop-device-goes-on",
         "another file is used as an enrolled disk because it has the same device name",
         "vastskyd/storage/enrolled_disks.py",
-        ("if block is not None and _is_same(block, enrolled.block):", "if block is not None:"),
+        ("if block is not None and is_unchanged(block, enrolled.block):", "if block is not None:"),
         f"{_SINGLE}::test_reassigned_loop_device_is_not_written_to",
     ),
     mutant(

@@ -22,6 +22,15 @@ _RETRY_SCANS = 4
 _Device = tuple[str, str, str]
 
 
+def is_unchanged(block: BlockDevice, before: BlockDevice) -> bool:
+    """Returns whether a path still leads to the same disk.
+
+    Loop devices are reused for other files, cards are exchanged, and udev may swap the names of two
+    disks.
+    """
+    return (block.file, block.sequence) == (before.file, before.sequence)
+
+
 class DiskIdentity:
     """Compares the devices of this host. A result is valid until either device is replaced."""
 

@@ -42,13 +42,16 @@ from vastskyd.model.state.reported_state import (
 )
 from vastskyd.model.units import MIB, align_down, format_size
 from vastskyd.ports.disks import BlockDevice, Disks
+from vastskyd.ports.host import Clock
 from vastskyd.ports.unexpected_errors import as_vastsky_error
-from vastskyd.storage.disk_identity import DiskIdentity
+from vastskyd.storage.disk_identity import DiskIdentity, is_unchanged
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
 
 log = logging.getLogger(__name__)
 
+# A pass then leaves the remaining disks to the next, so that fences and exports do not wait.
+_ENROLLING_S = 0.5
 _DISK_MIN_BYTES = 64 * MIB
 
 
@@ -194,7 +197,7 @@ class EnrolledDisks:
         gone: dict[DiskId, str] = {}
         for disk, enrolled in list(self._present.items()):
             block = blocks.get(enrolled.path)
-            if block is not None and _is_same(block, enrolled.block):
+            if block is not None and is_unchanged(block, enrolled.block):
                 enrolled.block = block
             else:
                 gone[disk] = enrolled.path
@@ -271,10 +274,18 @@ class EnrolledDisks:
         wanted = {s.id: drives.get(s.path, s.path) for s in specs if s.enrol}
         return wanted | paths
 
-    async def enrol(self, spec: DiskSpec) -> None:
-        """Enrols the disk once its SMART health is known. `statuses` reports errors."""
-        if not self._smart.asked(spec.id):
-            return
+    async def enrol(self, specs: tuple[DiskSpec, ...], clock: Clock) -> bool:
+        """Enrols new disks once their SMART health is known; `statuses` reports errors. Returns
+        whether to continue at once. After a refusal, the manager's answer starts the next pass."""
+        end_s = clock.monotonic_s() + _ENROLLING_S
+        for spec in specs:
+            if spec.enrol and self.get(spec.id) is None and self._smart.asked(spec.id):
+                await self._try_enrol(spec)
+                if clock.monotonic_s() >= end_s:
+                    return spec.id not in self._refused
+        return False
+
+    async def _try_enrol(self, spec: DiskSpec) -> None:
         try:
             await self._enrol(spec)
             self._refused.pop(spec.id, None)
@@ -576,15 +587,6 @@ def _area_end_bytes(block: BlockDevice) -> int:
 
 def _proposed_class(block: BlockDevice) -> str:
     return "hdd" if block.rotational else "ssd"
-
-
-def _is_same(block: BlockDevice, before: BlockDevice) -> bool:
-    """Returns whether a path still leads to the same disk.
-
-    Loop devices are reused for other files, cards are exchanged, and udev may swap the names of two
-    disks.
-    """
-    return (block.file, block.sequence) == (before.file, before.sequence)
 
 
 def _claim(description: DiskDescription) -> DiskClaim:

@@ -200,9 +200,8 @@ class StorageRole:
         self._enrolled.retire_unknown(desired.disks)
         enrolling = [disk.id for disk in desired.disks if disk.enrol]
         self._smart.update(self._enrolled.smart_paths(desired.disks), enrolling)
-        for disk in desired.disks:
-            if disk.enrol and self._enrolled.get(disk.id) is None:
-                await self._enrolled.enrol(disk)
+        if await self._enrolled.enrol(desired.disks, self._clock):
+            self._changed()
         await self._measure_next(desired)
         self._zeroing.update(desired)
         if self._is_clear and _is_empty(desired):  # as on most heads without disks
