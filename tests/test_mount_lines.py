@@ -31,3 +31,10 @@ def test_the_device_wants_its_mount(tmp_path: Path, line: str) -> None:
     if "x-systemd.requires=" in line:
         assert (units / "remote-fs.target.wants/srv-data.mount").is_symlink()
         assert re.search(r"^Requires=(vastsky-attach@data|vg-ours)\.service$", unit, re.M)
+
+
+@pytest.mark.parametrize("line", LINES)
+def test_it_is_unmounted_before_vastskyd_stops(tmp_path: Path, line: str) -> None:
+    """With x-systemd.wanted-by=, systemd 257 omits the ordering that _netdev implies."""
+    unit = (generated(tmp_path, line) / "srv-data.mount").read_text()
+    assert re.search(r"^After=(remote-fs-pre|vastsky-attach@data|vg-ours)\.", unit, re.M)

@@ -12,12 +12,12 @@ import pytest
 
 from tests.cluster.conftest import lent
 from tests.cluster.matrix import HEAD
+from tests.cluster.volume_fixtures import ROOT, fstab_entry
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.hosts import MANAGER
 from tools.lab.guest import Guest
 
 pytestmark = pytest.mark.lab
-ROOT = Path(__file__).resolve().parents[2]
 
 # Each boot and shutdown of a guest takes a minute here: more of them are for once.
 BOOTS = int(os.environ.get("VASTSKY_BOOTS", "1"))
@@ -28,23 +28,6 @@ MOUNT = "/mnt/u"
 # Until a volume's device is there systemd waits for 90 s.
 LATE_S = 100
 LATE = "/etc/systemd/system/vastskyd.service.d/late.conf"
-
-
-def fstab_entry(volume: str, place: str, *, with_unit: bool) -> str:
-    """Returns the documented fstab line for another volume, with the mount timeout reduced from
-    90 s to 30 s."""
-    page = ROOT / "docs" / ("man/vastsky-attach.7.md" if with_unit else "guide/mounting.md")
-    (line,) = re.findall(r"^ *(/dev/vastsky/data /srv/data .+)$", page.read_text(), re.M)
-    return (
-        line.replace("/srv/data", place)
-        .replace("/dev/vastsky/data", f"/dev/vastsky/{volume}")
-        .replace("@data.", f"@{volume}.")
-        .replace("dev-vastsky-data.", "dev-vastsky-{}.".format(volume.replace("-", "\\x2d")))
-        .replace("_netdev", "_netdev,x-systemd.mount-timeout=30s")
-        + "\n"
-    )
-
-
 FSTAB = fstab_entry("vol-1", MOUNT, with_unit=True)
 
 

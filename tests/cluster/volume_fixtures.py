@@ -1,9 +1,13 @@
 """Workloads, limits and checks for volumes in the shared guest cluster."""
 
+import re
+from pathlib import Path
+
 from tools.cluster.cluster import Cluster
 from tools.cluster.hosts import MIB
 from tools.lab.guest import Guest
 
+ROOT = Path(__file__).resolve().parents[2]
 FEW_SLOTS = 8
 """Places that the writer writes to over and over: what comes back should be as little."""
 # Layout mirror fills a copy that returns from the beginning.
@@ -39,6 +43,21 @@ def stands_alone(cluster: Cluster, *names: str) -> bool:
     return all(
         view.health == "redundant" and all(len(segment.legs) == 2 for segment in view.segments)
         for view in views
+    )
+
+
+def fstab_entry(volume: str, place: str, *, with_unit: bool) -> str:
+    """Returns the documented fstab line for another volume, with the mount timeout reduced from
+    90 s to 30 s."""
+    page = ROOT / "docs" / ("man/vastsky-attach.7.md" if with_unit else "guide/mounting.md")
+    (line,) = re.findall(r"^ *(/dev/vastsky/data /srv/data .+)$", page.read_text(), re.M)
+    return (
+        line.replace("/srv/data", place)
+        .replace("/dev/vastsky/data", f"/dev/vastsky/{volume}")
+        .replace("@data.", f"@{volume}.")
+        .replace("dev-vastsky-data.", "dev-vastsky-{}.".format(volume.replace("-", "\\x2d")))
+        .replace("_netdev", "_netdev,x-systemd.mount-timeout=30s")
+        + "\n"
     )
 
 

@@ -3,7 +3,7 @@
 import json
 from contextlib import contextmanager
 
-from tests.cluster.volume_fixtures import ADDRESS, connect
+from tests.cluster.volume_fixtures import ADDRESS, connect, fstab_entry
 from tools.cluster.cluster import Cluster, Writer, enrol, eventually
 from tools.cluster.shares import BOTH, NFS, SMB, LabShare, wait_until_served
 from tools.cluster.writer import BLOCK_BYTES
@@ -15,7 +15,8 @@ LIMIT_S = 240
 # No slot is reused within an hour, so a later write does not hide a lost one.
 SLOTS, PAUSE_S = 3600, 1.0
 SERVED = ("lun", "docs")
-FSTAB = "/dev/vastsky/data /srv ext4 _netdev,x-systemd.wanted-by=dev-vastsky-data.device 0 2"
+MOUNT = "/srv/data"
+LOCAL_FILE = f"{MOUNT}/blocks"
 
 
 class Site(Cluster):
@@ -48,7 +49,9 @@ class Site(Cluster):
     def start_clients(self):
         for name, head in (("data", SERVER), ("lun", SERVER), ("remote", LEADER)):
             self.ctl(f"volume create {name} 32M --copies 3 --attach {head}", LIMIT_S)
-        self.run(f"mkfs.ext4 -q /dev/vastsky/data && echo {FSTAB} >>/etc/fstab && mount /srv")
+        entry = fstab_entry("data", MOUNT, with_unit=False).strip()
+        self.run(f"mkfs.ext4 -q /dev/vastsky/data && echo {entry} >>/etc/fstab")
+        self.run(f"systemctl daemon-reload && systemctl start {MOUNT}")
         options = f"{BOTH} --copies 3 --head {SERVER} --standby {LEADER}"
         share = LabShare(self, "docs", options, mib=64)
         share.mount_nfs(self[CLIENT])
@@ -57,7 +60,7 @@ class Site(Cluster):
             "nfs": (CLIENT, f"{NFS}/nfs-blocks"),
             "smb": (CLIENT, f"{SMB}/smb-blocks"),
             "iscsi": (CLIENT, self._export_lun()),
-            "local": (SERVER, "/srv/blocks"),
+            "local": (SERVER, LOCAL_FILE),
             "remote": (LEADER, "/dev/vastsky/remote"),
         }
         for tag, (host, path) in targets.items():
@@ -86,7 +89,7 @@ class Site(Cluster):
         """Restarts what a failed test has stopped."""
         if not self[SERVER].is_running:
             self.power_on(SERVER)
-        self[SERVER].wait_paths(["/srv/blocks"], LIMIT_S)
+        self[SERVER].wait_paths([LOCAL_FILE], LIMIT_S)
         for writer in self.writers.values():
             if writer.has_ended:
                 writer.begin()

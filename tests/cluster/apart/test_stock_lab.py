@@ -7,7 +7,17 @@ import json
 
 import pytest
 
-from tests.cluster.apart.stock_fixtures import CLIENT, DISK, HOSTS, LEADER, LIMIT_S, SERVER, Site
+from tests.cluster.apart.stock_fixtures import (
+    CLIENT,
+    DISK,
+    HOSTS,
+    LEADER,
+    LIMIT_S,
+    LOCAL_FILE,
+    MOUNT,
+    SERVER,
+    Site,
+)
 from tests.lab.fixtures import PASSED
 from tools.cluster.cluster import eventually
 from tools.cluster.hosts import Hosts
@@ -32,7 +42,8 @@ def lab():
 @pytest.fixture(scope="module")
 def shared_site(lab, debs):
     made = Site(lab, Hosts(lab, heads=HOSTS, stores=()))
-    lab.up({LEADER: [Disk(DISK)], SERVER: [], CLIENT: [Disk(DISK)]}, debs, made.hosts.prepare)
+    disks = {LEADER: [Disk(DISK)], SERVER: [], CLIENT: [Disk(DISK)]}
+    lab.up(disks, debs, made.hosts.prepare)
     made.unite()
     made.start_clients()
     made.recover()
@@ -66,6 +77,8 @@ def test_timers(site):
         idle = "! grep -v idle /sys/block/md*/md/sync_action"
         eventually("all checks have ended", lambda: site[SERVER].run(f"{begun} && {idle}"), 30)
     site.run("dmesg | grep 'md0: .*check done'")
+    # Otherwise needrestart restarts it, and waits for its sleep.
+    site.run("systemctl stop mdcheck_start; systemctl reset-failed 'mdcheck_*'")
 
 
 def test_library_update(site):
@@ -126,15 +139,20 @@ def test_reboot(site):
     """The host boots with its new initramfs, its firewall and all its disks."""
     local = site.writers["local"]
     local.end()
+    slow_stop = f"-p 'ExecStop=/bin/sleep 30' -p 'ExecStop=/bin/cp /etc/hostname {MOUNT}/last'"
+    site.run(f"systemd-run --remain-after-exit -p RequiresMountsFor={MOUNT} {slow_stop} true")
     site[SERVER].shutdown()
     try:
         site.await_status(f"{SERVER} is shut down")
     finally:
         site.power_on(SERVER)
-    site[SERVER].wait_paths(["/srv/blocks"], LIMIT_S)
+    site[SERVER].wait_paths([LOCAL_FILE], LIMIT_S)
     local.verify()
     local.begin()
     site.recover()
+    site.run(f"cmp /etc/hostname {MOUNT}/last")
+    stops = site.run(f"journalctl -b -1 -o cat -g '^Unmounted .*{MOUNT}|^Stopping vastskyd'")
+    assert [line.split()[0] for line in stops.splitlines()] == ["Unmounted", "Stopping"]
     site.run(f"mdadm --detail --test {HOST_ARRAY}")
     assert not site.run("systemctl --failed --no-legend")
     assert not site.run("journalctl -q -g 'ordering cycle|apparmor=.DENIED|^Traceback' || true")
