@@ -1,8 +1,8 @@
 """Measures a share's throughput relative to the same server configured by hand on the head.
 
-Both export the same directory of the same mount with the same durability settings. They alternate,
-and the client is another host. Small files over SMB are also compared with a server that does not
-flush on close, which shows the cost of that flush. `./run bench --shares` runs it.
+Both export the same directory of the same mount, and flush every write. Only the share also flushes
+an SMB file on close. They alternate, and the client is another host.
+`./run bench --shares` runs it.
 """
 
 import statistics
@@ -31,11 +31,7 @@ from vastskyd.transports.served.smb import GROUP_ID
 HEAD, STORES = "head1", ("store1", "store2")
 NAME = "bench"
 FILES = f"/srv/vastsky/{NAME}/files"
-REFERENCE, UNFLUSHED = "/mnt/reference", "/mnt/unflushed"
-PARTNERS = {
-    REFERENCE: "a server configured by hand",
-    UNFLUSHED: "that server without a flush on close",
-}
+REFERENCE = "/mnt/reference"
 RUN_S, FILE_MIB, SMALL_FILES = 4, 16, 40
 # Creating the files takes a fraction of a second, which is too short for a whole round.
 SMALL_FILE_TURNS = 8
@@ -49,16 +45,7 @@ rpc.nfsd --no-nfs-version 3 --grace-time 10 16
 """
 SMB_SERVER = f"""\
 set -e
-cat >/etc/samba/smb.conf <<END
-[unflushed]
-path = {FILES}
-read only = no
-sync always = yes
-[{NAME}]
-copy = unflushed
-vfs objects = syncops
-syncops:onmeta = no
-END
+printf '%s\\n' '[{NAME}]' 'path = {FILES}' 'read only = no' 'sync always = yes' >/etc/samba/smb.conf
 groupadd --gid {GROUP_ID} share
 useradd --gid {GROUP_ID} {USER}
 printf '%s\\n' {PASSWORD} {PASSWORD} | smbpasswd -s -a {USER}
@@ -85,8 +72,7 @@ def _create_files(client: Guest, directory: str) -> float:
     return SMALL_FILES / (ended_s - begun_s)
 
 
-Job = Callable[[Guest, str], float]
-JOBS: dict[str, Job] = {
+JOBS: dict[str, Callable[[Guest, str], float]] = {
     "1 MiB sequential writes": partial(_fio, "--rw=write --bs=1M --iodepth=4"),
     "1 MiB sequential reads": partial(_fio, "--rw=read --bs=1M --iodepth=4"),
     "4 KiB writes, each with fsync": partial(_fio, "--rw=randwrite --bs=4k --fsync=1"),
@@ -94,33 +80,28 @@ JOBS: dict[str, Job] = {
 }
 
 
-def _compare(what: str, job: Job, client: Guest, mounts: tuple[str, str], rounds: int) -> None:
-    """Prints the speed of the first mount relative to the second."""
-    share, partner = mounts
-    speeds: dict[str, list[float]] = {share: [], partner: []}
-    turns = SMALL_FILE_TURNS if job is _create_files else 1
-    for number in range(rounds * turns):
-        for directory in reversed(mounts) if number % 2 else mounts:
-            speeds[directory].append(job(client, directory))
-    for path, found in speeds.items():
-        starts = range(0, len(found), turns)
-        speeds[path] = [statistics.harmonic_mean(found[at : at + turns]) for at in starts]
-    ratios = [ours / theirs for ours, theirs in zip(*speeds.values(), strict=True)]
-    each = ", ".join(f"{ratio:.2f}" for ratio in ratios)
-    print(
-        f"{what}: {statistics.median(ratios):.2f} relative to {PARTNERS[partner]}"
-        f" ({each}), {statistics.median(speeds[share]):.1f}/s",
-        flush=True,
-    )
-
-
 def measure(protocol: str, client: Guest, mount: str, rounds: int) -> None:
-    """Compares the share at `mount` with the server at REFERENCE."""
+    """Compares the share at `mount` with the server at REFERENCE, and unmounts both."""
     for directory in (mount, REFERENCE):
         # This also waits for the end of the NFS grace period.
         client.run(f"dd if=/dev/zero of={directory}/data bs=1M count={FILE_MIB} conv=fsync", 240)
     for what, job in JOBS.items():
-        _compare(f"{protocol}, {what}", job, client, (mount, REFERENCE), rounds)
+        speeds: dict[str, list[float]] = {mount: [], REFERENCE: []}
+        turns = SMALL_FILE_TURNS if job is _create_files else 1
+        for number in range(rounds * turns):
+            for directory in (REFERENCE, mount) if number % 2 else (mount, REFERENCE):
+                speeds[directory].append(job(client, directory))
+        for path, found in speeds.items():
+            starts = range(0, len(found), turns)
+            speeds[path] = [statistics.harmonic_mean(found[at : at + turns]) for at in starts]
+        ratios = [ours / theirs for ours, theirs in zip(*speeds.values(), strict=True)]
+        each = ", ".join(f"{ratio:.2f}" for ratio in ratios)
+        print(
+            f"{protocol}, {what}: {statistics.median(ratios):.2f} relative to a server configured"
+            f" by hand ({each}), {statistics.median(speeds[mount]):.1f}/s",
+            flush=True,
+        )
+    client.run(f"umount {mount} {REFERENCE}", 120)
 
 
 def run(debs: Sequence[Path], rounds: int) -> None:
@@ -144,7 +125,6 @@ def run(debs: Sequence[Path], rounds: int) -> None:
         share.mount_nfs(client)
         mount_nfs(client, head.address(), REFERENCE)
         measure("NFS", client, NFS, rounds)
-        client.run(f"umount {NFS} {REFERENCE}", 120)
         head.run("rpc.nfsd 0 && exportfs -ua && systemctl stop reference-mountd", 60)
 
         cluster.ctl(f"share set {NAME} --no-nfs --smb", 180)
@@ -154,5 +134,3 @@ def run(debs: Sequence[Path], rounds: int) -> None:
         for address, path in ((share.address, SMB), (head.address(), REFERENCE)):
             mount_smb(client, f"//{address}/{NAME}", path, IMMEDIATE_CLOSE)
         measure("SMB", client, SMB, rounds)
-        mount_smb(client, f"//{head.address()}/unflushed", UNFLUSHED, IMMEDIATE_CLOSE)
-        _compare("SMB, small files created", _create_files, client, (SMB, UNFLUSHED), rounds)
