@@ -24,6 +24,7 @@ from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import plan
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
+from vastskyd.transports.served.smb import GROUP_ID
 from vastskyd.transports.served.systemd import inside
 
 DIRECTORY = f"/run/vastsky/served/{ID}"
@@ -86,7 +87,8 @@ class Server:
         text = (UNITS / "vastsky-smb@.service").read_text().replace("\\\n", " ")
         self._unit = text.replace("%t", "/run").replace("%i", ID)
         assignments = (shlex.split(each)[0] for each in self._values("Environment"))
-        self._environment = dict(each.split("=", 1) for each in assignments) | {"NAME": "docs"}
+        self._environment = dict(each.split("=", 1) for each in assignments)
+        self._environment |= {"NAME": "docs", "SMB_GROUP": str(GROUP_ID)}
 
     def _values(self, key: str) -> list[str]:
         return re.findall(rf"^{key}=(.*)", self._unit, re.MULTILINE)

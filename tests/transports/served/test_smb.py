@@ -164,6 +164,16 @@ def test_server_is_browsable_and_its_identity_is_fixed(server: Server) -> None:
 
 
 @pytest.mark.long
+def test_the_users_group_keeps_its_sid_without_a_lookup_for_each_file(server: Server) -> None:
+    with server.host.path(f"{DIRECTORY}/etc/volume.conf").open("a") as options:
+        options.write("[global]\nlogging = file\nlog level = 10\nmax log size = 0\n")
+    printed = server.ask("alice%first", "mkdir d; put /etc/group d/file; showacls; ls d/file")
+    assert f"S-1-22-2-{smb.GROUP_ID}" in printed
+    log = server.host.sh(f"grep -ah 'GID {smb.GROUP_ID} -> ' {DIRECTORY}/samba/log*")
+    assert log.count("from cache") == log.count("fallback") > 0
+
+
+@pytest.mark.long
 def test_names_that_samba_also_knows_as_groups_or_sids_can_connect(server: Server) -> None:
     special = ("none", "s-1-5-7", "users")
     server.reload(shared(*(ShareUser(n, 3000 + i, ALICE.nt_hash) for i, n in enumerate(special))))
