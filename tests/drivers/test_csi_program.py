@@ -12,6 +12,7 @@ import pytest
 
 from tests.drivers.csi_client import BLOCK, MOUNT, SHARED, CallError, new_volume
 from tests.drivers.csi_fixtures import Driver, running_driver
+from tests.kernel.ext4_fixtures import write_fast_commits
 from tests.requirements import require_program
 from vastskyd.drivers.csi import arguments
 from vastskyd.drivers.csi.devices import Devices
@@ -81,6 +82,14 @@ def test_file_system_keeps_its_data_and_is_formatted_only_once(driver: Driver) -
         use.start()
     use.stop()
     use("DeleteVolume")
+
+
+@pytest.mark.long
+def test_fast_commits_survive_a_power_cut(driver: Driver) -> None:
+    use = Use(driver, "files")
+    written = write_fast_commits(driver.folder / "files.img")
+    assert (use.start() / "file").read_bytes() == written
+    use.stop()
 
 
 def test_mounts_in_other_namespaces_block_neither_publish_nor_unstage(driver: Driver) -> None:

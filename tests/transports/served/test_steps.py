@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from tests.kernel.ext4_fixtures import write_fast_commits
 from tests.kernel.loops import loop_device
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
@@ -86,6 +87,13 @@ def test_the_steps_of_a_mount_can_be_repeated(head, device):
     assert not head.is_mounted()
     assert head.step("mount_start") == ""
     assert head.sh(f"cat {MOUNT}/file") == "kept\n"
+
+
+@pytest.mark.long
+def test_fast_commits_survive_a_power_cut(head, device):
+    written = write_fast_commits(device)
+    assert head.step("mount_start") == ""
+    assert head.path(f"{MOUNT}/file").read_bytes() == written
 
 
 @pytest.mark.long

@@ -40,6 +40,12 @@ def _is_held(device: str) -> bool:
     return False
 
 
+async def _has_fast_commits(device: str) -> bool:
+    """Returns whether Linux must replay the journal, which e2fsck 1.47 might discard."""
+    superblock = await run(("tune2fs", "-l", device), _READ_TIMEOUT_S, ok=(0, 1))
+    return bool(re.search("fast_commit.*needs_recovery", superblock.output))
+
+
 class Devices:
     def __init__(
         self, links: Path = Path("/dev/vastsky"), cgroups: Path = Path("/sys/fs/cgroup")
@@ -110,7 +116,7 @@ class Devices:
         device = self._device(volume)
         if kind != "ext4":
             flags = ("nouuid", *flags)  # a clone has its source's UUID
-        elif not await asyncio.to_thread(_is_held, device):
+        elif not await asyncio.to_thread(_is_held, device) and not await _has_fast_commits(device):
             await run(("e2fsck", "-p", device), _TOOL_TIMEOUT_S, ok=(0, 1, 2, 3))
         await self._mount(device, path, kind, ("X-mount.mkdir=0750", *flags))
 

@@ -103,12 +103,23 @@ prepare_file_system() {
     [[ $output == *USAGE=filesystem* ]] || fail "the volume contains $TYPE, which is not a file system"
     [[ $TYPE =~ $SUPPORTED ]] || fail "the volume contains $TYPE, but heads mount only ext4, XFS and" \
         "Btrfs; mount /dev/vastsky/$NAME yourself, and copy its files to a new volume"
+    [[ $TYPE != ext? ]] || replay_fast_commits
     local check=(fsck -T "$DEVICE" -- -p)
     [[ $TYPE != ext? ]] || check=(e2fsck -p "$DEVICE")
     output=$("${check[@]}" 2>&1) || status=$?
     # fsck(8): 1 and 2 mean that errors were corrected, and 4 that errors remain.
     ((!(status & 4))) || fail "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
     ((status < 4)) || fail "cannot check the file system: $output"
+}
+
+# e2fsck 1.47 can fail to replay fast commits, and then discards the whole journal. Linux replays them.
+replay_fast_commits() {
+    local superblock
+    superblock=$(tune2fs -l "$DEVICE") || true
+    [[ $superblock == *fast_commit*needs_recovery* ]] || return 0
+    : >"$SETTINGS/mounted"
+    must "replay the journal" mount -t "$TYPE" -o "$MOUNT_OPTIONS,X-mount.mkdir" "$DEVICE" "$MOUNT"
+    must "unmount $MOUNT" unmount
 }
 
 probe() { blkid --probe --output export "$DEVICE"; }
