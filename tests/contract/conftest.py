@@ -49,6 +49,7 @@ _REAL_ONLY = [
     "test_md_bad_blocks.py",
     "test_md_portable.py",
     "test_md_windows.py",
+    "test_pool_reserve.py",
     "test_served_volumes.py",
     "test_slow_disk.py",
     "test_udev.py",

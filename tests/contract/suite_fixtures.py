@@ -15,7 +15,7 @@ SUITES = {
     "thin": (
         "contract/test_thin_pools.py",
         "contract/test_full_pools.py contract/test_crypt.py",
-        "contract/test_frozen_volumes.py contract/test_discards.py",
+        "contract/test_frozen_volumes.py contract/test_discards.py contract/test_pool_reserve.py",
     ),
     "transports": (
         "contract/test_nbd.py contract/test_exports.py transports/test_systemd_lab.py"

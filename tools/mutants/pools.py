@@ -101,4 +101,11 @@ MUTANTS = (
         ("s.length_bytes - s.map_bytes for", "s.length_bytes for"),
         f"{_TESTS}::test_scrub_repairs_mapped_blocks_and_ignores_the_others",
     ),
+    mutant(
+        "pool-frees-reserve-early",
+        "a waiting write takes the reserved block before the suspend has begun",
+        "vastskyd/kernel/devicemapper/pool_reserve.py",
+        ("now is not None and now == before", "now == before"),
+        "tests/kernel/test_pool_reserve.py",
+    ),
 )

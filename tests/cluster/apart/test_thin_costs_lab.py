@@ -111,13 +111,14 @@ def test_scrub_ignores_old_contents_and_finds_damaged_data(cluster: Cluster) -> 
     write_apart(cluster, 1, KIB, 1)
     extent = "$(ls /dev/mapper/vastsky-extent-*)"
     damage = f"dd if=/dev/urandom of={extent} oflag=direct,seek_bytes conv=notrunc status=none"
-    # The extent has 5 MiB of header and guard, and 17 MiB of thin metadata.
-    cluster[STORES[0]].run(f"{damage} bs=4k count=512 seek={23 * MIB}", 60)
+    # The extent has 5 MiB of header and guard, 17 MiB of thin metadata, and the reserved block.
+    data_at = 22 * MIB + 64 * KIB
+    cluster[STORES[0]].run(f"{damage} bs=4k count=512 seek={data_at + MIB}", 60)
     cluster.ctl("volume scrub data", 300)
     assert cluster.volume("data").scrubbed.undecided_bytes == 0
     write_apart(cluster, 2, 4, 8)
     unwritten = f"cmp -n {MIB - 4 * KIB} -i {8 * MIB + 4 * KIB}:0 {DEVICE} /dev/zero"
     cluster[HEAD].run(unwritten, 60)
-    cluster[STORES[0]].run(f"{damage} bs=4k count=1 seek={22 * MIB + 8 * KIB}", 60)
+    cluster[STORES[0]].run(f"{damage} bs=4k count=1 seek={data_at + 8 * KIB}", 60)
     cluster[HEAD].run("vastskyctl volume scrub data", 300, check=False)
     assert cluster.volume("data").scrubbed.undecided_bytes == 4 * KIB

@@ -94,6 +94,12 @@ def stop(name: PoolName) -> None:
             _ended.wait_for(lambda: name not in _compared, pool_steps.WRITES_TIMEOUT_S)
 
 
+def release_unused_snapshot(name: PoolName) -> None:
+    """Releases a metadata snapshot that a crash has left. Raises BusyError during a comparison."""
+    with _exclusive(name, threading.Event()):
+        _release(name)
+
+
 def _busy(name: PoolName) -> BusyError:
     return BusyError(
         f"the snapshots in {name.dm_name()} are being compared by another request",

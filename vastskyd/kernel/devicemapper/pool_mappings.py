@@ -12,7 +12,11 @@ import struct
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 
-from vastskyd.kernel.devicemapper.pool_tables import GUARD_BYTES, METADATA_BLOCK_BYTES
+from vastskyd.kernel.devicemapper.pool_tables import (
+    GUARD_BYTES,
+    METADATA_BLOCK_BYTES,
+    RESERVE_DEVICE,
+)
 from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.cluster.pools import METADATA_MAX_BYTES
 from vastskyd.model.errors import DeviceError
@@ -40,8 +44,7 @@ def mapped_blocks(read: Read, offset_bytes: int) -> MappedBlocks:
     root, block_bytes = _snapshot(block_at)
     first, count = (GUARD_BYTES + offset_bytes) // block_bytes, MAPPED_WINDOW_BYTES // block_bytes
     bitmap = bytearray(count // 8)
-    devices = [each for values in _leaves(block_at, [root]) for each in values]
-    for values in _leaves(block_at, devices):
+    for values in _leaves(block_at, [tree for _, tree in _devices(block_at, root)]):
         for value in values:
             if 0 <= (block := (value >> _TIME_BITS) - first) < count:
                 bitmap[block >> 3] |= 1 << (block & 7)
@@ -54,15 +57,20 @@ def locate(read: Read, ranges: tuple[Range, ...]) -> tuple[Located, ...]:
     root, size = _snapshot(block_at)
     ranges = shifted(ranges, GUARD_BYTES)
     wanted = {n for start, end in ranges for n in range(start // size, -(-end // size))}
-    devices = _searcher(block_at, lambda _: True)(root)
     mappings = _searcher(block_at, lambda value: value >> _TIME_BITS in wanted)
     found: list[Located] = []
-    for device, tree in devices:
+    for device, tree in _devices(block_at, root):
         for key, value in mappings(tree):
             at = (value >> _TIME_BITS) * size
             inside = difference((at, at + size), ranges, ())
             found += [(device, *each) for each in shifted(inside, key * size - at)]
     return tuple(found)
+
+
+def _devices(block_at: Callable[[int], bytes], root: int) -> list[tuple[int, int]]:
+    """Returns each thin device and the root of its mappings. Nobody reads the reserved block."""
+    found = _searcher(block_at, lambda _: True)(root)
+    return [(device, tree) for device, tree in found if device != RESERVE_DEVICE]
 
 
 def _searcher(

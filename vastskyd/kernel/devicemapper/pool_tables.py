@@ -16,7 +16,7 @@ from vastskyd.kernel.devicemapper import tables
 from vastskyd.kernel.devicemapper.ioctl import Target
 from vastskyd.model.cluster.pools import METADATA_MAX_BYTES, POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.errors import DeviceError
-from vastskyd.model.units import GIB, SECTOR_BYTES
+from vastskyd.model.units import GIB, MIB, SECTOR_BYTES
 
 _POOL = "thin-pool"
 _THIN = "thin"
@@ -30,6 +30,8 @@ _MAGIC_OFFSET_BYTES = 32
 _MAGIC = 27022010
 GUARD_BYTES = POOL_BLOCK_BYTES
 _GUARD_DEVICE = (1 << 24) - 1  # the highest device id (MAX_DEV_ID)
+RESERVE_DEVICE = _GUARD_DEVICE - 1  # see pool_reserve.py
+_RESERVE_FROM_BYTES = 32 * MIB
 _LOW_SHARE = 10
 _LOW_MAX_BYTES = 4 * GIB
 
@@ -42,6 +44,12 @@ def low_water_bytes(space_bytes: int) -> int:
     (2, 4)
     """
     return min(space_bytes // _LOW_SHARE, _LOW_MAX_BYTES)
+
+
+def has_reserve(space_bytes: int) -> bool:
+    """Returns whether a pool of this size keeps a block in reserve. A smaller one was created with
+    exactly the size of its contents, and needs every block."""
+    return space_bytes >= _RESERVE_FROM_BYTES
 
 
 class PoolState(msgspec.Struct, frozen=True):
@@ -120,11 +128,14 @@ def read_pool_status(status: tuple[Target, ...], block_bytes: int) -> PoolState:
         condition = PoolCondition.DAMAGED
     elif words[4] == "ro":  # any other cause sets needs_check (abort_transaction)
         condition, map_used = PoolCondition.FULL, map_size
+    size_bytes, used_bytes = size * block_bytes - GUARD_BYTES, used * block_bytes - GUARD_BYTES
+    if has_reserve(size_bytes) and 0 < used_bytes < size_bytes:
+        used_bytes -= block_bytes  # or an empty volume would seem to have contents
     return PoolState(
         condition,
         int(words[0]),
-        size * block_bytes - GUARD_BYTES,
-        used * block_bytes - GUARD_BYTES,
+        size_bytes,
+        used_bytes,
         map_size * METADATA_BLOCK_BYTES,
         map_used * METADATA_BLOCK_BYTES,
         words[3] != "-",

@@ -22,6 +22,7 @@ from vastskyd.kernel.devicemapper import (
     ioctl,
     links,
     pool_changes,
+    pool_reserve,
     pool_steps,
     pool_tables,
     tables,
@@ -53,6 +54,7 @@ T = TypeVar("T")
 TOOL_TIMEOUT_S = 86_400.0
 STEP_TIMEOUT_S = 30.0
 WRITE_BACK_TIMEOUT_S = 600.0
+_COLLISIONS_MAX = 2
 _PARTS = ("space", "map")
 # By default a full pool answers writes with "No space left on device" after 60 s.
 _NO_SPACE_TIMEOUT = Path("/sys/module/dm_thin_pool/parameters/no_space_timeout")
@@ -75,10 +77,10 @@ class LinuxThinPools:
         await self._in_background(what, key, lambda: self._write_metadata(name, table, size_bytes))
 
     async def _write_metadata(self, name: PoolName, table: PoolTable, size_bytes: int) -> None:
-        await self._dm.remove(name.dm_name())
         act = partial(_write_metadata, name, table, size_bytes)
         self._restoring.add(name)
         try:
+            await self._deactivate(name)
             await self._dm.change(name.dm_name(), "write the thin metadata of", act, TOOL_TIMEOUT_S)
         finally:
             self._restoring.discard(name)
@@ -269,12 +271,17 @@ class LinuxThinPools:
         if name in self._restoring:  # waiting for it would keep the head from handling lost legs
             raise BusyError(f"the thin metadata of {name.dm_name()} is still being written")
         await self._dm.ask(f"stop comparing {name.dm_name()}", partial(pool_changes.stop, name))
-        for part in ("pool", *_PARTS):
+        await self._deactivate(name)
+        for part in _PARTS:
             await self._dm.remove(name.dm_name(part))
         self._last.pop(name, None)
         self._times.pop(name, None)
         self._mapped.pop(name, None)
         self._abandon(name, lambda _: True)
+
+    async def _deactivate(self, name: PoolName) -> None:
+        await self._dm.change(name.dm_name(), "remove", partial(pool_reserve.forget, name))
+        await self._dm.remove(name.dm_name())
 
     def _abandon(self, name: PoolName, is_obsolete: Callable[[Hashable], bool]) -> None:
         """Cancels background calls that nobody will wait for again."""
@@ -407,19 +414,33 @@ def _ensure_pool(name: PoolName, table: PoolTable, *, new: bool) -> None:
         numbers["map"], numbers["space"], _length(table.space), table.block_bytes
     )
     dm_name, uuid = name.dm_name(), name.dm_uuid()
-    was_active = _is_active(dm_name, uuid)
-    if not was_active:
-        _prepare_metadata(name, parts["map"], table, new=new)
-        active_table.created(dm_name, uuid)
-        # The first table loads the module, which has the parameter.
-        ioctl.call(Command.TABLE_LOAD, dm_name, table=wanted)
+    if _is_active(dm_name, uuid):
+        _extend(name, wanted, _length(table.metadata))
+        return
+    _prepare_metadata(name, parts["map"], table, new=new)
+    active_table.created(dm_name, uuid)
+    # The first table loads the module, which has the parameter.
+    ioctl.call(Command.TABLE_LOAD, dm_name, table=wanted)
     _queue_without_space()
     active_table.ensure(dm_name, uuid, wanted, ioctl.INTERNAL)
-    found = pool_steps.state(name)
-    damaged = found.condition is PoolCondition.DAMAGED
-    uses_all = pool_tables.uses_all_metadata(found, _length(table.metadata))
-    if was_active and not damaged and not uses_all:
-        active_table.swap(dm_name, wanted, ioctl.INTERNAL)
+    pool_reserve.ensure(name)
+
+
+def _extend(name: PoolName, wanted: tuple[ioctl.Target, ...], metadata_bytes: int) -> None:
+    ensure = partial(active_table.ensure, name.dm_name(), name.dm_uuid(), wanted, ioctl.INTERNAL)
+    _queue_without_space()
+    with pool_reserve.protected(name):
+        for _ in range(_COLLISIONS_MAX):
+            # It fails if it has waited for the swap of a killed daemon (dm_suspend, dm_resume).
+            with contextlib.suppress(OSError):
+                ensure()
+                break
+        else:
+            ensure()
+        found = pool_steps.state(name)
+        damaged = found.condition is PoolCondition.DAMAGED
+        if not damaged and not pool_tables.uses_all_metadata(found, metadata_bytes):
+            active_table.swap(name.dm_name(), wanted, ioctl.INTERNAL)
 
 
 def _is_active(dm_name: str, uuid: str) -> bool:

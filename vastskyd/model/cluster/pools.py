@@ -243,7 +243,8 @@ def snapshot_obstacle(fill: PoolFill, volume_bytes: int) -> str:
         return "its thin metadata is full"
     if fill.condition is PoolCondition.FULL:
         return "its pool is full"
-    needs_space = fill.step or fill.used_bytes < volume_bytes
+    # The usage is one block too low in a pool that lacks its reserved block.
+    needs_space = fill.step or fill.used_bytes + fill.block_bytes < volume_bytes
     if needs_space and fill.size_bytes - fill.used_bytes < freeze_reserve_bytes(fill.size_bytes):
         return "its pool is nearly full"
     needed_bytes = tree_bytes(min(fill.used_bytes, volume_bytes), fill.block_bytes)
