@@ -135,7 +135,8 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
         spec, connecting = specs[volume], connections.first_attempts()
         if not spec.attached and volume not in observed.volume_ids():
             continue
-        awaited = waits.awaited(spec, observed, connecting, now_s, monitor.leg_timeout_s)
+        passed_s = role._assemblies.passed_s(volume)
+        awaited = waits.awaited(spec, observed, connecting, now_s, monitor.leg_timeout_s, passed_s)
         full = role._explained(spec, plan_volume(spec, observed, failures, (), awaited=awaited))
         if _comparable(full) != _comparable(head.plans[volume]) or volume in held:
             yield f"{spec.name} rests with\n{head.plans[volume]}\nand a full pass gives\n{full}"

@@ -10,10 +10,12 @@ from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.saturation import BusyCpus
 from tests.sim.shapes import all_roles
 from tests.tiers import long_except
+from vastskyd.head.leg_waits import LegWaits
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.ids import NodeId
+from vastskyd.model.protocol.peer_requests import PatchReport, SendReport, method_of
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
 
@@ -41,6 +43,58 @@ def test_many_attachments_at_once(is_new: bool) -> None:
 
     policy = replace(POLICY, attach_timeout_s=Policy().attach_timeout_s)
     measure(body, [], shape=all_roles(3, disks=1), head="n2", compared=False, policy=policy)
+
+
+class Faults(dict):
+    """A fault plan with a fault for each host and prefix of a point."""
+
+    def at(self, host, point, now_s):
+        found = [f for (on, prefix), f in self.items() if on == host and point.startswith(prefix)]
+        return found[0] if found else None
+
+
+async def begin_attaching(cluster, names, plan, *, is_new=True):
+    for name in names:
+        await cluster.create(name, 8 * MIB, 3)
+        if not is_new:
+            await cluster.attach(name, "n2")
+            await cluster.detach(name)
+    cluster.world.plan = plan
+    for name in names:
+        await cluster.start_job(requests.AttachVolume(volume=name, head=NodeId("n2")))
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_new_leader_awaits_the_legs_of_a_host_that_reports_late(is_new):
+    async def body(writers):
+        cluster = writers.cluster
+        plan = Faults({("n2", "peers.reach"): Fault(FaultKind.FAIL)})
+        await begin_attaching(cluster, ["v"], plan, is_new=is_new)
+        await asyncio.sleep(1)
+        for report in (SendReport, PatchReport):
+            plan["n3", f"peers.call:{method_of(report)}"] = Fault(FaultKind.DELAY, 20)
+        cluster.world.kill_daemon("n1")
+        await asyncio.sleep(3)
+        del plan["n2", "peers.reach"]
+        await cluster.until("it is attached", 90, lambda: cluster.attached_on("v"))
+        assert await writers.lost_legs() == 0
+
+    policy = replace(POLICY, attach_timeout_s=Policy().attach_timeout_s)
+    measure(body, [], shape=all_roles(3, disks=1), head="n2", policy=policy)
+
+
+def test_volumes_that_wait_for_connections_are_not_planned_in_every_pass(monkeypatch):
+    planned, awaited = [], LegWaits.awaited
+    monkeypatch.setattr(LegWaits, "awaited", lambda *each: planned.append(1) or awaited(*each))
+
+    async def body(writers):
+        cluster, names = writers.cluster, [f"v{number}" for number in range(20)]
+        plan = Faults({("n2", "peers.reach"): Fault(FaultKind.DELAY, 6)})
+        await begin_attaching(cluster, names, plan)
+        await cluster.until("all are attached", 90, lambda: all(map(cluster.attached_on, names)))
+        assert len(planned) < 40 * len(names)
+
+    measure(body, [], shape=all_roles(3, disks=1), head="n2", compared=False)
 
 
 @pytest.mark.parametrize("volumes", long_except([8, 36], 8))

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from vastskyd.head.planning.actions import Connect
+from vastskyd.head.planning.actions import Action, Connect
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
 from vastskyd.model.errors import UnreachableError
@@ -107,6 +107,13 @@ class Connections:
             if not each.failures or (each.is_busy and each.server not in self.silent)
         )
 
+    def is_running(self, action: Action) -> bool:
+        """Returns whether the action is an attempt whose end will be signalled."""
+        if not isinstance(action, Connect):
+            return False
+        attempt = self._attempts.get((action.extent, action.epoch))
+        return attempt is not None and not attempt.task.done()
+
     def lost_caches(self, observed: ObservedDevices) -> frozenset[PathName]:
         """Returns those of the host's connections whose unflushed writes may be lost. After a
         restart, the next attempt to connect finds them again."""
@@ -197,9 +204,11 @@ class Connections:
             self._changed(action.extent)
 
     def _is_busy(self, server: NodeId, error: Exception) -> bool:
-        since_s = self._clock.monotonic_s() - self._connected_s.get(server, -math.inf)
         timed_out = isinstance(error.__cause__ or error.__context__, TimeoutError)
-        return timed_out and since_s < _BUSY_S
+        return timed_out and self._makes_progress(server)
+
+    def _makes_progress(self, server: NodeId) -> bool:
+        return self._clock.monotonic_s() - self._connected_s.get(server, -math.inf) < _BUSY_S
 
     async def _is_connected(self, action: Connect) -> bool:
         """Returns whether the leg has been connected since the action was planned."""
@@ -241,8 +250,11 @@ class Connections:
         async with self._asking[action.server]:
             if action.server in self.silent:
                 raise UnreachableError(f"{action.server} answers on no network")
+            # A repeated request would only add to the load. No I/O waits for a first connection.
+            is_patient = action.turn == 1 and self._makes_progress(action.server)
+            timeout_s = _BUSY_S if is_patient else _END_PATHS_TIMEOUT_S
             answer, address = await self._peers.reach(
-                action.server, addresses, port, request, _END_PATHS_TIMEOUT_S
+                action.server, addresses, port, request, timeout_s
             )
         cache = answer.cache if isinstance(answer, Flushed) else ""
         return address, cache if _CACHE_ID.fullmatch(cache) else ""

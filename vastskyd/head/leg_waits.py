@@ -52,14 +52,18 @@ class LegWaits:
     def __init__(self) -> None:
         self._progress: dict[tuple[VolumeId, int], dict[NodeId, _Progress]] = {}
         self.expiry_s: dict[VolumeId, float] = {}
-        """When the next limit of each waiting volume expires. Clear it before a pass."""
+        """When the next limit of each waiting volume expires."""
 
     def forget(self, spec: VolumeSpec) -> None:
         self._progress.pop((spec.id, spec.epoch), None)
+        self.expiry_s.pop(spec.id, None)
+
+    def expired(self, now_s: float) -> list[VolumeId]:
+        return [volume for volume, expiry_s in self.expiry_s.items() if expiry_s <= now_s]
 
     def next_s(self, now_s: float) -> float:
         """Returns when the next limit expires."""
-        return min((each for each in self.expiry_s.values() if each > now_s), default=math.inf)
+        return max(now_s, min(self.expiry_s.values(), default=math.inf))
 
     def awaited(
         self,
@@ -74,6 +78,7 @@ class LegWaits:
         epochs with a connection attempt that has not failed. A slow leg's time restarts at
         `passed_s`, when another volume had its turn."""
         key = (spec.id, spec.epoch)
+        self.expiry_s.pop(spec.id, None)
         legs = [leg for segment in spec.active_segments() for leg in segment.all_legs()]
         stages = {leg.extent: _stage(leg, spec, observed) for leg in legs}
         missing = [leg for leg in legs if stages[leg.extent] != _WORKING and not leg.omitted]

@@ -226,6 +226,7 @@ class HeadRole:
             self._remembered = desired
         busy = self._begin_pass(desired)
         await self._server.check_host()
+        changes.marked.update(self._waits.expired(self._clock.monotonic_s()))
         observed = await self._observer.look()
         if not changes.is_routine or observed is not self._observed:
             await self._examine(self._observer.desired_for(observed), observed, busy, revision)
@@ -319,10 +320,22 @@ class HeadRole:
                 self._statuses[spec.id] = self._server.with_report(spec, status)
         marked = self._observer.changes.marked
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
-        marked.update(self._assemblies.to_examine((*restless, *self._waits.expiry_s)))
+        waiting = self._waits.expiry_s.keys() & plans.keys()
+        idle = {each for each in waiting if self._only_connects(each, plans[each], observed)}
+        marked.update(self._assemblies.to_examine({*restless, *waiting} - idle))
         marked.update(self._monitor.restless, self._monitor.excused, self._acts)
         marked.update(self._scrubber.ending, self._server.stalls, self._monitor.may_break)
         marked.update(self._sources.checks)
+
+    def _only_connects(self, volume: VolumeId, plan: Plan, observed: ObservedDevices) -> bool:
+        """Returns whether nothing of the volume runs yet, and it waits for exports or connections.
+        Examining many such volumes in each pass would starve their connections of CPU time."""
+        has_started = any(each == volume for each, _ in (*observed.arrays, *observed.mirrors))
+        return (
+            volume in self._assemblies.turns
+            and not (has_started or volume in observed.volumes)
+            and all(map(self._connections.is_running, plan.actions))
+        )
 
     def _follow_uses(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[VolumeId]
@@ -390,7 +403,7 @@ class HeadRole:
         now_s, timeout_s = self._clock.monotonic_s(), self._monitor.leg_timeout_s
         connecting = self._connections.first_attempts()
         plans = {}
-        known, self._plan, self._waits.expiry_s = self._plan, {}, {}
+        known, self._plan = self._plan, {}
         for spec in desired.volumes:
             if spec.attached:
                 self._unmapping.users.pop(spec.id, None)

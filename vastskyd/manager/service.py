@@ -414,8 +414,7 @@ class Manager:
             node_status = replace(node_status, session_revision=self._sender.revision + 1)
         self._node_status[node] = node_status
         self._view_revision += 1
-        if node_status.seen:  # else only its first report makes a difference
-            self._pending.add_node(self._state, node)
+        self._pending.add_session(self._state, node, is_seen=node_status.seen)
         self._sender.session_changed(node, up)
         self._due.set()
 

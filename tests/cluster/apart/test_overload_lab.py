@@ -85,7 +85,7 @@ def test_restarted_daemon_ends_a_connection_with_a_full_socket(lab_template, deb
 
 
 def test_many_attachments_at_once(lab_template, debs):
-    with Lab() as lab:
+    with Lab(memory_mib=1536) as lab:
         cluster, head = start(lab, debs, STORE, "store2"), lab[MANAGER]
         head.put("/run/at_once.py", AT_ONCE.encode())
         head.run("python3 /run/at_once.py", 1500)

@@ -451,6 +451,7 @@ def _leg_spec(
     if not node_status.seen and not local:
         ready = was_exported(attachment, leg)
     has_started = ready and segment.initialised and node_status.fresh
+    is_assumed = ready and segment.initialised and not node_status.seen
     is_starting = leg.state is _IN_SYNC and not has_started
     omitted = is_starting and segment.initialised and is_omitted(context, volume, leg.extent)
     write_back = volume.cached and is_write_back(context, volume, segment, leg)
@@ -472,7 +473,7 @@ def _leg_spec(
         looped_back=own and (not local or (status is not None and status.exported_to == head.id)),
         preferred=(reads_directly or (own and disk.flush.keeps_cache)) and disk.disk_class == "ssd",
         # After its restart, the manager may not have heard of the head's own disks yet.
-        expected=is_starting and not omitted and (own or (node_status.online and node_status.seen)),
+        expected=is_starting and not omitted and (own or (node_status.online and not is_assumed)),
         omitted=omitted,
         departing=departing,
         suspect=_is_suspect(on, segment, node.id),

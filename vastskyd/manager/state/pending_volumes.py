@@ -135,6 +135,13 @@ class PendingVolumes:
             self.add(volumes, [node])
             self.add_unsent(volumes)  # heads are told which legs to expect
 
+    def add_session(self, records: ClusterState, node: NodeId, *, is_seen: bool) -> None:
+        """Adds what a new or lost session affects. Volumes at rest wait for the first report."""
+        if is_seen:
+            self.add_node(records, node)
+        else:
+            self.add_unsent(self._not_at_rest)
+
     def add_report(
         self, records: ClusterState, node: NodeId, before: NodeStatus, after: NodeStatus
     ) -> None:
