@@ -335,31 +335,6 @@ def test_wiped_leg_of_a_volume_that_was_never_assembled_is_not_missed(doubt: str
     assert volume.epoch >= 1
 
 
-@pytest.mark.parametrize("doubt", ["", "counted", "written", "old leg missing", "new leg missing"])
-def test_growth_with_a_gap_is_undone_only_if_all_disks_agree(doubt: str) -> None:
-    """Segments 0 and 1 are old, 3 is new, and 2 was not found."""
-    world = incomplete_volume(1, epoch=1)
-    (first,) = world.disks[0].extents
-    for number, index in enumerate((0, 1, 3)):
-        is_partial = doubt == {1: "old leg missing", 3: "new leg missing"}.get(index)
-        legs = tuple(
-            replace(first.legs[0], extent=extent_id(n), disk=disk_id(n), node=node_id(n))
-            for n in (number, *[3] * is_partial)
-        )
-        record = replace(
-            first,
-            id=extent_id(number),
-            segment=index,
-            legs=legs,
-            segments=4 if index == 3 or (index == 1 and doubt == "counted") else 2,
-            initialised=index < 3 or doubt == "written",
-        )
-        world.disks[number] = replace(world.disks[number], extents=(record,))
-    rebuilt = world.recover({0, 1, 2})
-    assert len(rebuilt.records.volumes[VOLUME].segments) == (4 if doubt else 2)
-    assert ("volume v: no leg of segment 2" in rebuilt.missing) == bool(doubt)
-
-
 def test_volume_that_was_ever_attached_is_not_completed() -> None:
     rebuilt = incomplete_volume(2, epoch=1).recover(set(range(HOSTS)))
     assert "volume v: no leg of segment 1" in rebuilt.missing

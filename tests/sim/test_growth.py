@@ -157,13 +157,10 @@ async def test_the_records_may_be_lost_at_any_moment(cluster: SimCluster, after_
     await at_the_end(cluster, HEAD)
 
 
-@pytest.mark.parametrize(
-    ("recorded_legs", "state"),
-    [(1, "attached"), (2, "attached"), *long_except([(2, "detached"), (2, "reset")], (2, "reset"))],
-)
+@pytest.mark.parametrize("recorded_legs", [1, 2])
 @simulated(lambda: SimCluster(31, APART | {f"s{n}": APART["s1"] for n in range(4, 11)}))
 async def test_records_are_lost_when_only_the_last_new_segment_is_on_disks(
-    cluster: SimCluster, recorded_legs: int, state: str
+    cluster: SimCluster, recorded_legs: int
 ) -> None:
     def hosts_of(segment: Segment) -> list[str]:
         return [cluster.state().disk_of(leg.extent).node for leg in segment.legs]
@@ -175,9 +172,6 @@ async def test_records_are_lost_when_only_the_last_new_segment_is_on_disks(
             return None if host in hosts_of(new[-1])[:recorded_legs] else Fault(FaultKind.CRASH)
 
     await attached(cluster, 2, HEAD)
-    if state == "detached":
-        cluster.checker.tasks.pop().cancel()
-        await cluster.insist(requests.DetachVolume(volume="v"))
     cluster.world.plan = OthersCrash()
     await cluster.start_job(GROW)
     first, last = map(hosts_of, cluster.state_of("v").growing)
@@ -185,12 +179,8 @@ async def test_records_are_lost_when_only_the_last_new_segment_is_on_disks(
     await asyncio.sleep(0.5)
     cluster.world.plan = NoFaults()
     await lose(cluster)
-    if state == "reset":
-        cluster.world.power_cut(HEAD)
-        cluster.power_on(HEAD)
     assert not (await recover(cluster)).missing
     assert (await cluster.volume("v")).size_bytes == BEFORE
-    await cluster.attach(head=HEAD)
     await cluster.do(GROW)
     await at_the_end(cluster, HEAD)
 

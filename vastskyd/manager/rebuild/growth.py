@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from vastskyd.manager.rebuild.inventory_index import LocatedExtent
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.model.cluster.disks import ExtentState
-from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Segment
 from vastskyd.model.protocol.host_inventory import StackInventory
 
@@ -26,28 +25,11 @@ def without_unfinished_growth(
     parts = (*more, *(journal for _, journal in theirs))
     new = {leg.extent for segment in parts for leg in segment.legs}
     lacks_journal = any(not (journal.legs or each.initialised) for each, journal in theirs)
-    # A segment without legs may also be on missing hosts, and contain data.
-    if stack is None:
-        is_unused = _all_disks_agree(segments, count, found)
-    else:
-        is_unused = all(each.index not in new_indexes for each in stack.segments)
+    # A segment without legs may also be on missing hosts. Only a head knows that it was never used.
+    is_unused = stack is not None and all(each.index not in new_indexes for each in stack.segments)
     has_gap = is_unused and not all(each.legs for each in more)
     if all(extent in records.extents for extent in new) and not (lacks_journal or has_gap):
         return segments
     for extent in sorted(records.extents.keys() & new):
         records.update(records.extents[extent], state=ExtentState.RELEASED)
     return segments[:count]
-
-
-def _all_disks_agree(
-    segments: tuple[Segment, ...], count: int, found: tuple[LocatedExtent, ...]
-) -> bool:
-    """Returns whether all known legs were found, the first `count` segments know of no others, and
-    none of the others has had an array. Layouts without arrays count as initialised throughout."""
-    records = {each.record.id: each.record for each in found}
-    is_complete = all(leg.extent in records for each in segments for leg in each.legs)
-    return (is_complete and all(each.legs for each in segments[:count])) and all(
-        each.segments <= count if each.segment < count else not each.initialised
-        for each in records.values()
-        if not is_journal(each.segment)
-    )
