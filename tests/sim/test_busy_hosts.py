@@ -10,6 +10,7 @@ from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.saturation import BusyCpus
 from tests.sim.shapes import all_roles
 from tests.tiers import long_except
+from vastskyd.head.connections import Connections
 from vastskyd.head.leg_waits import LegWaits
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
@@ -81,6 +82,35 @@ def test_new_leader_awaits_the_legs_of_a_host_that_reports_late(is_new):
 
     policy = replace(POLICY, attach_timeout_s=Policy().attach_timeout_s)
     measure(body, [], shape=all_roles(3, disks=1), head="n2", policy=policy)
+
+
+def test_failover_waits_only_once_for_a_host_that_never_reports():
+    async def body(writers):
+        def restart_manager():
+            points = [("s3", f"peers.call:{method_of(each)}") for each in (SendReport, PatchReport)]
+            writers.cluster.world.plan = Faults.fromkeys(points, Fault(FaultKind.DELAY, 500))
+            writers.cluster.world.kill_daemon("m")
+
+        assert await writers.fail_over("h2", restart_manager) < 45
+
+    measure(body, ["three"], policy=replace(POLICY, attach_timeout_s=120, rebuild_delay_s=600))
+
+
+def test_failover_does_not_wait_for_a_host_that_dies_during_a_request(monkeypatch):
+    async def body(writers):
+        cluster, end_paths, doomed = writers.cluster, Connections._end_paths, ["s1"]
+        await cluster.create("other", 8 * MIB, 3)
+        await cluster.attach("other", "h2")
+
+        async def after_power_cut(connections, action):
+            if action.server in doomed:
+                cluster.world.power_cut(doomed.pop())
+            return await end_paths(connections, action)
+
+        monkeypatch.setattr(Connections, "_end_paths", after_power_cut)
+        assert await writers.fail_over("h2") < 20
+
+    measure(body, ["three"])
 
 
 def test_volumes_that_wait_for_connections_are_not_planned_in_every_pass(monkeypatch):

@@ -104,7 +104,7 @@ class Connections:
         return frozenset(
             key
             for key, each in self._attempts.items()
-            if not each.failures or (each.is_busy and each.server not in self.silent)
+            if (not each.failures or each.is_busy) and each.server not in self.silent
         )
 
     def is_running(self, action: Action) -> bool:
@@ -250,7 +250,7 @@ class Connections:
         async with self._asking[action.server]:
             if action.server in self.silent:
                 raise UnreachableError(f"{action.server} answers on no network")
-            # A repeated request would only add to the load. No I/O waits for a first connection.
+            # A repeated request would only add to the load. A new leg has no queued I/O.
             is_patient = action.turn == 1 and self._makes_progress(action.server)
             timeout_s = _BUSY_S if is_patient else _END_PATHS_TIMEOUT_S
             answer, address = await self._peers.reach(

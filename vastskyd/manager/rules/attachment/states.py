@@ -30,7 +30,7 @@ from vastskyd.manager.state.clones import (
     source_of,
 )
 from vastskyd.manager.state.context import PlanningContext, segment_name
-from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.manager.state.leg_status import (
     assembly_progress,
     required_segments,
@@ -175,7 +175,9 @@ def is_omitted(context: PlanningContext, volume: Volume, extent: ExtentId) -> bo
         return False
     status = context.node_status[node]
     if not (status.online and status.seen):
-        return node in volume.unclean_heads and node != on.head
+        is_overdue = status.online and not first_report_left_s(context, node)
+        lost = volume.unclean_heads
+        return bool(lost) and (is_overdue or node in lost) and node != on.head
     epoch, since_s = context.condition_timers.get((volume.id, _HAS_QUORUM), ("", 0.0))
     was_awaited = epoch == str(on.epoch) and status.since_s <= since_s
     return was_awaited and extent in status.extents and status.extents[extent].epoch < on.epoch
