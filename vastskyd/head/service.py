@@ -184,7 +184,7 @@ class HeadRole:
 
     @property
     def problems(self) -> dict[str, str]:
-        return self._server.problems() | {"queue limits were raised": self._kernel.queue_problem()}
+        return self._server.problems()
 
     def gateways(self) -> list[tuple[ServedVolume, GatewayReport]]:
         return self._server.gateways()

@@ -5,10 +5,8 @@ and then resubmits its queued writes. That rules out clearing the connection's f
 """
 
 import contextlib
-import os
-import re
 
-from vastskyd.kernel import sysfs
+from vastskyd.kernel import modules, queue_settings
 
 # In older kernels, the leg inherits the setting (drivers/md/dm-table.c, dm_table_supports_flush).
 _SAFE_FROM = (6, 11)
@@ -16,6 +14,6 @@ _SAFE_FROM = (6, 11)
 
 def omit(name: str) -> None:
     """Stops sending flushes to the device with this kernel name. A failure only costs speed."""
-    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= _SAFE_FROM:
+    if modules.kernel_version() >= _SAFE_FROM:
         with contextlib.suppress(OSError):
-            sysfs.write_attribute(sysfs.BLOCK / name / "queue/write_cache", "write through")
+            queue_settings.write(name, "write_cache", "write through")

@@ -10,10 +10,9 @@ import contextlib
 import ctypes
 import errno
 import os
-import re
 from asyncio.subprocess import DEVNULL, PIPE, Process
 
-from vastskyd.kernel import subprocesses
+from vastskyd.kernel import modules, subprocesses
 
 HOLD_MAX_S = 15
 _THAW_TIMEOUT_S = 5.0
@@ -37,7 +36,7 @@ async def freeze(place: str, number: str, *, nested: bool = True) -> Process | N
     Returns the process that owns the freeze, or None if it is left to the suspend. `nested`: the
     device that will be suspended is the mounted one, so the suspend freezes it too.
     """
-    if nested and tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < _NESTS_FROM:
+    if nested and modules.kernel_version() < _NESTS_FROM:
         return None
     script = _SCRIPT.format(number=number, hold_s=HOLD_MAX_S)
     owner = await asyncio.create_subprocess_exec(

@@ -1,11 +1,16 @@
-"""Finds out which kernel modules this host lacks, by reading files only."""
+"""Finds the kernel's version and the modules that this host lacks, without loading any."""
 
 import os
+import re
 import stat
 from collections.abc import Iterable
 from pathlib import Path
 
 _MODULES = ("usr/lib/modules", "lib/modules")
+
+
+def kernel_version() -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 
 
 def missing(names: Iterable[str], root: Path = Path("/")) -> list[str]:

@@ -238,6 +238,8 @@ class NodeAgent:
         with self._watchdog.loop("kernel events"):
             while True:
                 async with self._watchdog.turn("kernel events"):
+                    remedy = self._kernel.queue_problem()
+                    self._watchdog.tell("queue settings were changed", remedy, retried=False)
                     if not await self._kernel.wait_change(_IDLE_TICK_S):
                         continue
                     disks = self._kernel.disks_changed()

@@ -63,7 +63,7 @@ class Kernel(Protocol):
         been claimed by another program."""
 
     def queue_problem(self) -> str:
-        """Returns the remedy if a queue limit of a volume or connection was raised; else empty."""
+        """Returns the remedy if another program has changed a queue setting; else empty."""
 
 
 class Addresses(Protocol):

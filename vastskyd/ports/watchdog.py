@@ -31,6 +31,7 @@ RETRY_MAX_S = 8.0
 PROBLEM_EXPIRY_S = 60.0
 
 Port = TypeVar("Port")
+_RETRYING = "; retrying"
 
 
 class _Failing(msgspec.Struct, frozen=True):
@@ -96,8 +97,10 @@ class Watchdog:
             self.changed()
         return min(RETRY_MAX_S, RETRY_FIRST_S * 2.0 ** min(before.failures, 8))
 
-    def tell(self, what: str, message: str) -> None:
+    def tell(self, what: str, message: str, *, retried: bool = True) -> None:
         """Reports a problem that does not stop the loop; an empty message clears it."""
+        if message and retried:
+            message += _RETRYING
         if self._problems.get(what, "") != message:
             self._problems[what] = message
             self.changed()
@@ -113,10 +116,11 @@ class Watchdog:
 
     def problems(self) -> tuple[str, ...]:
         since_s = self._clock.monotonic_s() - PROBLEM_EXPIRY_S
-        found = {name: f.message for name, f in self._failing.items() if f.last_s > since_s}
+        found = {
+            name: f.message + _RETRYING for name, f in self._failing.items() if f.last_s > since_s
+        }
         found |= {what: message for what, message in self._problems.items() if message}
-        retried = [f"{name}: {message}; retrying" for name, message in found.items()]
-        return (*self._missing, *retried)
+        return (*self._missing, *(f"{name}: {message}" for name, message in found.items()))
 
     def stuck(self) -> dict[str, float]:
         """Returns the loops that hang, with the seconds since they were last alive."""

@@ -302,7 +302,7 @@ class FakeKernel:
         return {path: now[path] for path in now if before.get(path) != now[path]}
 
     def queue_problem(self) -> str:
-        return ""  # simulated devices have no queue limits
+        return ""  # simulated devices have no queue settings
 
     def disks_changed(self) -> bool:
         self._door.check()

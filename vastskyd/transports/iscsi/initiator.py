@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from vastskyd.kernel import subprocesses, sysfs
+from vastskyd.kernel import queue_settings, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.model.cluster.network import with_port
 from vastskyd.model.cluster.records import Encryption, Transport
@@ -193,6 +193,7 @@ def _session(name: str) -> _Session | None:
 
 def _set_request_timeout(disk: str, timeout_s: int) -> None:
     sysfs.write_attribute(sysfs.BLOCK / disk / "device" / "timeout", str(timeout_s))
+    queue_settings.record(disk, "io_timeout", timeout_s * 1000)  # the same setting
 
 
 def _explained(outcome: subprocesses.Outcome) -> DeviceError:

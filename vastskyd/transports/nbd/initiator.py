@@ -21,7 +21,7 @@ from typing import TypeVar
 
 import msgspec
 
-from vastskyd.kernel import direct_io, flushes, sysfs
+from vastskyd.kernel import direct_io, flushes, queue_settings, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.queries import QUERY_TIMEOUT_S, Queries
 from vastskyd.model.changes import without
@@ -231,8 +231,7 @@ def _shorten_timeouts() -> None:
     SOCKETS.leave_to_kernel()
     for index, _, _ in _connected(()):
         with suppress(OSError):
-            timeout = sysfs.BLOCK / f"nbd{index}" / "queue" / "io_timeout"
-            sysfs.write_attribute(timeout, str(1000 * UNWATCHED_TIMEOUT_S))
+            queue_settings.write(f"nbd{index}", "io_timeout", 1000 * UNWATCHED_TIMEOUT_S)
 
 
 def _is_readable(index: int) -> bool:

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Iterator
 from itertools import count, islice
 
-from vastskyd.kernel import sysfs
+from vastskyd.kernel import queue_settings, sysfs
 
 # QEMU processes 16 requests per connection at a time (MAX_NBD_REQUESTS, nbd/server.c); another 16
 # are in transit. The driver's own limits are 128 requests of 1.25 MiB.
@@ -34,6 +34,8 @@ def bound(index: int, timeout_s: int) -> None:
     """Sets the limits of a newly connected device with this request timeout, or 0 for none."""
     requests = REQUESTS if timeout_s else HELD_REQUESTS_MAX
     queue = sysfs.BLOCK / f"nbd{index}" / "queue"
+    if timeout_s:
+        queue_settings.record(f"nbd{index}", "io_timeout", timeout_s * 1000)
     # The device may already be gone. Without the limits it still works if its disk is fast enough.
     with contextlib.suppress(OSError):
         sysfs.write_attribute(queue / "nr_requests", str(requests))

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import msgspec
 
-from vastskyd.kernel import sysfs
+from vastskyd.kernel import queue_settings, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.device_names import PathName
@@ -244,12 +244,12 @@ def _set_limits(controller: str, timeout_s: int) -> None:
         if _DISK.fullmatch(name):
             queue = _CONTROLLERS / controller / name / "queue"
             sysfs.write_attribute(queue / "io_timeout", str(timeout_s * 1000))
+            queue_settings.record(name, "io_timeout", timeout_s * 1000)
             sysfs.write_attribute(queue / "max_sectors_kb", str(_REQUEST_KIB))
     for each in _controllers():
         if each.name == controller and each.disk:
             # With native multipath, requests are split at the subsystem's disk.
-            queue = sysfs.BLOCK / each.disk / "queue"
-            sysfs.write_attribute(queue / "max_sectors_kb", str(_REQUEST_KIB))
+            queue_settings.write(each.disk, "max_sectors_kb", _REQUEST_KIB)
 
 
 def _delete(controller: str) -> None:
