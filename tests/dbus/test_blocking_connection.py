@@ -1,14 +1,18 @@
-"""Tests vastskyctl's connection against dbus-daemon, and against buses that misbehave."""
+"""Tests vastskyctl's connection against a real bus, and against buses that misbehave."""
 
+import select
 import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 from dbus_next.constants import MessageFlag
+from jeepney import MessageType, new_method_return
+from jeepney.io.blocking import open_dbus_connection
 
 from tests.dbus.message_fixtures import as_received
 from tests.dbus.private_bus import private_bus
@@ -46,10 +50,18 @@ def test_answers_errors_and_signals(address: str) -> None:
 
 def test_long_messages_arrive_whole(address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("vastskyd.dbus.blocking_connection.LENGTH_MAX_BYTES", 4_000_000)
-    with closing(BlockingConnection(address, within())) as bus:
-        text = "x" * 3_000_000
-        refused = bus.call(to_bus("GetNameOwner", "s", text), within())
-        assert text[:100] in refused.body[0]
+    text = " ".join(map(str, range(450_000)))  # 3 MB
+    with (
+        closing(BlockingConnection(address, within())) as bus,
+        open_dbus_connection(address, auth_timeout=LIMIT_S) as echo,
+        ThreadPoolExecutor() as pool,
+    ):
+        call = Call(echo.unique_name, "/", "org.example.Echo", "Echo", "s", (text,))
+        reply = pool.submit(bus.call, call, within())
+        while (received := echo.receive(timeout=LIMIT_S)).header.message_type is MessageType.signal:
+            pass
+        echo.send(new_method_return(received, "s", received.body))
+        assert reply.result().body == [text]
 
 
 @pytest.mark.parametrize(
@@ -127,6 +139,10 @@ def test_full_listen_backlog_times_out(tmp_path: Path) -> None:
 def test_a_connection_is_closed_after_an_error(tmp_path: Path) -> None:
     with private_bus(tmp_path) as address:
         bus = BlockingConnection(address, within())
+    # dbus-broker is a child of the stopped process, and exits after it.
+    hangup = select.poll()
+    hangup.register(bus._socket, select.POLLHUP)
+    assert hangup.poll(LIMIT_S * 1000)
     with pytest.raises((EOFError, OSError)):
         bus.call(to_bus("GetId"), within())
     assert bus.closed
