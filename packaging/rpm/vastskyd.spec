@@ -147,6 +147,15 @@ Requires:       python3dist(pyroute2) >= 0.7
 Requires:       python3dist(pyudev) >= 0.24
 Requires:       python3dist(rich) >= 13
 Requires(preun): findutils
+# The names that rpm and Fedora generate for modules in site-packages, up to the newest Python.
+%global dist_version %(echo %{version} | sed -E 's/([.]0)+$//')
+Provides:       python-vastskyd = %{version}-%{release}
+Provides:       python3dist(vastskyd) = %{dist_version}
+%{lua:
+for minor = 11, 15 do
+    print(rpm.expand("Provides: python3." .. minor .. "-vastskyd = %{version}-%{release}") .. "\n")
+    print(rpm.expand("Provides: python3." .. minor .. "dist(vastskyd) = %{dist_version}") .. "\n")
+end}
 
 %description -n python3-vastskyd
 Vastsky turns the disks of ordinary servers into logical volumes, mirrored over
@@ -187,7 +196,7 @@ cluster's health, and manages its volumes, snapshots, disks and hosts.
 %install
 install -d %{buildroot}%{modules} %{buildroot}%{_bindir}
 cp -pr vastskyd %{buildroot}%{modules}
-python3 packaging/rpm/write_programs.py %{buildroot}%{_bindir} %{modules}
+python3 packaging/rpm/install_project.py %{buildroot} %{_bindir} %{modules}
 ZSH_COMPLETIONS=%{zsh_completions_dir} sh packaging/install-system-files %{buildroot}
 sed -i 's,/usr/bin/python3 -I,/usr/bin/env PYTHONPATH=%{modules} /usr/bin/python3 -sP,' \
     %{buildroot}%{_datadir}/perl5/PVE/Storage/Custom/VastskyPlugin.pm

@@ -4,6 +4,7 @@ import re
 import sysconfig
 import tomllib
 import venv
+from importlib import metadata
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from tests.packages.built import (
     tool,
 )
 from tests.requirements import require_program
+from vastskyd import __version__
 
 ROOT = Path(__file__).resolve().parents[2]
 SPEC = ROOT / "packaging/rpm/vastskyd.spec"
@@ -135,6 +137,26 @@ def test_other_programs_can_import_the_modules(rpms: tuple[Path, ...], tmp_path:
         assert paths_after(scriptlet, 1) == [str(modules)]
         assert paths_after("PREUN", 1) == [str(modules)]
         assert paths_after("PREUN", 0) == []
+
+
+def test_other_packages_can_require_the_modules(rpms: tuple[Path, ...]) -> None:
+    """Generated requirements name a Python version, and omit a version's trailing zeros."""
+    (rpm,) = (each for each in rpms if each.name.startswith("python3-vastskyd"))
+    provided = tool("rpm", "--query", "--provides", "--package", rpm).splitlines()
+    version = re.sub(r"(\.0)+$", "", __version__)
+    for python in ("python3", "python3.11", f"python{sysconfig.get_python_version()}"):
+        assert f"{python}dist(vastskyd) = {version}" in provided
+        assert f"{python}-vastskyd = {__version__}-1" in provided
+
+
+def test_metadata_matches_that_of_pip(rpms: tuple[Path, ...], tmp_path: Path) -> None:
+    (rpm,) = (each for each in rpms if each.name.startswith("python3-vastskyd"))
+    tool("sh", "-c", 'rpm2archive - <"$0" | tar -xzC "$1"', rpm, tmp_path)
+    (found,) = metadata.distributions(path=[f"{tmp_path}/usr/share/python3-vastskyd"])
+    (wanted,) = metadata.distributions(name="vastskyd", path=[sysconfig.get_path("purelib")])
+    assert (found.name, found.version) == (wanted.name, wanted.version)
+    assert set(found.requires) == set(wanted.requires)
+    assert set(found.entry_points) == set(wanted.entry_points)
 
 
 def test_simulator_runs_from_the_private_directory(rpms: tuple[Path, ...], tmp_path: Path) -> None:
