@@ -53,9 +53,9 @@ AREAS = {
         "kernel[thin] /test_at_rest_",
     ),
     "transports": Area(
-        "vastskyd/transports/ connections.py vastsky-export@ volume_server.py serving.py",
+        "vastskyd/transports/ connections.py vastsky-export@ volume_server.py serving.py queue_set",
         "kernel[transports] /test_transports_ /test_serve_ /test_fio_ /test_matrix_network_"
-        " /test_durability",
+        " /test_durability /test_queue_settings_",
     ),
     "shares": Area(
         "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@ vastsky-nfs@"

@@ -338,14 +338,6 @@ def test_foreign_md_checks_are_stopped(cluster: Cluster) -> None:
         cluster.ctl("volume scrub checked", 60)
 
 
-def test_a_raised_queue_limit_is_reported(cluster: Cluster) -> None:
-    head, status = cluster[HEAD], "vastskyctl status --json | grep 'nr_requests` (1 of 1)'"
-    with cluster.new_volume("tuned", 32, HEAD):
-        head.run("set -- /sys/block/dm-*/slaves/nbd*; echo 64 >$1/queue/nr_requests")
-        eventually("it is reported", lambda: head.run(status, check=False).exit == 0, 90)
-    eventually("it is cleared", lambda: head.run(status, check=False).exit != 0, 45)
-
-
 def test_an_iscsi_export_is_restored(cluster: Cluster) -> None:
     head, enable = cluster[HEAD], "/sys/kernel/config/target/iscsi/iqn*/tpgt_1/enable"
     with cluster.new_volume("floating", 32, HEAD):
