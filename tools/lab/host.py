@@ -130,7 +130,8 @@ def _install_missing(packages: Mapping[str, str]) -> None:
     env = {"DEBIAN_FRONTEND": "noninteractive"}
     run_host(["apt-get", "update", "-qq"], BUILD_LIMIT_S, env=env)
     install = ["apt-get", "install", "-y", "-qq", "--no-install-recommends", *missing]
-    run_host(install, BUILD_LIMIT_S, env=env)
+    # ./run may be installing other packages.
+    run_host([*install, "-o", f"DPkg::Lock::Timeout={BUILD_LIMIT_S}"], BUILD_LIMIT_S, env=env)
 
 
 def digest(*parts: str | bytes | Path) -> str:
