@@ -9,6 +9,9 @@ import pytest
 from vastskyd.kernel.md import attributes, fail_leg
 from vastskyd.model.errors import ConflictError, DeviceError
 
+# A Python that was built with an old glibc lacks these.
+MFD_ALLOW_SEALING, F_ADD_SEALS, F_SEAL_SHRINK, F_SEAL_WRITE = 2, 1033, 2, 8
+
 
 @pytest.fixture
 def array(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
@@ -84,9 +87,9 @@ async def test_a_parity_leg_that_fails_as_its_rebuild_ends(array: Path) -> None:
 
 @pytest.mark.parametrize("state", ["journal", "faulty,in_sync,blocked"])
 async def test_a_refused_request_is_reported(array: Path, state: str) -> None:
-    with open(os.memfd_create("state", os.MFD_ALLOW_SEALING), "wb", 0) as file:  # noqa: ASYNC230
+    with open(os.memfd_create("state", MFD_ALLOW_SEALING), "wb", 0) as file:  # noqa: ASYNC230
         file.write(f"{state}\n".encode())
-        fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SHRINK)
+        fcntl.fcntl(file, F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_SHRINK)
         (array / "dev-dm-1" / "state").unlink()
         (array / "dev-dm-1" / "state").symlink_to(f"/proc/{os.getpid()}/fd/{file.fileno()}")
         with pytest.raises(DeviceError):
