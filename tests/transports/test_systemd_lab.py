@@ -16,6 +16,7 @@ from tests.contract.exports_world import SystemdWorld, systemd_world
 from tests.contract.nbd_fixtures import EXTENT1, EXTENT2, HEAD1, HEAD2, export
 from tests.transports.nbd_client import NbdClient, RefusedError
 from tests.transports.thread_activity import serving_thread
+from vastskyd.kernel import sysfs
 from vastskyd.kernel.subprocesses import run
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.errors import DeviceError
@@ -173,15 +174,19 @@ async def test_tls_with_certificates_that_only_root_may_read(world: SystemdWorld
                 await connecting
 
 
-async def test_extents_of_one_disk_share_a_thread_in_the_sandbox(world: SystemdWorld) -> None:
+@pytest.mark.parametrize(("rotational", "count"), [("1", 1), ("0", 2)])
+async def test_extents_use_their_disks_threads_in_the_sandbox(world, rotational, count):
+    for queue in sysfs.BLOCK.glob("dm-*/slaves/*/queue"):
+        sysfs.write_attribute(queue / "rotational", rotational)
     server, exports = world.server(HEAD1), (export(), export(extent=EXTENT2))
     await world.exports.ensure_server(server)
     for each, device in zip(exports, world.devices(), strict=True):
         await world.exports.add(each, device)
     await world.exports.end_paths(HEAD1, EXTENT1, exports[0].epoch)
     pid = int((await run(("systemctl", "show", "-P", "MainPID", UNIT), 10)).output)
-    (thread,) = {serving_thread(pid, server.port, each.name) for each in exports}
-    assert thread != pid
+    threads = {serving_thread(pid, server.port, each.name) for each in exports}
+    assert len(threads) == count
+    assert pid not in threads
 
 
 async def test_server_has_aio_requests_although_the_host_had_none_left(world):
