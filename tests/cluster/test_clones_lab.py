@@ -118,10 +118,10 @@ def test_clones_of_a_golden_image_outlive_a_power_cut_of_its_head(cluster: Clust
         cluster.ctl("volume detach golden", 90)
         for name in names:
             cluster.ctl(f"volume clone golden {name}", 240)
+        reader = eventually("a head has it", lambda: _mended_on(cluster, "golden"), 60)
         cluster.ctl(f"volume attach one {OTHER}", 240)
         writer = Writer(cluster[OTHER], "/dev/vastsky/one", "one").begin()
         writer.goes_on()
-        reader = eventually("a head has it", lambda: _mended_on(cluster, "golden"), 60)
         if reader == HEAD:
             head.kill()
             writer.goes_on(limit_s=180)
