@@ -104,7 +104,7 @@ class Connections:
         return frozenset(
             key
             for key, each in self._attempts.items()
-            if (not each.failures or each.is_busy) and each.server not in self.silent
+            if (each.server not in self.silent if each.is_busy else not each.failures)
         )
 
     def is_running(self, action: Action) -> bool:
@@ -252,6 +252,8 @@ class Connections:
                 raise UnreachableError(f"{action.server} answers on no network")
             # A repeated request would only add to the load. A new leg has no queued I/O.
             is_patient = action.turn == 1 and self._makes_progress(action.server)
+            if is_patient and (attempt := self._attempts.get((extent, epoch))):
+                attempt.is_busy |= not attempt.failures  # so it is not awaited from a silent host
             timeout_s = _BUSY_S if is_patient else _END_PATHS_TIMEOUT_S
             answer, address = await self._peers.reach(
                 action.server, addresses, port, request, timeout_s
