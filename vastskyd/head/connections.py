@@ -50,13 +50,23 @@ def retry_pause_s(failures: int) -> float:
 
 @dataclass
 class _Attempt:
-    """A connection attempt. After a failure, the task ends when the next attempt is due."""
+    """A connection attempt. After a failure, the task ends when the next attempt is due.
+
+    `is_busy`: the last failure was a timeout at a host that answers for other legs. `is_patient`:
+    the request has the longer timeout for such hosts.
+    """
 
     task: asyncio.Task[None]
     server: NodeId
     failures: int = 0
     message: str = ""
     is_busy: bool = False
+    is_patient: bool = False
+
+    def is_promising(self, is_host_silent: bool) -> bool:
+        if self.is_busy or (self.is_patient and not self.failures):
+            return not is_host_silent
+        return not self.failures
 
 
 # An extent and its epoch.
@@ -104,7 +114,7 @@ class Connections:
         return frozenset(
             key
             for key, each in self._attempts.items()
-            if (each.server not in self.silent if each.is_busy else not each.failures)
+            if each.is_promising(each.server in self.silent)
         )
 
     def is_running(self, action: Action) -> bool:
@@ -252,8 +262,8 @@ class Connections:
                 raise UnreachableError(f"{action.server} answers on no network")
             # A repeated request would only add to the load. A new leg has no queued I/O.
             is_patient = action.turn == 1 and self._makes_progress(action.server)
-            if is_patient and (attempt := self._attempts.get((extent, epoch))):
-                attempt.is_busy |= not attempt.failures  # so it is not awaited from a silent host
+            if attempt := self._attempts.get((extent, epoch)):
+                attempt.is_patient = is_patient
             timeout_s = _BUSY_S if is_patient else _END_PATHS_TIMEOUT_S
             answer, address = await self._peers.reach(
                 action.server, addresses, port, request, timeout_s

@@ -41,7 +41,7 @@ from vastskyd.head.planning.leg_paths import free_releases, leg_keys, legs_chang
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError, MapSnapshot, TakeStep
-from vastskyd.head.planning.rest import not_at_rest
+from vastskyd.head.planning.rest import not_at_rest, only_connecting
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
@@ -321,21 +321,12 @@ class HeadRole:
         marked = self._observer.changes.marked
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
         waiting = self._waits.expiry_s.keys() & plans.keys()
-        idle = {each for each in waiting if self._only_connects(each, plans[each], observed)}
+        assembling = waiting & self._assemblies.turns.keys()
+        idle = only_connecting(assembling, observed, plans, self._connections.is_running)
         marked.update(self._assemblies.to_examine({*restless, *waiting} - idle))
         marked.update(self._monitor.restless, self._monitor.excused, self._acts)
         marked.update(self._scrubber.ending, self._server.stalls, self._monitor.may_break)
         marked.update(self._sources.checks)
-
-    def _only_connects(self, volume: VolumeId, plan: Plan, observed: ObservedDevices) -> bool:
-        """Returns whether nothing of the volume runs yet, and it waits for exports or connections.
-        Examining many such volumes in each pass would starve their connections of CPU time."""
-        has_started = any(each == volume for each, _ in (*observed.arrays, *observed.mirrors))
-        return (
-            volume in self._assemblies.turns
-            and not (has_started or volume in observed.volumes)
-            and all(map(self._connections.is_running, plan.actions))
-        )
 
     def _follow_uses(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[VolumeId]

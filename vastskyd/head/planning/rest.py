@@ -1,8 +1,8 @@
 """Decides which volumes can change without an event, so that every pass must examine them."""
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 
-from vastskyd.head.planning.actions import Connect
+from vastskyd.head.planning.actions import Action, Connect
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.cluster.pools import PoolCondition
@@ -41,3 +41,16 @@ def not_at_rest(
             yield volume
     # Only the NBD driver reports a dead connection.
     yield from (path.name.extent for path in observed.paths if path.transport is not Transport.NBD)
+
+
+def only_connecting(
+    volumes: set[VolumeId],
+    observed: ObservedDevices,
+    plans: Mapping[VolumeId, Plan],
+    is_running: Callable[[Action], bool],
+) -> set[VolumeId]:
+    """Returns the `volumes` that have not started, and wait only for exports or connections.
+    Examining many of them in each pass would starve their connections of CPU time."""
+    started = {volume for volume, _ in (*observed.arrays, *observed.mirrors)}
+    unstarted = volumes - started - observed.volumes.keys()
+    return {volume for volume in unstarted if all(map(is_running, plans[volume].actions))}
