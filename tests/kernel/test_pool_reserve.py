@@ -1,4 +1,4 @@
-"""Tests when a pool's reserved block is freed, with device-mapper mocked."""
+"""Tests when a pool's reserved block is allocated and freed, with device-mapper mocked."""
 
 import itertools
 import threading
@@ -10,6 +10,7 @@ from vastskyd.kernel.devicemapper import pool_reserve
 from vastskyd.kernel.devicemapper.pool_tables import RESERVE_DEVICE, PoolState
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.device_names import PoolName
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import GIB
 
@@ -53,3 +54,20 @@ def test_reserve_is_freed_early_only_in_a_full_and_idle_pool(
     sent = [each.args[1] for each in steps.send.call_args_list]
     assert sent == [f"delete {RESERVE_DEVICE}"] * bool(polls)
     assert polls in (None, steps.state.call_count)
+
+
+@pytest.mark.parametrize("error", [OSError("no memory"), DeviceError("no memory")])
+def test_failed_reservation_is_logged_and_retried(monkeypatch, caplog, error):
+    allocate = Mock(side_effect=[error, None])
+    monkeypatch.setattr(
+        pool_reserve.pool_steps,
+        "state",
+        lambda _: PoolState(WRITABLE, 1, used_bytes=0, size_bytes=GIB),
+    )
+    for name, value in (("_allocate", allocate), ("ioctl", Mock()), ("_reserved", set())):
+        monkeypatch.setattr(pool_reserve, name, value)
+    for _ in range(3):
+        pool_reserve.ensure(NAME)
+    assert allocate.call_count == 2
+    (message,) = caplog.messages
+    assert message.startswith(f"cannot reserve a block in {NAME.dm_name()}: no memory")

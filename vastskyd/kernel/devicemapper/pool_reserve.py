@@ -10,6 +10,7 @@ The block belongs to a thin device that is active only while the block is being 
 """
 
 import errno
+import logging
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -29,6 +30,8 @@ from vastskyd.kernel.devicemapper.pool_tables import RESERVE_DEVICE, PoolState
 from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import VastskyError
+
+log = logging.getLogger(__name__)
 
 POLL_S = 0.5
 # In a busy pool, the suspend may not have begun yet, and a write would take the freed block. But a
@@ -59,12 +62,15 @@ def ensure(name: PoolName) -> None:
     found = pool_steps.state(name)
     has_space = found.condition is PoolCondition.WRITABLE and found.used_bytes < found.size_bytes
     if has_space and pool_tables.has_reserve(found.size_bytes):
-        with suppress(OSError, VastskyError):
+        try:
             try:
                 _allocate(name, found)
             finally:
                 _deactivate(name)
             _reserved.add(name)
+        except (OSError, VastskyError) as error:
+            risk = "its I/O can hang if it fills during its next growth"
+            log.warning("cannot reserve a block in %s: %s; %s", name.dm_name(), error, risk)
 
 
 def forget(name: PoolName) -> None:
