@@ -31,6 +31,21 @@ async def test_a_scrub_repairs_each_leg_from_the_other(cluster: SimCluster, layo
     assert (await cluster.events()).count("sector-repaired") == 2
 
 
+@LONG
+@simulated(apart)
+async def test_a_repair_is_reported_on_a_leg_that_is_never_idle(cluster: SimCluster) -> None:
+    async def write(grain: int) -> None:
+        while "sector-repaired" not in await cluster.events():
+            assert await cluster.checker.write("h1", "v", grain)
+
+    leg, _ = await replicas(cluster)
+    leg.media.slow_s = 0.3
+    leg.damage(1)
+    await cluster.start_job(requests.ScrubVolume(volume="v"))
+    await asyncio.wait_for(asyncio.gather(write(6), write(7)), 60)
+    assert not leg.media.unreadable
+
+
 @pytest.mark.parametrize("is_own", [True, pytest.param(False, marks=LONG)])
 def test_a_disk_with_many_bad_sectors_is_evacuated(
     monkeypatch: pytest.MonkeyPatch, is_own: bool
@@ -100,12 +115,17 @@ async def test_a_leg_that_fails_slowly_returns_with_its_mask(cluster: SimCluster
     assert not slow.media.unreadable
 
 
+@pytest.mark.parametrize("slow_s", [0, pytest.param(2, marks=LONG)])
 @simulated(apart)
-async def test_a_sector_that_cannot_be_rewritten_costs_the_leg(cluster: SimCluster) -> None:
+async def test_a_sector_that_cannot_be_rewritten_costs_the_leg(
+    cluster: SimCluster, slow_s: int
+) -> None:
     leg, _ = await replicas(cluster)
     leg.media.bad[data_grain(leg.extent) + 2] = None
-    assert not await unreadable(cluster)
+    leg.media.slow_s = slow_s
+    assert not await unreadable(cluster, limit_s=30 if slow_s else 4)
     await replaced(cluster, leg)
+    assert "sector-repaired" not in await cluster.events()
 
 
 @LONG

@@ -17,7 +17,7 @@ from vastskyd.head.planning.actions import SetUpMultipath
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.leg_paths import legs_changed, use_path
 from vastskyd.head.planning.masks import endangered, is_logged, may_mask, path_to_search
-from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name
+from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name, member_state
 from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import ExtentId
@@ -46,6 +46,8 @@ _MET_MAX = 512
 # The leg timeout waits this long for a search: a leg that falls behind can supply no block.
 _PATIENCE_S = 10.0
 _REREAD_AFTER_S = 5.0
+# A busy leg is never idle, so its rewrite counts as successful if it still works after this time.
+_REWRITE_S, _REWRITE_POLL_S = 30.0, 0.25
 
 
 @dataclass
@@ -54,7 +56,8 @@ class _Search:
     the leg has lost its connection with requests in flight. `retry`: the error must be repeated.
     `met` has the ranges of all its masks, of which writes have ended `rewritten`. `ended` are those
     of a mask whose path has failed. Requests have waited for searches since `began_s`, including
-    a recent one that found nothing at `in_vain_s`."""
+    a recent one that found nothing at `in_vain_s`. `writing` waits for the `unconfirmed` writes,
+    which have ended a mask but may still fail."""
 
     task: asyncio.Task[tuple[Range, ...] | None] | None = None
     found: tuple[Range, ...] = ()
@@ -65,6 +68,8 @@ class _Search:
     recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
     met: tuple[Range, ...] = ()
     rewritten: int = 0
+    unconfirmed: int = 0
+    writing: asyncio.Task[None] | None = None
     ended: tuple[Range, ...] = ()
     reread: asyncio.Task[None] | None = None
     began_s: float | None = None
@@ -95,6 +100,12 @@ class _Search:
         if self.reread is not None:
             self.reread.cancel()
 
+    def take_unconfirmed(self) -> int:
+        if self.writing is not None:
+            self.writing.cancel()
+        count, self.unconfirmed, self.writing = self.unconfirmed, 0, None
+        return count
+
     def reset(self, again_s: float = 0.0) -> None:
         if self.task is not None:
             self.task.cancel()
@@ -118,7 +129,7 @@ class Masks:
         self._removals: dict[MaskName, asyncio.Task[None]] = {}
 
     async def stop(self) -> None:
-        searches = (t for each in self._searches.values() for t in (each.task, each.reread) if t)
+        searches = (t for s in self._searches.values() for t in (s.task, s.reread, s.writing) if t)
         await cancel_all(*searches, *self._removals.values())
 
     def forget(self, keys: list[tuple[ExtentId, int]]) -> None:
@@ -126,6 +137,7 @@ class Masks:
             if search := self._searches.pop(MaskName(*key), None):
                 search.reset()
                 search.stop_reading()
+                search.take_unconfirmed()
 
     def look(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[ExtentId]
@@ -194,6 +206,7 @@ class Masks:
         name, now_s = MaskName(leg.extent, volume.epoch), self._clock.monotonic_s()
         seen = observed.leg(leg.extent, volume.epoch)
         search = self._searches.setdefault(name, _Search())
+        _confirm_writes(search, seen, observed)
         if seen is not None and (seen.masked or observed.works(seen)):
             search.reset()
             search.was_cut = False
@@ -233,10 +246,21 @@ class Masks:
             ranges, search.ended = search.ended, ()
             array = observed.array_with(seen)
             if array and list(array.members.values()).count(MemberState.IN_SYNC) > 1:
-                search.rewritten += 1
+                search.unconfirmed = search.take_unconfirmed() + 1
+                search.writing = asyncio.create_task(self._await_write(seen))
             elif not seen.masked:
                 search.stop_reading()
                 search.reread = asyncio.create_task(self._reread(seen.device, ranges))
+
+    async def _await_write(self, leg: ObservedLeg) -> None:
+        end_s = self._clock.monotonic_s() + _REWRITE_S
+        while self._clock.monotonic_s() < end_s:
+            with suppress(VastskyError, OSError):
+                found = await self._kernel.statistics.counters((leg.device,))
+                if not any(each.in_flight for each in found.values()):
+                    break
+            await self._clock.sleep(_REWRITE_POLL_S)
+        self._changed(leg.name.extent)
 
     async def _reread(self, device: str, ranges: tuple[Range, ...]) -> None:
         await self._clock.sleep(_REREAD_AFTER_S)
@@ -324,6 +348,17 @@ class Masks:
             log.warning("%s", as_vastsky_error(f"remove {name.dm_name()}", raised).message)
         else:
             self._changed(name.extent)
+
+
+def _confirm_writes(search: _Search, seen: ObservedLeg | None, observed: ObservedDevices) -> None:
+    """Counts the rewrites that have completed, unless the leg was dropped meanwhile."""
+    if search.writing is None:
+        return
+    array = observed.array_with(seen) if seen and seen.queues_io else None
+    if not (seen and array) or member_state(array, seen) is MemberState.FAULTY:
+        search.take_unconfirmed()
+    elif search.writing.done() and observed.works(seen):
+        search.rewritten += search.take_unconfirmed()
 
 
 def _instead(plan: Plan, old: SetUpMultipath, *new: SetUpMultipath) -> Plan:
