@@ -11,7 +11,7 @@ def only_own_disks(monkeypatch):
     """A full scan would read the machine's disks, and those of tests in other processes."""
     inspect = LinuxDisks._inspect
 
-    async def inspect_own(self, name):
-        return await inspect(self, name) if name in ATTACHED else None
+    async def inspect_own(self, name, reread):
+        return await inspect(self, name, reread) if name in ATTACHED else None
 
     monkeypatch.setattr(LinuxDisks, "_inspect", inspect_own)

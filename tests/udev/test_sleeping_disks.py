@@ -5,6 +5,7 @@ import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,8 +14,10 @@ from tests.kernel.loops import ATTACHED, loop_device
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ondisk.disk_metadata import SLOT_MAGIC
+from vastskyd.model.state.desired_state import DiskSpec
 from vastskyd.model.units import MIB
-from vastskyd.udev import change_detection
+from vastskyd.storage.enrolled_disks import EnrolledDisks
+from vastskyd.udev import change_detection, discovery
 from vastskyd.udev.discovery import LinuxDisks
 
 SIZE = 96 * MIB
@@ -104,3 +107,45 @@ async def test_unreadable_disk_is_retried(disk: str, monkeypatch: pytest.MonkeyP
         patch.setattr(direct_io, "read", fails)
         assert await found_on(disks, disk) == "unreadable: as if"
     assert await found_on(disks, disk) == ""
+
+
+async def enrol(enrolled: EnrolledDisks, path: str) -> str:
+    """Returns the reason for a refusal."""
+    specs = (DiskSpec(id="d" * 24, path=path, serial="", enrol=True),)
+    await enrolled.enrol(specs, Mock(monotonic_s=lambda: 0))
+    return enrolled.statuses(specs, settled=True)[0].message
+
+
+async def scanned() -> EnrolledDisks:
+    enrolled = EnrolledDisks(LinuxDisks(CallsHere()), "c" * 24, "test", Mock(), Mock())
+    await enrolled.scan()
+    return enrolled
+
+
+@pytest.mark.parametrize("may_be_a_path", [False, True])
+async def test_enrolment_reads_no_unrelated_disk(
+    disk: str,
+    tmp_path_factory: pytest.TempPathFactory,
+    monkeypatch: pytest.MonkeyPatch,
+    may_be_a_path: bool,
+) -> None:
+    def properties(name: str) -> Mock:
+        return Mock(serial="same" if may_be_a_path else name, multipath=False)
+
+    monkeypatch.setattr(discovery.udev_names, "udev_properties", properties)
+    monkeypatch.setattr(discovery.parent_disk, "below", lambda _: Mock(drive="", file=""))
+    with loop_device(tmp_path_factory.mktemp("new"), SIZE) as new:
+        enrolled, before = await scanned(), reads(disk)
+        assert await enrol(enrolled, new) == ""
+    assert (reads(disk) > before) == may_be_a_path
+
+
+@pytest.mark.parametrize("by_alias", [False, True])
+async def test_enrolment_finds_what_another_host_has_written(
+    disk: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, by_alias: bool
+) -> None:
+    monkeypatch.setattr(discovery, "write_counters", lambda *_: ())
+    enrolled = await scanned()
+    make_swap(disk)
+    path = str(tmp_path / "disk") if by_alias else disk
+    assert await enrol(enrolled, path) == f"{path} is not empty: swap space"

@@ -364,7 +364,7 @@ MUTANTS = (
         "a storage host enrols a disk based on an outdated scan",
         "vastskyd/storage/enrolled_disks.py",
         (
-            "        await self.scan(reread=True)  # the disk may be in use by now\n",
+            "        await self.scan(reread=(spec.path,))  # the disk may be in use by now\n",
             "",
         ),
         f"{_FOREIGN}::test_data_written_after_the_managers_check_is_kept",

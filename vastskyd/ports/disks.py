@@ -66,9 +66,10 @@ class SlotBytes:
 
 
 class Disks(Protocol):
-    async def list(self, *, reread: bool = False) -> tuple[BlockDevice, ...]:
+    async def list(self, *, reread: bool | tuple[str, ...] = False) -> tuple[BlockDevice, ...]:
         """Returns the host's disks and partitions. Reads only the disks that may have been written
-        to since the last call, so that the others can stay in standby; with `reread`, reads all."""
+        to since the last call, so that the others can stay in standby. `reread` adds all disks,
+        or those with the given paths or aliases."""
 
     async def activity(self) -> dict[str, Activity]:
         """Returns the kernel's counters of each disk by its kernel name, without reading a disk."""

@@ -186,9 +186,9 @@ class EnrolledDisks:
                 log.error("the disks of this host cannot be listed: %s", message)
             self.scan_error = message
 
-    async def scan(self, *, reread: bool = False) -> None:
-        """Finds disks that were added or removed. `reread` also reads disks that this host has not
-        written to since the last scan: another host may have."""
+    async def scan(self, *, reread: tuple[str, ...] = ()) -> None:
+        """Finds disks that were added or removed. The paths in `reread` are read even if this host
+        has not written to them since the last scan: another host may have."""
         self._blocks = await self._disks.list(reread=reread)
         self.scan_error = ""
         self._scans += 1
@@ -294,7 +294,7 @@ class EnrolledDisks:
             self._refused[spec.id] = error.with_traceback(None)
 
     async def _enrol(self, spec: DiskSpec) -> None:
-        await self.scan(reread=True)  # the disk may be in use by now
+        await self.scan(reread=(spec.path,))  # the disk may be in use by now
         block = self._block_at(spec.path)
         if block is None:
             raise NotFoundError(
@@ -329,8 +329,8 @@ class EnrolledDisks:
         self._present[spec.id] = EnrolledDisk(block, second)
         await self.measure(spec.id, self._present[spec.id])
         log.info("disk %s enrolled at %s", spec.id, block.path)
-        if self._identity.lookalikes(block):
-            await self.scan(reread=True)
+        if others := self._identity.lookalikes(block):
+            await self.scan(reread=tuple(each.path for each in others))
 
     async def measure(self, disk: DiskId, enrolled: EnrolledDisk) -> None:
         """Stores the disk's flush latency. After a failure, the next vastskyd tries again."""

@@ -6,7 +6,7 @@ from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 
 
 class NoDisks:
-    async def list(self, *, reread: bool = False) -> tuple[BlockDevice, ...]:
+    async def list(self, *, reread: bool | tuple[str, ...] = False) -> tuple[BlockDevice, ...]:
         return ()
 
     async def activity(self) -> dict[str, Activity]:

@@ -75,12 +75,13 @@ class LinuxDisks:
         self._links: dict[str, tuple[str, ...]] = {}
         self._last: dict[str, BlockDevice] = {}
 
-    async def list(self, *, reread: bool = False) -> tuple[BlockDevice, ...]:
+    async def list(self, *, reread: bool | tuple[str, ...] = False) -> tuple[BlockDevice, ...]:
         names = await self._calls.call(_kernel_names, CALL_TIMEOUT_S, "list disks")
         await self._read_links()
-        known = {} if reread else self._found
+        known = {} if reread is True else self._found
         self._found = {name: known[name] for name in names if name in known}
-        looked = await asyncio.gather(*(self._try_inspect(name) for name in names))
+        paths = () if isinstance(reread, bool) else reread
+        looked = await asyncio.gather(*(self._try_inspect(name, paths) for name in names))
         self._last = {device.kernel_name: device for device in looked if device is not None}
         return tuple(self._last.values())
 
@@ -188,11 +189,11 @@ class LinuxDisks:
         except Exception as error:  # noqa: BLE001  # see _report_bug
             _report_bug(what, error)
 
-    async def _try_inspect(self, name: str) -> BlockDevice | None:
+    async def _try_inspect(self, name: str, reread: tuple[str, ...]) -> BlockDevice | None:
         """Returns the disk; None if it is gone or cannot be used. A disk that cannot be inspected
         is returned as last seen, or as unreadable, so that it does not hide the others."""
         try:
-            return await self._inspect(name)
+            return await self._inspect(name, reread)
         except Exception as error:  # noqa: BLE001  # see _report_bug
             _report_bug(f"inspect {name}", error)
             return self._last_seen(name, str(error))
@@ -223,7 +224,7 @@ class LinuxDisks:
     def _paths(self, name: str) -> tuple[str, ...]:
         return (*self._links.get(name, ()), f"/dev/{name}")
 
-    async def _inspect(self, name: str) -> BlockDevice | None:
+    async def _inspect(self, name: str, reread: tuple[str, ...]) -> BlockDevice | None:
         path, *others = self._paths(name)
         directory = _CLASS / name
         size = sysfs.size_bytes(directory)
@@ -231,6 +232,9 @@ class LinuxDisks:
             partial(udev_names.udev_properties, name), CALL_TIMEOUT_S, f"query udev for {name}"
         )
         below = parent_disk.below(name)
+        aliases = (*others, *([below.file] if below.file else ()))
+        if any(each in reread for each in (path, *aliases)):
+            self._found.pop(name, None)
         used = device_users.of_whole(name)
         if known.multipath and not used:
             used = (_PATH_OF_ANOTHER,)
@@ -254,7 +258,7 @@ class LinuxDisks:
             found=found,
             member=member,
             in_use=bool(used) and not member,
-            aliases=(*others, *([below.file] if below.file else ())),
+            aliases=aliases,
             partition=(directory / "partition").exists(),
             drive=self._paths(below.drive)[0] if below.drive else "",
             file=below.file,
