@@ -12,7 +12,6 @@ from tests.sim.fixtures.pauses import KINDS, SHAPE, Writers, measure
 from tests.sim.invariants import Invariants
 from tests.sim.shapes import all_roles
 from tests.tiers import long_except
-from vastskyd.model.cluster.records import Role
 
 # Longer than the limit, and much shorter than the accidents of a randomized run.
 LASTS_S = (90.0,)
@@ -41,28 +40,6 @@ def test_wait_for_a_necessity_is_not_reported(missing: str) -> None:
         assert writers.longest_s() > 40
 
     measure(body, ["two"])
-
-
-@pytest.mark.long
-def test_hung_disk_prevents_reconnections_to_its_host() -> None:
-    """QEMU would pause all exports. The legs on the host's other disk are dropped instead."""
-
-    async def body(writers: Writers) -> None:
-        cluster, world = writers.cluster, writers.cluster.world
-        await writers.start(pause_s=2)
-        world.hosts["s1"].media[0].slow_s = 600
-        await asyncio.sleep(15)
-        assert await writers.lost_legs() == 1
-        for network in (0, 1):
-            world.network.cut_data("h1", "s1", network)
-        await asyncio.sleep(2)
-        world.heal()
-        await asyncio.sleep(15)
-        assert not any([await cluster.redundant(name) for name in writers.names])
-        assert writers.longest_s() < 10
-
-    stores = {"s1": ((Role.STORAGE,), 2), "s2": ((Role.STORAGE,), 1)}
-    measure(body, ["two", "two"], shape={"m": SHAPE["m"], "h1": SHAPE["h1"], **stores})
 
 
 @pytest.mark.long

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from tests.sim.cluster import POLICY, TUNING, SimCluster, data_grain
+from tests.sim.cluster import APART, POLICY, TUNING, SimCluster, data_grain
 from tests.sim.fixtures.caches import with_caches
 from tests.sim.fixtures.pauses import SHAPE, Writers, measure
 from tests.sim.fixtures.recovery import heard, lose
@@ -47,18 +47,22 @@ async def test_pulling_a_heads_hung_disk_resumes_its_writes(cluster: SimCluster)
 
 @LONG
 def test_legs_beside_a_hung_disk_return_when_it_is_pulled() -> None:
+    """A reconnection would make QEMU pause all exports, so these legs are dropped instead."""
+
     async def body(writers: Writers) -> None:
         cluster, world = writers.cluster, writers.cluster.world
         await writers.start(pause_s=2)
         hung = world.hosts["s1"].media[0]
         hung.slow_s = 45
         await asyncio.sleep(15)
+        assert await writers.lost_legs() == 1
         for network in (0, 1):
             world.network.cut_data("h1", "s1", network)
         await asyncio.sleep(2)
         world.heal()
         await asyncio.sleep(15)
         assert not any([await cluster.redundant(name) for name in writers.names])
+        assert writers.longest_s() < 10
         world.hosts["s1"].pull(hung.serial)
         await writers.verify()
 
@@ -130,12 +134,18 @@ async def test_leg_whose_repair_failed_keeps_the_lost_block(cluster: SimCluster)
     assert [lost.offset_bytes for lost in volume.lost_ranges] == [BAD * MIB]
     assert [kept.node for kept in volume.segments[0].kept] == [dropped.disk.node]
     assert dropped.is_intact()
+    assert "sector-repaired" not in await cluster.events()
 
 
 @LONG
-@simulated(apart)
-async def test_third_replica_covers_disks_that_retry_for_long(cluster: SimCluster) -> None:
-    first, second, _ = await replicas(cluster, copies=3)
+@pytest.mark.parametrize(
+    "fields", [{"copies": 3}, {"layout": Layout.RAID6}], ids=["three", "raid6"]
+)
+@simulated(lambda: SimCluster(1, {**APART, "s4": APART["s1"], "s5": APART["s1"]}))
+async def test_more_redundancy_covers_disks_that_retry_for_long(
+    cluster: SimCluster, fields: dict[str, object]
+) -> None:
+    first, second, *_ = await replicas(cluster, **fields)
     for leg, grain in ((first, 0), (second, 2)):
         leg.media.error_s = 30
         leg.damage(grain)
