@@ -116,16 +116,22 @@ def test_clones_of_a_golden_image_outlive_a_power_cut_of_its_head(cluster: Clust
         head.run(f"mkfs.ext4 -qF {device} && mount {device} {MNT}", 60)
         head.run(f"echo image > {MNT}/file && umount {MNT}")
         cluster.ctl("volume detach golden", 90)
+        # The head with the fewest volumes takes it.
+        cluster.ctl("volume create ballast 8M --copies 1", 90)
+        cluster.ctl(f"volume attach ballast {OTHER}", 90)
+        timeouts = f"[timeouts]\nrebuild_delay_s = {REBUILD_DELAY_S}\n"
+        cluster.put_settings(f"{timeouts}[rebuild]\nrate_max_kib_s = 1024\n")
         for name in names:
             cluster.ctl(f"volume clone golden {name}", 240)
-        reader = eventually("a head has it", lambda: _mended_on(cluster, "golden"), 60)
+        assert eventually("a head has it", lambda: _mended_on(cluster, "golden"), 60) == HEAD
         cluster.ctl(f"volume attach one {OTHER}", 240)
         writer = Writer(cluster[OTHER], "/dev/vastsky/one", "one").begin()
         writer.goes_on()
-        if reader == HEAD:
-            head.kill()
-            writer.goes_on(limit_s=180)
-            cluster.power_on(HEAD)
+        assert not stands_alone(cluster, *names), "the copies ended before the power cut"
+        head.kill()
+        writer.goes_on(limit_s=180)
+        cluster.power_on(HEAD)
+        cluster.put_settings(timeouts)
         eventually("all are copied", lambda: stands_alone(cluster, *names), 300)
         writer.end()
         writer.verify()
@@ -135,7 +141,8 @@ def test_clones_of_a_golden_image_outlive_a_power_cut_of_its_head(cluster: Clust
         assert head.run(f"cat {MNT}/file").stdout == "image\n"
         head.run(f"umount {MNT}")
         cluster.ctl("volume detach two", 90)
-        for name in names:
+        cluster.ctl("volume detach ballast", 90)
+        for name in (*names, "ballast"):
             cluster.ctl(f"volume delete {name} --yes", 90)
 
 
