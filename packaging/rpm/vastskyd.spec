@@ -347,8 +347,18 @@ done
 
 %changelog
 * Thu Dec 31 2026 vastskyd maintainers - 0.7.0-1
-- Raise the peer protocol to level 5
+- Read "From 0.6.0" in the upgrade guide: some fixes need a manual step
+- Refuse hosts with a release before 0.5.0; upgrade those to 0.6.0 first
+- Fix data loss with bad sectors, second paths to a disk and forced attaches
+- Fix data loss in recoveries, SMB shares, share adopt and ext4's fast commits
+- Fix the revocation of certificates and join tokens, and polkit checks
+- Repair bad sectors, replace legs on hung disks, and keep those on busy ones
+- Fix a hang of thin pools that fill up while they grow
+- Keep both versions after a split brain; add cluster init --from-disks
+- Report failed etcd members, closed ports and a wrong MTU; add firewall profiles
+- Add previews of shares in Active Directory and for Time Machine
 - Work with any Python from 3.11, and without uvloop
+- Raise the peer protocol to level 5
 
 * Wed Dec 30 2026 vastskyd maintainers - 0.6.0-1
 - Read "From 0.5.0" in the upgrade guide

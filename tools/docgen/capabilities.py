@@ -18,4 +18,5 @@ def with_features(page: str) -> str:
 
 
 def _line(row: Row) -> str:
-    return f"| {row.label} | {row.release} | {row.scope.value} | {', '.join(row.roles)} |\n"
+    label = row.label.removesuffix(",")
+    return f"| {label} | {row.release} | {row.scope.value} | {', '.join(row.roles)} |\n"
