@@ -87,9 +87,12 @@ def test_file_system_keeps_its_data_and_is_formatted_only_once(driver: Driver) -
 @pytest.mark.long
 def test_fast_commits_survive_a_power_cut(driver: Driver) -> None:
     use = Use(driver, "files")
-    written = write_fast_commits(driver.folder / "files.img")
+    image = driver.folder / "files.img"
+    written = write_fast_commits(image)
+    subprocess.run(["debugfs", "-wR", "ssv state 3", image], check=True)  # "with errors"
     assert (use.start() / "file").read_bytes() == written
     use.stop()
+    assert "with errors" not in subprocess.check_output(["tune2fs", "-l", image], text=True)
 
 
 def test_mounts_in_other_namespaces_block_neither_publish_nor_unstage(driver: Driver) -> None:

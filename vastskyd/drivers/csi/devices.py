@@ -116,7 +116,10 @@ class Devices:
         device = self._device(volume)
         if kind != "ext4":
             flags = ("nouuid", *flags)  # a clone has its source's UUID
-        elif not await asyncio.to_thread(_is_held, device) and not await _has_fast_commits(device):
+        elif not await asyncio.to_thread(_is_held, device):
+            if await _has_fast_commits(device):
+                await self._mount(device, path, kind, ("X-mount.mkdir=0750", *flags))
+                await self.unmount_everywhere(path)
             await run(("e2fsck", "-p", device), _TOOL_TIMEOUT_S, ok=(0, 1, 2, 3))
         await self._mount(device, path, kind, ("X-mount.mkdir=0750", *flags))
 
