@@ -50,7 +50,7 @@ def record_catalog(
 
 
 def checked_repositories(task: BackupTask, status: RunStatus) -> tuple[RepositoryStatus, ...]:
-    """Returns each repository's result. A head of 0.4.0 reports only that of the task's volume."""
+    """Returns each repository's result. A run that failed early lists none, so it is derived."""
     if status.repositories is not None or not task.volume:
         return status.repositories or ()
     damage = status.message if status.error_code == DamagedError.code else ""
