@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.requirements import require_program
 from vastskyd.model.ids import ExtentId
 from vastskyd.transports.iscsi.names import target_name
 from vastskyd.transports.nvme.names import subsystem_name
@@ -233,3 +234,10 @@ def test_installation_warns_beside_another_etcd(
     host._script("usr/bin/dpkg-query", f"#!/bin/sh\nexit {query_status}\n")
     called(host, POSTINST, "configure")
     assert ("never purge the package etcd-server" in capfd.readouterr().err) == warns
+
+
+@pytest.mark.parametrize(("previous", "warns"), [("", False), ("0.4.0", True), ("0.5.0", False)])
+def test_upgrade_warns_if_it_skips_the_compatible_releases(host, capfd, previous, warns):
+    require_program("dpkg", "dpkg")
+    called(host, POSTINST, "configure", previous)
+    assert ("can no longer connect" in capfd.readouterr().err) == warns
