@@ -73,6 +73,12 @@ def is_mounted(head: Guest, place: str = MOUNT) -> bool:
     return head.run(f"mountpoint -q {place}", check=False).exit == 0
 
 
+def jobs(head: Guest) -> list[str]:
+    """Returns the units that systemd is starting or stopping."""
+    listed = head.run("systemctl list-jobs --no-legend --full").stdout
+    return [line.split()[1] for line in listed.splitlines()]
+
+
 @pytest.mark.parametrize("number", range(BOOTS))
 def test_a_mount_comes_at_boot_and_goes_at_shutdown(
     cluster: Cluster, mounted: Guest, number: int
@@ -95,19 +101,17 @@ def test_shutdown_and_boot_complete_without_the_manager(cluster: Cluster, mounte
     """The mount follows once the managers have a majority again."""
     others = set(cluster.hosts.managers) - {HEAD}
     cluster.hosts.each(lambda guest: guest.run("systemctl stop vastskyd vastsky-etcd", 120), others)
-    mounted.shutdown(SHUTDOWN_LIMIT_S)
-    cluster.power_on(HEAD)
-    eventually(
-        "the boot is over",
-        lambda: (
-            mounted.run("systemctl is-system-running", check=False).stdout.strip()
-            in ("running", "degraded")
-        ),
-        240,
-    )
-    assert not is_mounted(mounted)
-    cluster.hosts.each(lambda guest: guest.run("systemctl start vastskyd", 120), others)
+    try:
+        mounted.shutdown(SHUTDOWN_LIMIT_S)
+        cluster.power_on(HEAD)
+        # The head is a manager, and its etcd member is ready only with a majority.
+        eventually("the boot is over", lambda: jobs(mounted) == ["vastsky-etcd.service"], 150)
+        mounted.run("systemctl is-active multi-user.target")
+        assert not is_mounted(mounted)
+    finally:
+        cluster.hosts.each(lambda guest: guest.run("systemctl start vastskyd", 120), others)
     eventually("it is mounted", lambda: is_mounted(mounted), 240)
+    eventually("etcd has started", lambda: not jobs(mounted), 60)
 
 
 def test_shutdown_completes_without_storage_and_manager(cluster: Cluster, mounted: Guest) -> None:
