@@ -265,7 +265,8 @@ class LinuxThinPools:
         return path
 
     async def fail_pool(self, name: PoolName) -> None:
-        await self._dm.change(name.dm_name(), "fail", partial(_fail, name))
+        # An extension may block the pool's own lane until the writes that wait for space fail.
+        await self._dm.change(name.dm_name("space"), "fail", partial(_fail, name))
 
     async def remove_pool(self, name: PoolName) -> None:
         if name in self._restoring:  # waiting for it would keep the head from handling lost legs
