@@ -66,10 +66,29 @@ async def test_idle_volume_moves_to_its_standby_head(cluster: SimCluster) -> Non
     await cluster.attach(head="h1")
     job = await cluster.do(maintain("h1"))
     assert job.state is JobState.DONE
-    await cluster.until("it has moved", 20, lambda: is_attached_on(cluster, "h2"))
+    assert await is_attached_on(cluster, "h2")
     await cluster.ask(requests.ResumeNode(node=NodeId("h1")))
     assert cluster.state_of("v").attachment is not None
     assert (await cluster.volume("v")).head == "h2"
+
+
+@simulated(lambda: SimCluster(11, APART))
+async def test_wait_for_a_moved_volume_is_bounded(cluster: SimCluster) -> None:
+    await cluster.create()
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
+    await cluster.attach(head="h1")
+    cluster.world.power_cut("h2")  # unnoticed so far
+    job = await cluster.start_job(maintain("h1"))
+
+    async def current():
+        return next(j for j in (await cluster.ask(requests.ListJobs())).jobs if j.id == job.id)
+
+    async def is_done() -> bool:
+        return (await current()).state is JobState.DONE
+
+    await asyncio.sleep(20)
+    assert "v to be attached" in (await current()).message
+    await cluster.until("the job ends", 200, is_done)
 
 
 async def is_attached_on(cluster: SimCluster, head: str) -> bool:

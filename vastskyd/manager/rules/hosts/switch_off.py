@@ -37,7 +37,15 @@ from vastskyd.manager.state.waits import Lack, Obstacle, Waiting, joined
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
-from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Leg, LegState, Node, Segment, Volume
+from vastskyd.model.cluster.records import (
+    HEAD_HAS_VOLUME,
+    AttachmentState,
+    Leg,
+    LegState,
+    Node,
+    Segment,
+    Volume,
+)
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import spare_legs, write_quorum
 from vastskyd.model.state.reported_state import LegCondition
@@ -155,6 +163,8 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     yield from _reconnecting_legs(context, node, plan)
     if plan.forced:
         return
+    if not plan.shutting_down and (arriving := _arriving_elsewhere(context, node)):
+        yield Waiting(f"waiting for {list_names(arriving)} to be attached on the new head")
     yield from _missing_copies(context, node, plan)
     cluster = context.records.the_cluster()
     involved = (*managers_of(cluster), *cluster.new_managers, *cluster.abandoned_managers)
@@ -167,6 +177,18 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
             f"waiting for manager {', '.join(down or missing)}, {why}:"
             f" without {node.id} the managers would have no majority"
         )
+
+
+def _arriving_elsewhere(context: PlanningContext, node: Node) -> list[str]:
+    """Returns the volumes that have recently left the node, and do not run yet. Their new heads
+    would wait for the node's legs, which it cannot export once its shutdown has begun."""
+    return [
+        volume.name
+        for volume in context.records.volumes.values()
+        if (on := volume.attachment) and on.origin == node.id != on.head and not volume.shared
+        if on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING)
+        if abs(context.wall_s - on.since_s) < context.policy.attach_timeout_s
+    ]
 
 
 def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
