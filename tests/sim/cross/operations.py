@@ -99,6 +99,9 @@ class SnapshotGroup(Snapshot):
     async def prepare(self) -> None:
         request = requests.CreateVolume(name="log", size_bytes=8 * MIB, copies=2, thin=True)
         await self.cluster.do(request)
+        if self.cluster.encrypted:  # its first attachment writes the header
+            await self.cluster.attach("log", "n1")
+            await self.cluster.detach("log")
 
     async def start(self) -> Job:
         self._name = f"s{self.scenario.rng.randrange(10**6)}"
