@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tools.cluster import writer
+from tools.cluster.copies import lost_blocks
 
 SLOTS = 16
 SIZE = SLOTS * 3 * writer.BLOCK_BYTES
@@ -121,3 +122,11 @@ def test_a_note_cut_short_does_not_count(tmp_path: Path) -> None:
     notes = tmp_path / "notes"
     notes.write_bytes(writer.NOTE.pack(0, 1.0, 1.5) + writer.NOTE.pack(1, 2.0, 2.1)[:-1])
     assert [number for number, _, _ in writer.read_notes(notes)] == [0]
+
+
+@pytest.mark.parametrize(
+    ("held", "lost"), [((4, 5, 6), []), ((5, 6, 7), []), ((5, 6), [4]), ((4, 6, 7), [5])]
+)
+def test_a_block_in_flight_replaces_only_that_of_its_slot(held, lost):
+    digests = {str(number): writer.digest_of(number) for number in held}
+    assert lost_blocks(digests, (4, 5, 6), slots=3) == lost

@@ -1,7 +1,7 @@
 """Compares the replicas of a volume by reading them directly on their storage hosts."""
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from tools.cluster import writer
@@ -14,10 +14,15 @@ ZEROS = hashlib.blake2b(bytes(GUARD_BYTES), digest_size=8).hexdigest()
 
 
 def compare_copies(
-    hosts: Hosts, head: str, stores: Iterable[str], copies: int, wanted: Iterable[int] = ()
+    hosts: Hosts,
+    head: str,
+    stores: Iterable[str],
+    copies: int,
+    wanted: Collection[int] = (),
+    slots: int = 0,
 ) -> str:
     """Checks that the legs of the head's arrays with `copies` legs are equal, and that each replica
-    holds the `wanted` blocks. Returns a summary."""
+    holds the `wanted` blocks of a writer with `slots`. Returns a summary."""
     arrays = [array for array in hosts.evidence(head, "legs") if len(array["legs"]) == copies]
     require(bool(arrays), f"{head} has no array with {copies} legs")
     scanned = _scan(hosts, stores, arrays)
@@ -26,10 +31,22 @@ def compare_copies(
         for copy, extent in zip(held, _extents(array), strict=True):
             copy.update(scanned[extent]["blocks"])
     for number, copy in enumerate(held, start=1):
-        lost = [each for each in wanted if copy.get(str(each)) != writer.digest_of(each)]
+        lost = lost_blocks(copy, wanted, slots)
         require(not lost, f"copy {number} lacks {len(lost)} acknowledged blocks: {lost[:10]}")
     size = sum(array["size"] - guarded_length(0) for array in arrays)
     return f"{len(arrays)} segments, {size // MIB} MiB"
+
+
+def lost_blocks(digests: Mapping[str, str], wanted: Collection[int], slots: int) -> list[int]:
+    """Returns the wanted blocks that a replica lacks. The block after the last one may have been
+    in flight in a power cut, and has then replaced the previous block of its slot."""
+
+    def is_held(number: int) -> bool:
+        return digests.get(str(number)) == writer.digest_of(number)
+
+    in_flight = max(wanted, default=0) + 1
+    replaced = in_flight - slots if is_held(in_flight) else None
+    return [each for each in wanted if each != replaced and not is_held(each)]
 
 
 def compare_all_copies(hosts: Hosts, head: str, stores: Iterable[str]) -> None:

@@ -164,7 +164,7 @@ class Scenario:
         with tempfile.NamedTemporaryFile() as log:
             Path(log.name).write_bytes(self.writer.guest.get(self.writer.notes))
             wanted = set(last_acknowledged(Path(log.name), self.writer.slots).values())
-        compare_copies(self.hosts, head, self.replica_hosts(), COPIES, wanted)
+        compare_copies(self.hosts, head, self.replica_hosts(), COPIES, wanted, self.writer.slots)
         self.narrator.verified(
             f"both replicas, read from their disks, are identical and hold all {len(wanted)} blocks"
         )

@@ -141,7 +141,7 @@ class Volumes:
             notes = folder / f"notes-{name}"
             notes.write_bytes(writer.guest.get(writer.notes))
             wanted = set(blocks.last_acknowledged(notes, writer.slots).values())
-            compare_copies(hosts, OTHER_HEAD, hosts.stores, copies, wanted)
+            compare_copies(hosts, OTHER_HEAD, hosts.stores, copies, wanted, writer.slots)
         else:
             result = self._ctl(f"volume scrub {name}")
             require("no difference" in result, f"the legs of {name} differ: {result}")
