@@ -8,10 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import runner
+from tests.model.join_fixtures import TEXT, edited
 from tests.requirements import require_program
 from vastskyd.cli.main import main
+from vastskyd.model.api import views
 from vastskyd.model.units import parse_size
-from vastskyd.simulator.live.cluster import shape_of
+from vastskyd.simulator.faults import Fault, FaultKind
+from vastskyd.simulator.live.cluster import LiveCluster, shape_of
 from vastskyd.simulator.live.loop import fast_forward
 from vastskyd.simulator.live.session import open_session
 
@@ -24,31 +27,59 @@ NOT_SIMULATED = re.compile(
 STAND_INS = {
     r"(\w+):/dev/\w+": r"\1:/dev/disk/by-id/\1-0",
     r"@\d{8}-\d{6}| --fs\b": "",
-    r"\$host": "host3",
+    r"\$host": "store3",
     r"\$n": "1",
     r"/etc/vastsky/notify": "/bin/true",
     r"^backup target add .*": r"\g<0> --generate-password --if-not-exists",
-    r"^(\w+ (delete|rollback|failover) .*)": r"\1 --yes",
+    r"^(\w+ (delete|disconnect|rollback|failover) .*)": r"\1 --yes",
 }
+FILES = {"docs.join": TEXT, "monday.join": edited("DOCS", "COPY")}
 DATA = "volume create data 1G --attach"
 NAS = "backup target add nas /mnt/nas --generate-password"
 DROP = "volume detach data; volume delete data --yes"
 # What a page assumes, by the start of the first command that needs it.
 ASSUMED = {
     "backups": {"": DATA, "backup restore data data": DROP},
+    "disks": {"volume show": DATA},
+    "domain-shares": {"share adopt": "volume clone docs docs-monday"},
     "iscsi": {"": DATA},
     "mounting": {"": DATA},
     "objects": {"backup create": NAS},
     "parity": {"": DATA},
     "placement": {"": "volume create vm18 1G; disk set host1-0 host2-0 --class hdd"},
-    "recovery": {"": DATA},
+    "policies": {"": NAS},
     "shares": {"share user remove": "share user add docs bob",
                "volume set": "snapshot create docs@monday"},
     "snapshots": {"": f"{DATA}; volume create golden 1G",
+                  "snapshot create --atomic": "volume create db 1G; volume create log 1G",
                   "volume attach": "snapshot create data@monday"},
     "thin-provisioning": {"volume detach": "volume attach data"},
     "volumes": {"": "volume create old 1G"},
 }  # fmt: skip
+
+
+def open_budget(cluster: LiveCluster) -> None:
+    file = views.ShareOpenFile("plans/budget.xlsx", writing=True, denies_writes=True)
+    hosts = cluster.world.hosts.values()
+    (share,) = (each for host in hosts for each in host.kernel.steps.values())
+    share.sessions = [(1, views.ShareSession("alice", "192.0.2.7", 1, (file,)))]
+
+
+def delay_copies(cluster: LiveCluster) -> None:
+    """An empty volume could be copied before the command returns."""
+
+    class Plan:
+        def at(self, host: str, point: str, now_s: float) -> Fault | None:
+            return Fault(FaultKind.DELAY, 86400.0) if point == "dm.ensure_copy" else None
+
+    cluster.world.plan = Plan()
+
+
+# What an example assumes, and no command can set up.
+INJECTED = {
+    "share sessions docs --path plans/budget.xlsx": open_budget,
+    "volume compact data": delay_copies,
+}
 
 
 def examples(page: Path) -> list[tuple[str, list[str]]]:
@@ -69,24 +100,31 @@ def examples(page: Path) -> list[tuple[str, list[str]]]:
 
 def pattern_of(line: str) -> str:
     """Names of hosts and disks, IDs, times and sizes vary, and have digits."""
+    line = line.replace("ad.example", "ad.test")  # the domain of FILES
     words = (r".+" if re.search(r"\d|\.\.\.", word) else re.escape(word) for word in line.split())
     return " +".join(words)
 
 
-# tests/backups/test_takeover.py runs the page that needs two clusters.
-PAGES = [p for p in sorted(DOCS.glob("guide/*.md")) if examples(p) and p.stem != "second-site"]
+# These need two clusters, or commands on particular hosts. tests/backups/test_takeover.py,
+# tests/sim/test_recovery_guide.py and tests/node/test_reinstallation.py run them.
+ELSEWHERE = ("second-site", "recovery", "reinstallation")
+PAGES = [p for p in sorted(DOCS.glob("guide/*.md")) if examples(p) and p.stem not in ELSEWHERE]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
-def test_examples_succeed(page: Path) -> None:
+def test_examples_succeed(page: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     require_program("dbus-daemon", "dbus-daemon")
+    monkeypatch.chdir(tmp_path)
+    for name, text in FILES.items():
+        Path(name).write_text(text)
     reference = (DOCS / "reference/simulator.md").read_text()
     ((hosts, size),) = re.findall(r"--simulate --hosts (\S+) --disk-size (\S+)", reference)
     assumed, secret = dict(ASSUMED.get(page.stem, {})), "password"
     with open_session(20.0, shape=shape_of(hosts), disk_bytes=parse_size(size)) as session:
         for example, output in examples(page):
             session.host.do(lambda _: fast_forward(5.0))  # the time to type it
+            if example in INJECTED:
+                session.host.do(INJECTED[example])
             before = [assumed.pop(start) for start in [*assumed] if example.startswith(start)]
             typed = example
             for pattern, stand_in in STAND_INS.items():
