@@ -20,6 +20,7 @@ from tests.sim import backups, liveness, served, shapes, shares, stores
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.hosts import skip
 from tests.sim.fixtures.legs import flip, scrub
+from tests.sim.fixtures.pools import spacious
 from tests.sim.fixtures.recovery import lose
 from tests.sim.fixtures.volumes import attached, legs_on
 from tests.sim.shapes import simulate
@@ -345,13 +346,14 @@ def test_outdated_standby() -> None:
         assert [each.kind for each in (await cluster.status()).worst_problems] == ["standby-late"]
         recording.check({1.5: set(), 4.5: {"VastskyStandbyLate"}})
 
-    record(body)
+    record(body, spacious)
 
 
 @pytest.mark.long
 def test_late_backup() -> None:
     async def body(cluster: SimCluster, recording: Recording) -> None:
         target = await backups.prepare(cluster, "h2")
+        liveness.waive("the backup is made to stall")
         target.grain_s = 600.0
         await cluster.ask(requests.SetBackupSchedule(volume="v", every_s=3600.0))
         await recording.run(6)
