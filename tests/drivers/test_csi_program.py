@@ -95,6 +95,17 @@ def test_fast_commits_survive_a_power_cut(driver: Driver) -> None:
     assert "with errors" not in subprocess.check_output(["tune2fs", "-l", image], text=True)
 
 
+@pytest.mark.long
+def test_fast_commits_survive_a_mount_without_replay(driver: Driver) -> None:
+    use = Use(driver, "files")
+    written = write_fast_commits(driver.folder / "files.img")
+    capability = MOUNT | {"mount": {"mount_flags": ["ro", "noload"]}}
+    use("NodeStageVolume", **use.staging, volume_capability=capability)
+    use("NodeUnstageVolume", **use.staging)
+    assert (use.start() / "file").read_bytes() == written
+    use.stop()
+
+
 def test_mounts_in_other_namespaces_block_neither_publish_nor_unstage(driver: Driver) -> None:
     use = Use(driver, "files")
     (use.start() / "file").write_text("kept")

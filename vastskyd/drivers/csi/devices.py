@@ -120,7 +120,8 @@ class Devices:
             if await _has_fast_commits(device):
                 await self._mount(device, path, kind, ("X-mount.mkdir=0750", *flags))
                 await self.unmount_everywhere(path)
-            await run(("e2fsck", "-p", device), _TOOL_TIMEOUT_S, ok=(0, 1, 2, 3))
+            if not await _has_fast_commits(device):  # the flag noload prevents the replay
+                await run(("e2fsck", "-p", device), _TOOL_TIMEOUT_S, ok=(0, 1, 2, 3))
         await self._mount(device, path, kind, ("X-mount.mkdir=0750", *flags))
 
     async def bind(self, volume: str, source: Path | None, path: Path, *, readonly: bool) -> None:
