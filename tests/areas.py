@@ -46,7 +46,7 @@ AREAS = {
     "snapshots": Area(
         "pool snapshot clone volume/export volume/import vastskyd/stream/",
         "kernel[thin] /test_snapshots_ /test_thin_ /test_clones_ /test_exports_ /test_database_"
-        " /test_matrix_change_ /test_snapshot_groups_",
+        " /test_matrix_change_ /test_snapshot_groups_ /test_remedies_pools_",
     ),
     "encryption": Area(
         "crypt.py encryption.py rules/creation.py luks.py key_files.py /keys.py /key.py",
@@ -74,12 +74,12 @@ AREAS = {
         "vastskyd/storage/ vastskyd/udev/ rules.d/ guest_disks.py /disk zeroing.py direct_io.py",
         "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_"
         " /test_zeroing_ /test_hardware_changes_ /test_failing_disks_ /test_hung_disks_"
-        " /test_endangered_data_ /test_bad_sectors_",
+        " /test_endangered_data_ /test_bad_sectors_ /test_remedies_sectors_",
     ),
     "failover": Area(
         "vastskyd/head/ attachment quorum.py kill_writers.py maintenance.py",
         "/test_matrix_head_ /test_full_head_ /test_matrix_two_ /test_matrix_maintenance_"
-        " /test_pause_table_ /test_overload_",
+        " /test_pause_table_ /test_overload_ /test_remedies_hosts_",
     ),
     "managers": Area(
         "vastskyd/manager/ vastskyd/store/ vastsky-etcd",

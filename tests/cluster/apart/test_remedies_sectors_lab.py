@@ -1,0 +1,143 @@
+"""Follows the documented remedies for bad sectors."""
+
+import json
+import re
+
+import pytest
+
+from tests.cluster.apart.remedy_fixtures import (
+    FIRST,
+    HANG_S,
+    SECOND,
+    ScsiDisks,
+    show,
+    small_cluster,
+    stays,
+)
+from tests.conftest import ROOT
+from tools.cluster.cluster import enrol, eventually
+from tools.lab.kernels import UML
+from tools.lab.progress import completes
+
+pytestmark = pytest.mark.lab
+
+DEVICE = "/dev/vastsky/data"
+# Parity blocks lack the text, because it cancels out.
+ORIGINAL = "printf '<block %-4089s' {0..511} >/run/original"
+FILL = f"{ORIGINAL} && dd if=/run/original of={DEVICE} bs=1M oflag=direct conv=fsync"
+COMPARE = f"{ORIGINAL} && dd if={DEVICE} bs=1M count=2 iflag=direct | cmp - /run/original"
+WRITE = f"dd if=/dev/zero of={DEVICE} bs=4096 seek=1500 count=1 oflag=direct"
+
+
+def from_guide(start):
+    guide = (ROOT / "docs/guide/disks.md").read_text()
+    (command,) = re.findall(rf"^ +({re.escape(start)}.*)", guide, re.MULTILINE)
+    return command
+
+
+def offset_on(cluster, node):
+    legs = cluster.volume("data").segments[0].legs
+    return next(leg.offset_bytes for leg in legs if leg.node == node)
+
+
+def copy_from_kept_replica(cluster):
+    """Follows the guide's first four steps, and returns the blocks."""
+    segments = json.loads(cluster.ctl("volume show data --json").stdout)["segments"]
+    (segment,) = (each for each in segments if each["kept"])
+    (kept,) = segment["kept"]
+    (leg,) = (each for each in segment["legs"] if each["state"] == "in-sync")
+    variables = (
+        f"KEPT={kept['offset_bytes'] // 4096} LENGTH={kept['length_bytes'] // 4096}"
+        f" START={leg['offset_bytes'] // 4096}"
+    )
+
+    def step(on, start, block=""):
+        command = re.sub("(KEPT_)?DISK", on["disk_path"], from_guide(start))
+        return cluster[on["node"]].run(f"cd /run; {variables} BLOCK={block}; {command}").stdout
+
+    blocks = step(leg, "badblocks -b 4096 DISK").split()
+    for block in blocks:
+        step(kept, "dd if=KEPT_DISK", block)
+        cluster[leg["node"]].put("/run/block", cluster[kept["node"]].get("/run/block"))
+        step(leg, "dd if=block", block)
+    return list(map(int, blocks))
+
+
+def test_block_of_a_kept_replica_completes_a_mirrors_rebuild(debs):
+    with small_cluster(debs, {FIRST: 2, SECOND: 0}) as cluster:
+        head, disks = cluster[FIRST], ScsiDisks(cluster[SECOND])
+        cluster.ctl("volume create shift 8M --copies 1")  # so that KEPT and START differ
+        enrol(head, "d0")
+        cluster.ctl("volume create data 8M --layout mirror --attach")
+        head.run(FILL)
+        enrol(head, "d1")
+        disks.damage("<block 37 ", offset_on(cluster, SECOND))
+        head.unplug_disk("d0")
+        write = head.begin(WRITE, HANG_S)
+        eventually("the leg is kept", lambda: cluster.volume("data").segments[0].kept, 20)
+        head.plug_disk("d0")
+        eventually("a read fails", lambda: cluster[SECOND].run("dmesg | grep 'medium error'"), 20)
+        stays("it is stuck", lambda: cluster.volume("data").health != "redundant", 15)
+        show(head, "vastskyctl status; vastskyctl volume show data")
+
+        assert copy_from_kept_replica(cluster) == [disks.block]
+        assert disks.remap()
+        assert "suspended" not in show(head, "vastskyctl status")
+        cluster.healthy("data", limit_s=20)
+        write.result(30)
+        head.run(COMPARE)
+
+
+def test_unreported_bad_sector_is_found_and_overwritten(debs):
+    with small_cluster(debs, {FIRST: 0}) as cluster:
+        head, disks = cluster[FIRST], ScsiDisks(cluster[FIRST], 2)
+        mount, scrub = f"mount {DEVICE} /srv/data", "vastskyctl volume scrub data"
+        cluster.ctl("volume create data 12M --attach")
+        head.run(f"mkfs.ext4 -qb 4096 {DEVICE} && mkdir -p /srv/data && {mount} && {ORIGINAL}")
+        head.run(f"cp /run/original /srv/data/file && umount /srv/data && {mount}")
+        disks.damage("<block 37 ", offset_on(cluster, FIRST))
+        assert "interrupted" in show(head, scrub)
+        assert not cluster.volume("data").lost_ranges
+
+        assert "/srv/data/file: Input/output error" in show(head, from_guide("find /srv/data"))
+        head.run("umount /srv/data")
+        block = int(head.run(f"badblocks -b 4096 {DEVICE}").stdout)
+
+        def step(start, inode=""):
+            command = from_guide(start).replace("151552", str(block * 4096))
+            return head.run(command.replace("INODE", inode)).stdout
+
+        assert "/file" in step('debugfs -R "ncheck', step('debugfs -R "icheck').split()[-1])
+        step("dd if=/dev/zero")
+        assert disks.remap()
+        head.run(f"e2fsck -fn {DEVICE} && {mount} && cp /run/original /srv/data/file")
+        assert "no difference" in show(head, scrub)
+        eventually("nothing is lost", lambda: not cluster.volume("data").lost_ranges, 10)
+
+
+def test_failover_ends_a_hanging_parity_read(debs):
+    with small_cluster(debs, {FIRST: 2, SECOND: 0}, head2=UML) as cluster:
+        other, head, disks = cluster[FIRST], cluster[SECOND], ScsiDisks(cluster[SECOND])
+        cluster.ctl("cluster set --failure-domain disk")
+        enrol(other, "d0", "d1")
+        cluster.ctl(f"volume create data 8M --layout raid5 --legs 3 --attach {SECOND}")
+        head.run(FILL)
+        other.unplug_disk("d1")
+        head.run(WRITE, 60)
+        cluster.healthy("data", "degraded", 20)
+        cluster.ctl("volume detach data")  # empties the journal and the stripe cache
+        cluster.ctl(f"volume attach data {SECOND}")
+        head.run("udevadm settle")
+        # This is beyond the stripes that udev has brought into the cache again.
+        disks.damage("<block", offset_on(cluster, SECOND) + (5376 << 10))
+        read = head.begin(COMPARE, HANG_S, check=False)
+        stays("the read hangs", lambda: not read.done())
+        assert cluster.volume("data").health == "degraded"
+
+        cluster.ctl(f"volume failover data {FIRST} --yes")
+        assert completes(read, 20)
+        assert "Input/output error" in read.result().stderr
+        eventually("the arrays are gone", lambda: head.run("! grep ^md /proc/mdstat"), 10)
+        other.run(WRITE)
+        again = other.begin(COMPARE, HANG_S, check=False)
+        stays("the block is still unreadable", lambda: not again.done(), 5)
