@@ -67,6 +67,7 @@ async def test_idle_volume_moves_to_its_standby_head(cluster: SimCluster) -> Non
     job = await cluster.do(maintain("h1"))
     assert job.state is JobState.DONE
     assert await is_attached_on(cluster, "h2")
+    assert "Not yet attached" not in job.message
     await cluster.ask(requests.ResumeNode(node=NodeId("h1")))
     assert cluster.state_of("v").attachment is not None
     assert (await cluster.volume("v")).head == "h2"
@@ -89,6 +90,7 @@ async def test_wait_for_a_moved_volume_is_bounded(cluster: SimCluster) -> None:
     await asyncio.sleep(20)
     assert "v to be attached" in (await current()).message
     await cluster.until("the job ends", 200, is_done)
+    assert "Not yet attached on the new head: v" in (await current()).message
 
 
 async def is_attached_on(cluster: SimCluster, head: str) -> bool:

@@ -163,7 +163,8 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     yield from _reconnecting_legs(context, node, plan)
     if plan.forced:
         return
-    if not plan.shutting_down and (arriving := _arriving_elsewhere(context, node)):
+    timeout_s = context.policy.attach_timeout_s
+    if not plan.shutting_down and (arriving := _arriving_elsewhere(context, node, timeout_s)):
         yield Waiting(f"waiting for {list_names(arriving)} to be attached on the new head")
     yield from _missing_copies(context, node, plan)
     cluster = context.records.the_cluster()
@@ -179,15 +180,17 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
         )
 
 
-def _arriving_elsewhere(context: PlanningContext, node: Node) -> list[str]:
-    """Returns the volumes that have recently left the node, and do not run yet. Their new heads
-    would wait for the node's legs, which it cannot export once its shutdown has begun."""
+def _arriving_elsewhere(
+    context: PlanningContext, node: Node, timeout_s: float = math.inf
+) -> list[str]:
+    """Returns the volumes that have left the node, and neither run yet nor have timed out. Their
+    new heads would wait for the node's legs, which it cannot export once its shutdown has begun."""
     return [
         volume.name
         for volume in context.records.volumes.values()
         if (on := volume.attachment) and on.origin == node.id != on.head and not volume.shared
         if on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING)
-        if abs(context.wall_s - on.since_s) < context.policy.attach_timeout_s
+        if abs(context.wall_s - on.since_s) < timeout_s
     ]
 
 
@@ -394,6 +397,8 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
             yield f"Moved to {head}: {list_names(names)}"
         them = "it" if len(kept) == 1 else "them"
         yield f"To move {list_names(kept)}, close {them} and repeat this command"
+    if arriving := _arriving_elsewhere(context, node):
+        yield f"Not yet attached on the new head: {list_names(arriving)}"
     if lost := unavailable_without(context, node):
         yield f"While it is off, {list_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
     yield from _rebuild_cost(context, node)
