@@ -97,10 +97,13 @@ def test_maintenance_moves_a_share_before_a_slow_shutdown(debs):
         cluster.power_on(SECOND)
         cluster.online(30)
         cluster.healthy("docs", limit_s=30)
-        show(cluster[FIRST], f"vastskyctl volume failover docs {SECOND} --yes")
+        if cluster.volume("docs").head != SECOND:
+            cluster.ctl(f"volume failover docs {SECOND} --yes")
         wait_until_served(cluster, "docs", SECOND)
 
-        show(cluster[FIRST], f"vastskyctl node maintain {SECOND} --until-online")
+        cluster.ctl(f"node maintain {SECOND} --until-online")
+        moved = cluster.volume("docs")
+        assert (moved.head, moved.attachment) == (FIRST, "attached")
         cluster[SECOND].run(f"{slow} && systemctl --no-block reboot")
         eventually("the share answers", answers, 10)
         stays("the share answers", answers)

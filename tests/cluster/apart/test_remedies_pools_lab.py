@@ -32,6 +32,14 @@ def await_stuck(cluster, head, writes):
     assert not any(write.done() for write in writes.values())
 
 
+def assert_deletion_releases_write(cluster, writes):
+    assert not writes["one"].done()
+    cluster.ctl("snapshot delete one@old --yes")
+    assert completes(writes["one"], 45)
+    assert writes["one"].result().exit == 0
+    cluster.healthy("one", limit_s=20)
+
+
 def freeze(cluster, head, name):
     """Fills the pool in the snapshot of a container's file system. Returns a write to that."""
     device = f"/dev/vastsky/{name}"
@@ -58,15 +66,12 @@ def frozen(debs):
 
 class TestFrozenFileSystem:
     def test_deleting_a_snapshot_thaws_it(self, frozen):
-        cluster, writes = frozen
-        show(cluster[FIRST], "vastskyctl snapshot delete one@old --yes")
-        assert completes(writes["one"], 45)
-        assert writes["one"].result().exit == 0
-        cluster.healthy("one", limit_s=20)
+        assert_deletion_releases_write(*frozen)
 
     def test_failover_makes_it_usable_on_another_head(self, frozen):
         cluster, writes = frozen
-        show(cluster[FIRST], f"vastskyctl volume failover two {FIRST} --yes", 60)
+        assert not writes["two"].done()
+        cluster.ctl(f"volume failover two {FIRST} --yes")
         mount = "mount /dev/vastsky/two /mnt && touch /mnt/new && sync -f /mnt && cat /mnt/synced"
         assert show(cluster[FIRST], mount) == "kept\n"
         assert completes(writes["two"], 30), "the former head is still frozen"
@@ -115,14 +120,11 @@ def deadlocked(debs):
 
 class TestPoolWithoutItsReserve:
     def test_deleting_a_snapshot_ends_the_hang(self, deadlocked):
-        cluster, writes = deadlocked
-        show(cluster[FIRST], "vastskyctl snapshot delete one@old --yes")
-        assert completes(writes["one"], 45)
-        assert writes["one"].result().exit == 0
-        cluster.healthy("one", limit_s=20)
+        assert_deletion_releases_write(*deadlocked)
 
     def test_reset_ends_the_hang(self, deadlocked):
-        cluster, _ = deadlocked
+        cluster, writes = deadlocked
+        assert not writes["two"].done()
         cluster[FIRST].kill()
         cluster.power_on(FIRST)
         cluster.attached("two", 30)
