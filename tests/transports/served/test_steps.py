@@ -96,6 +96,14 @@ def test_fast_commits_survive_a_power_cut(head, device):
     assert head.path(f"{MOUNT}/file").read_bytes() == written
 
 
+def test_fast_commits_survive_a_failed_read_of_the_superblock(head, device):
+    written = write_fast_commits(device)
+    stubs = "tune2fs() { echo Input/output error >&2; return 1; }"
+    assert re.search("cannot read the superblock.*Input/output", head.step("mount_start", stubs))
+    assert head.step("mount_start") == ""
+    assert head.path(f"{MOUNT}/file").read_bytes() == written
+
+
 @pytest.mark.long
 def test_a_failed_probe_does_not_lead_to_mkfs(head, device, tmp_path):
     """blkid has the same exit status for a read error as for a blank device."""

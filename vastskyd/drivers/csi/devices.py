@@ -42,7 +42,7 @@ def _is_held(device: str) -> bool:
 
 async def _has_fast_commits(device: str) -> bool:
     """Returns whether Linux must replay the journal, which e2fsck 1.47 might discard."""
-    superblock = await run(("tune2fs", "-l", device), _READ_TIMEOUT_S, ok=(0, 1))
+    superblock = await run(("tune2fs", "-l", device), _READ_TIMEOUT_S)
     return bool(re.search("fast_commit.*needs_recovery", superblock.output))
 
 

@@ -115,11 +115,17 @@ prepare_file_system() {
 # e2fsck 1.47 can fail to replay fast commits, and then discards the whole journal. Linux replays them.
 replay_fast_commits() {
     local superblock
-    superblock=$(tune2fs -l "$DEVICE") || true
+    read_superblock
     [[ $superblock == *fast_commit*needs_recovery* ]] || return 0
     : >"$SETTINGS/mounted"
     must "replay the journal" mount -t "$TYPE" -o "$MOUNT_OPTIONS,X-mount.mkdir" "$DEVICE" "$MOUNT"
     must "unmount $MOUNT" unmount
+}
+
+# Sets the caller's `superblock`.
+read_superblock() {
+    superblock=$(tune2fs -l "$DEVICE" 2>&1) || fail "cannot read the superblock; if it is damaged," \
+        "repair it with \`fsck /dev/vastsky/$NAME\`: $superblock"
 }
 
 probe() { blkid --probe --output export "$DEVICE"; }
@@ -131,7 +137,7 @@ tune_for_share() {
     xfs) MOUNT_OPTIONS+=,wsync ;;
     btrfs) MOUNT_OPTIONS+=,commit=1 ;;
     *)
-        superblock=$(tune2fs -l "$DEVICE") || true
+        read_superblock
         [[ $superblock != *has_journal* ]] || MOUNT_OPTIONS+=,commit=1
         # If nfsdcld cannot write its records, NFS clients lose their locks in a failover.
         [[ ! $superblock =~ "Reserved block count:"\ +0 ]] || tune2fs -r 256 "$DEVICE" || true
