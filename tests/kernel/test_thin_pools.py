@@ -203,6 +203,16 @@ async def test_removal_does_not_wait_for_a_long_restore(monkeypatch: pytest.Monk
     await pools.remove_pool(NAME)
 
 
+async def test_failing_a_pool_does_not_queue_behind_its_extension() -> None:
+    """Changes under one name run in turn, and the extension may hang until the pool has failed."""
+    dm = AsyncMock()
+    pools = thin_pools.LinuxThinPools(dm)
+    await pools.ensure_pool(NAME, PoolTable((), ()), new=False)
+    await pools.fail_pool(NAME)
+    extension, failure = (call.args[0] for call in dm.change.await_args_list)
+    assert extension != failure
+
+
 @pytest.fixture
 def stages(kernel: Mock) -> list[str]:
     """Records freezes, suspends and the pool's messages in their order."""

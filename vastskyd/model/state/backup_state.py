@@ -97,7 +97,7 @@ class RunStatus(SparseRecord):
     volume: BackedUpVolume | None = None
     """The volume of the backup that was found."""
     repositories: tuple[RepositoryStatus, ...] | None = None
-    """Those that were opened, checked or deleted from. Release 0.4.0 reports none."""
+    """Those that were opened, checked or deleted from."""
     compared: str = ""
     """The backup that was compared with its snapshot. An error is then a difference."""
     rivals: tuple[str, ...] = ()
