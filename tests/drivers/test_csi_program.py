@@ -78,7 +78,7 @@ def test_file_system_keeps_its_data_and_is_formatted_only_once(driver: Driver) -
         file.touch()
     use.stop()
     os.truncate(driver.folder / "files.img", 0)
-    with pytest.raises(CallError, match="UNAVAILABLE: `tune2fs"):
+    with pytest.raises(CallError, match=r"UNAVAILABLE: `tune2fs.*repair it with `fsck"):
         use.start()
     use.stop()
     use("DeleteVolume")

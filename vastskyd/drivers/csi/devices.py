@@ -42,7 +42,10 @@ def _is_held(device: str) -> bool:
 
 async def _has_fast_commits(device: str) -> bool:
     """Returns whether Linux must replay the journal, which e2fsck 1.47 might discard."""
-    superblock = await run(("tune2fs", "-l", device), _READ_TIMEOUT_S)
+    superblock = await run(("tune2fs", "-l", device), _READ_TIMEOUT_S, ok=(0, 1))
+    if superblock.status:
+        hint = f"if the superblock is damaged, repair it with `fsck {device}` on this host"
+        raise DeviceError(superblock.failure().message, hint=hint)
     return bool(re.search("fast_commit.*needs_recovery", superblock.output))
 
 
