@@ -288,7 +288,11 @@ class Row:
             self.cluster.healthy(name, limit_s=limit_s)
         self.measured["redundant_after_s"] = round(time.monotonic() - begun_s, 1)
         # This includes the warning about a leg that has dropped out in five rows.
-        eventually("status is content", lambda: not self.problems(), limit_s)
+        try:
+            eventually("status is content", lambda: not self.problems(), limit_s)
+        except CheckError as error:
+            error.add_note("\n".join(self.problems()))
+            raise
         self.measured["mended_after_s"] = round(time.monotonic() - begun_s, 1)
 
     def refilled_bytes(self, volume: str) -> int:
