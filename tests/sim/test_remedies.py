@@ -74,6 +74,8 @@ def test_legs_beside_a_hung_disk_return_when_it_is_pulled() -> None:
 @pytest.mark.parametrize("transport", [Transport.ISCSI, Transport.NVME])
 @pytest.mark.parametrize("timeout_s", [5, 30])
 def test_longer_leg_timeout_covers_a_saturated_disk(transport: Transport, timeout_s: int) -> None:
+    """This holds for one leg. On real kernels, many legs of a host delay each other's return."""
+
     async def body(writers: Writers) -> None:
         name = await writers.add("two", transport=transport)
         await writers.start(pause_s=2)

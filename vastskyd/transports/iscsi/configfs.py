@@ -5,6 +5,7 @@ directory.
 """
 
 import errno
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -26,6 +27,9 @@ DEVICES = _LIO / "core" / "iblock_8885"
 MODULES = TargetModules(
     "iSCSI targets", _LIO, ("target_core_mod", "target_core_iblock", "iscsi_target_mod")
 )
+# A session without requests closes at once. One that the kernel has leaked must not block fencing.
+_CLOSING_S = 5.0
+_POLL_S = 0.01
 
 
 def exports() -> tuple[Export, ...]:
@@ -105,11 +109,30 @@ def remove(extent: ExtentId, epoch: int) -> None:
     """
     group, opened = _group(extent, epoch), _device(extent, epoch)
     disable(group)
+    remove_disabled(group)
+    remove_directories(opened)
+
+
+def remove_disabled(group: Path) -> None:
+    """Removes a disabled portal group with its LUN, its portals and its target."""
     unit = group / "lun" / "lun_0"
-    with suppress(FileNotFoundError):
-        (unit / "device").unlink()
-    listening = (group / "np" / name for name in sysfs.names(group / "np"))
-    for directory in (unit, *listening, group, group.parent, opened):
+    (unit / "device").unlink(missing_ok=True)
+    remove_directories(unit, *(group / "np" / name for name in sysfs.names(group / "np")))
+    _await_closed_sessions(group.parent)
+    remove_directories(group, group.parent)
+
+
+def _await_closed_sessions(target: Path) -> None:
+    """Linux frees a portal group without waiting for its closing sessions, which then crash it
+    (iscsit_tpg_del_portal_group). iscsit_close_session lowers this count in its last step."""
+    sessions = target / "fabric_statistics" / "iscsi_instance" / "sessions"
+    end_s = time.monotonic() + _CLOSING_S
+    while sysfs.attribute(sessions) not in (None, "0") and time.monotonic() < end_s:
+        time.sleep(_POLL_S)
+
+
+def remove_directories(*directories: Path) -> None:
+    for directory in directories:
         with suppress(FileNotFoundError):
             directory.rmdir()
 

@@ -11,7 +11,6 @@ exclusively, so an iblock backstore without a LUN keeps the head from mounting t
 """
 
 import re
-from contextlib import suppress
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
@@ -22,7 +21,13 @@ from vastskyd.model.device_names import IQN_PREFIX, served_target
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.iscsi import volume_portals
-from vastskyd.transports.iscsi.configfs import DEVICES, TARGETS, disable
+from vastskyd.transports.iscsi.configfs import (
+    DEVICES,
+    TARGETS,
+    disable,
+    remove_directories,
+    remove_disabled,
+)
 from vastskyd.transports.kernel_modules import TargetModules
 from vastskyd.transports.listen_addresses import IPV4, IPV6, listen_addresses
 
@@ -162,17 +167,9 @@ def remove(volume: VolumeId) -> None:
     for name in sysfs.names(group / "acls"):
         acl = group / "acls" / name
         (acl / "lun_0" / "unit").unlink(missing_ok=True)
-        _rmdir(acl / "lun_0", acl)
-    unit = group / "lun" / "lun_0"
-    (unit / "device").unlink(missing_ok=True)
-    listening = (group / "np" / name for name in sysfs.names(group / "np"))
-    _rmdir(unit, *listening, group, group.parent, _file(volume), opened)
-
-
-def _rmdir(*directories: Path) -> None:
-    for directory in directories:
-        with suppress(FileNotFoundError):
-            directory.rmdir()
+        remove_directories(acl / "lun_0", acl)
+    remove_disabled(group)
+    remove_directories(_file(volume), opened)
 
 
 def _group(volume: VolumeId) -> Path:
