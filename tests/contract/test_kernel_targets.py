@@ -240,6 +240,21 @@ async def test_udev_and_the_search_for_disks_leave_legs_alone(served: Served) ->
     assert disk not in found
 
 
+@pytest.mark.parametrize("served", [Transport.ISCSI], indirect=True)
+async def test_iscsi_sessions_are_counted_until_they_close(served: Served) -> None:
+    """The removal of a target waits for this count."""
+    target = f"{ISCSI_TARGETS}/iqn.2026-01.org.vastsky:extent.{EXTENT}.3"
+
+    async def counts(sessions: int) -> bool:
+        text = await aside(f"cat {target}/fabric_statistics/iscsi_instance/sessions")
+        return int(text) == sessions
+
+    await served.connect()
+    assert await counts(1)
+    await aside(f"echo 0 > {target}/tpgt_1/enable")
+    await eventually("the session has closed", partial(counts, 0), 5)
+
+
 async def test_other_iscsi_targets_and_sessions_stay(world: LabWorld) -> None:
     target, portal = "iqn.2020-01.com.example:theirs", "127.0.0.1:3260"
     group, devices = f"{ISCSI_TARGETS}/{target}/tpgt_1", f"{ISCSI_TARGETS}/../core/fileio_0"
