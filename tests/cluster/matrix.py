@@ -289,18 +289,11 @@ class Row:
         self.measured["redundant_after_s"] = round(time.monotonic() - begun_s, 1)
         # This includes the warning about a leg that has dropped out in five rows.
         try:
-            eventually("status is content", self._is_content, limit_s)
+            eventually("status is content", lambda: not self.problems(), limit_s)
         except CheckError as error:
             error.add_note("\n".join(self.problems()))
             raise
         self.measured["mended_after_s"] = round(time.monotonic() - begun_s, 1)
-
-    def _is_content(self) -> bool:
-        """A leg that had to be rebuilt in the other leg's rack stays there until a rebalance."""
-        problems = self.problems()
-        if len(problems) == 1 and "share a rack; separate them" in problems[0]:
-            self.cluster.ctl("cluster rebalance", MENDED_LIMIT_S)
-        return not problems
 
     def refilled_bytes(self, volume: str) -> int:
         """What the last rebuild since the fault says was written to the leg that came back."""

@@ -99,3 +99,8 @@ def test_no_spare_left(cluster: Cluster) -> None:
         cluster.healthy("three")
         for disk in disks:
             guest.plug_disk(disk)
+        # store3 is alone in its rack, so its leg of the other volume was rebuilt in the wrong one.
+        eventually("status warns", lambda: "two share a rack" in " ".join(it.problems()), 60)
+        eventually("both disks are back", lambda: it.events().count("disk-returned") == 2, 60)
+        cluster.healthy("two")
+        cluster.ctl("cluster rebalance", 150)
