@@ -9,7 +9,7 @@ done
 /usr/bin/python3 -I -m compileall -q %{modules} || :}
 
 Name:           vastskyd
-Version:        0.7.0
+Version:        0.8.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: self-healing mirrored volumes
 License:        GPL-2.0-or-later
@@ -346,6 +346,9 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
+* Fri Jan 01 2027 vastskyd maintainers - 0.8.0-1
+- Raise the peer protocol to level 6
+
 * Thu Dec 31 2026 vastskyd maintainers - 0.7.0-1
 - Read "From 0.6.0" in the upgrade guide: some fixes need a manual step
 - Refuse hosts with a release before 0.5.0; upgrade those to 0.6.0 first
