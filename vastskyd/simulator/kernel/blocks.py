@@ -37,7 +37,7 @@ class IoError(Exception):
 
 
 class MediumError(IoError):
-    """An error of the disk itself (BLK_STS_MEDIUM, BLK_STS_TARGET), not of the path to it.
+    """An error of the disk itself (BLK_STS_MEDIUM, _TARGET or _NOSPC), not of the path to it.
     dm-multipath reports it at once (blk_path_error in include/linux/blk_types.h)."""
 
 

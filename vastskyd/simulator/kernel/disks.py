@@ -45,6 +45,7 @@ WIPE_GRAINS_AT_ONCE = 64
 _LARGE_WIPE_STEPS = 4
 _COUNTED_ACCESS_S = 0.0001  # for the I/O counters of a disk whose accesses take no time
 _BLANK_SLOT = bytes(SLOT_BYTES)
+_READS = (Op.READ, Op.READ_META, Op.HOLE)
 
 
 WELL = SmartReading(
@@ -79,9 +80,11 @@ class FakeMedia:
 
     Faults: with `failed`, every access fails. `bad` grains always fail, `unreadable` ones until
     they are written, and `unwritable` ones on writes. `slow_s` is the latency of each access. With
-    `unseen`, probing the disk fails. `worn` grains accept writes, but stay unreadable. With
+    `unseen`, probing the disk fails. `worn` grains accept writes, but stay unreadable.
+    `fails_reads` and `fails_writes` apply to the whole disk, including all metadata. With
     `plain_errors` all these give EIO, as on SATA disks. A read takes `error_s` to fail,
-    while the disk does nothing else. `queue` limits its accesses per second.
+    while the disk does nothing else. `queue` limits its accesses per second. A thinly provisioned
+    disk that is `full` fails writes of data with ENOSPC, but accepts metadata and zeroing.
 
     `found` is a foreign signature. `done` counts accesses. `cache` is None if every write is
     durable. `smart` is the disk's SMART data, unless it is `asleep`. `drive`, `file`,
@@ -102,6 +105,9 @@ class FakeMedia:
     unreadable: dict[int, None] = field(default_factory=dict)
     unwritable: dict[int, None] = field(default_factory=dict)
     worn: dict[int, None] = field(default_factory=dict)
+    fails_reads: bool = False
+    fails_writes: bool = False
+    full: bool = False
     plain_errors: bool = False
     error_s: float = 0.0
     slow_s: float = 0.0
@@ -133,9 +139,11 @@ class FakeMedia:
         return {*self.data, *self.meta, *self.bad, *self.unreadable, *self.unwritable, *self.worn}
 
     def _is_bad(self, bio: Bio) -> bool:
+        if self.fails_reads if bio.op in _READS else self.fails_writes:
+            return True
         if not (self.bad or self.unreadable or self.unwritable or self.worn):
             return False
-        reads = bio.op in (Op.READ, Op.READ_META, Op.HOLE)
+        reads = bio.op in _READS
         at_this = self.unreadable if reads else self.unwritable
         if not reads and bio.grain not in self.unwritable:
             self.unreadable.pop(bio.grain, None)  # the disk has reallocated the sector
@@ -144,9 +152,11 @@ class FakeMedia:
     def retries_s(self, bio: Bio) -> float:
         return self.error_s if self.error_s and bio.op is Op.READ and self._is_bad(bio) else 0.0
 
-    def access(self, bio: Bio) -> object:
+    def access(self, bio: Bio, *, allocates: bool = True) -> object:
         """Performs the I/O immediately. Raises IoError."""
         self.done += 1
+        if self.full and allocates and bio.op is Op.WRITE and not self.failed:
+            raise MediumError(f"{self.serial}: no space left, grain {bio.grain}")
         is_bad = self._is_bad(bio)
         if self.failed or (is_bad and self.plain_errors):
             raise IoError(f"{self.serial}: I/O error, grain {bio.grain}")
@@ -193,7 +203,7 @@ class FakeMedia:
         """Zeroes the grains. The work depends on how many of them have content."""
         used = (g for g in self._used() if first < g < first + count) if count > 1 else ()
         for grain in sorted({first, *used, first + count - 1}):
-            self.access(Bio(Op.WRITE, grain, 0))
+            self.access(Bio(Op.WRITE, grain, 0), allocates=False)
             self.data.pop(grain, None)
         self.zeroed_bytes += count * GRAIN_BYTES
 
@@ -293,7 +303,7 @@ class DiskBlock(Block):
         await asyncio.sleep(self.retry(reads_each * media.error_s * len(bad)))
         self._may_log(reads_each * len(bad))
         found = merged((grain * GRAIN_BYTES, (grain + 1) * GRAIN_BYTES) for grain in bad)
-        return () if self.pulled or media.failed else found[:MASK_RANGES_MAX]
+        return () if self.pulled or media.failed or media.fails_reads else found[:MASK_RANGES_MAX]
 
     @asynccontextmanager
     async def wiping(self, first: int, count: int) -> AsyncIterator[None]:
@@ -349,7 +359,7 @@ def _look(block: DiskBlock) -> tuple[bool, bool, str]:
     if used:
         ours = any("(vastsky-extent-" in user for user in used)
         return ours, not ours, "vastsky member" if ours else f"in use: {used[0]}"
-    if media.failed:
+    if media.failed or media.fails_reads:
         return False, False, "unreadable: input/output error"
     return (True, False, "vastsky member") if media.is_member() else (False, False, media.found)
 
@@ -449,7 +459,8 @@ class FakeDisks:
             if block.media.slow_s:
                 await asyncio.sleep(block.media.slow_s)
                 block.took_s += block.media.slow_s
-            self._usable(block.path)
+            if self._usable(block.path).media.fails_reads:
+                raise IoError("input/output error")
             block.media.done += 1
             return SlotBytes(tuple(map(_padded, block.media.slots)))
 
@@ -474,7 +485,9 @@ class FakeDisks:
             self._usable(block.path)
             block.writing[slot] = content
             await asyncio.sleep(SLOT_WRITE_S + block.media.slow_s + block.retry(0))
-            self._usable(block.path)
+            if self._usable(block.path).media.fails_writes:
+                block.writing.pop(slot, None)
+                raise IoError("input/output error")
             store_slot(block.media, slot, content)
             block.writing.pop(slot, None)
             block.media.done += bool(block.media.slow_s)
