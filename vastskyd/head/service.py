@@ -13,6 +13,7 @@ import msgspec
 from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.connections import Connections
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
+from vastskyd.head.extent_reader import ExtentReader
 from vastskyd.head.leg_monitor import LegMonitor
 from vastskyd.head.leg_waits import LegWaits
 from vastskyd.head.lost_blocks import LostBlocks
@@ -135,6 +136,7 @@ class HeadRole:
             addresses, port, kernel.initiator, peers, clock, self._wake, routes
         )
         self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._wake)
+        self._reader = ExtentReader(peers, clock)
         self._masks = Masks(port, kernel, peers, clock, self._wake)
         self._lost = LostBlocks(kernel, clock, self._start, self._scrubber.run_alone, self._wake)
         self._sources = SourceChecks(kernel.md, clock, self._scrubber.run_alone, self._wake)

@@ -60,6 +60,17 @@ def read(device: str, offset_bytes: int, length_bytes: int, *, settled: bool = F
         return buffer[:done]
 
 
+def try_read(device: str, offset_bytes: int, length_bytes: int) -> bytes | None:
+    """Reads whole sectors in one attempt. Returns None if the device fails the request."""
+    with opened(device, os.O_RDONLY | os.O_DIRECT) as fd, mmap.mmap(-1, length_bytes) as buffer:
+        try:
+            return buffer[:] if os.preadv(fd, [buffer], offset_bytes) == length_bytes else None
+        except OSError as error:
+            if error.errno in (errno.EINVAL, errno.ENOMEM):
+                raise
+            return None
+
+
 def write(device: str, offset_bytes: int, content: bytes) -> None:
     """Writes the content durably, padded with zeros to whole blocks. First waits for earlier calls
     of `write` and `zero` on the same bytes, even if their process was killed."""

@@ -84,6 +84,9 @@ class Disks(Protocol):
     async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
         """Reads md's superblock of the extent at this offset; None if it has no intact one."""
 
+    async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
+        """Reads whole sectors with direct I/O. Returns None after an I/O error."""
+
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         """Writes a metadata slot durably. Like `read_slots` and `wipe`, it first waits for earlier
         writes, including writes by a killed vastskyd. Like `wipe`, it raises ConflictError if

@@ -14,7 +14,7 @@ from vastskyd.model.device_names import (
 )
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
-from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec
+from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.ports.transport import Export
@@ -129,3 +129,7 @@ def pool_extent_status(spec: ExtentSpec, export: Export | None) -> ExtentStatus:
         epoch=spec.epoch,
         exported_to=None if export is None else export.head,
     )
+
+
+def is_empty(desired: StorageDesiredState) -> bool:
+    return not (desired.disks or desired.extents or desired.servers)

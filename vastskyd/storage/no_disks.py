@@ -21,6 +21,9 @@ class NoDisks:
     async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
         raise _none(path)
 
+    async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
+        raise _none(path)
+
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         raise _none(path)
 

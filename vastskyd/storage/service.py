@@ -41,10 +41,12 @@ from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.disk_probes import DiskProbes
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.extent_metadata import with_specs
+from vastskyd.storage.extent_reads import ExtentReads
 from vastskyd.storage.extents import (
     direct_reads,
     dm_name,
     extent_status,
+    is_empty,
     is_wanted,
     local_legs,
     pool_extent_status,
@@ -126,6 +128,7 @@ class StorageRole:
         self._is_clear = False  # nothing is exported, and nothing should be
         self._probes = DiskProbes(self._enrolled, disks, self._latency)
         self._caches = WriteCaches(self._enrolled, disks)
+        self.reads = ExtentReads(self._enrolled, disks, clock)
         self._swap_problem = ""
         # The disks that this pass leaves unchanged: they hang, or still have a stale export.
         self._blocked: set[DiskId] = set()
@@ -197,6 +200,7 @@ class StorageRole:
         if desired is None:
             return StorageReportedState(candidates=self._enrolled.candidates())
         desired = self._enrolled.without_diverged(desired)
+        self.reads.desired = desired
         self._enrolled.retire_unknown(desired.disks)
         enrolling = [disk.id for disk in desired.disks if disk.enrol]
         self._smart.update(self._enrolled.smart_paths(desired.disks), enrolling)
@@ -204,7 +208,7 @@ class StorageRole:
             self._changed()
         await self._measure_next(desired)
         self._zeroing.update(desired)
-        if self._is_clear and _is_empty(desired):  # as on most heads without disks
+        if self._is_clear and is_empty(desired):  # as on most heads without disks
             return self._with_disks(desired, StorageReportedState())
         # Fencing must not rely on an earlier reading of an extent's devices.
         specs, self._specs = self._specs, by_id(desired.extents)
@@ -235,7 +239,7 @@ class StorageRole:
         after = await self._observe()
         self._last_report = self._report(desired, after)
         is_served = bool(after.exports or after.servers)
-        self._is_clear = _is_empty(desired) and not (is_served or self._retry)
+        self._is_clear = is_empty(desired) and not (is_served or self._retry)
         if before == after and not self._is_busy(desired):
             self._converged = (desired, after)
         return self._last_report
@@ -591,7 +595,3 @@ class StorageRole:
                 ExtentStatus(id=spec.id, condition=ExtentCondition.GONE, epoch=0) if gone else None
             )
         return extent_status(spec, record, export, self._wiper, in_use, is_mapped=spec.id in mapped)
-
-
-def _is_empty(desired: StorageDesiredState) -> bool:
-    return not (desired.disks or desired.extents or desired.servers)

@@ -30,6 +30,7 @@ from vastskyd.udev.change_detection import WriteCounters, write_counters
 
 CALL_TIMEOUT_S = 20.0
 _SUPERBLOCK_TIMEOUT_S = 10.0  # ends before its caller's limit, so that further reads are refused
+_BAD_SECTOR_TIMEOUT_S = 45.0
 WIPE_TIMEOUT_S = 120.0
 TOOL_TIMEOUT_S = 20.0
 
@@ -107,6 +108,11 @@ class LinuxDisks:
         if found is None or not superblock.is_intact(block):
             return None
         return ArrayMember(number=found.number, working=tuple(sorted(found.places)))
+
+    async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
+        act = partial(direct_io.try_read, path, offset_bytes, length_bytes)
+        what = f"read data on {path}"
+        return await self._calls.call(act, _BAD_SECTOR_TIMEOUT_S, what, exclusive_key=what)
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         if len(content) > SLOT_BYTES:

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from vastskyd.manager.derived.extent_sources import readable_extents
 from vastskyd.manager.state.cluster_state import Change, ClusterState
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
@@ -21,8 +22,8 @@ class Dependents:
 
     `everything`: all nodes are affected. `nodes` have changed extents or export servers. `volumes`
     holds (head, volume) pairs whose volume spec may have changed, and `parts` the nodes whose disk
-    specs may have changed. `extents` holds those whose specs may have changed, unless a node or a
-    disk has: then `hardware` is set.
+    specs or read grants may have changed. `extents` holds those whose specs may have changed,
+    unless a node or a disk has: then `hardware` is set.
     """
 
     def __init__(self, records: ClusterState) -> None:
@@ -119,6 +120,9 @@ class Dependents:
                 self.volumes[volume.attachment.head, volume.id] = None
             if isinstance(volume, Volume) and volume.pool is not None:
                 self.add_volumes(each.clone for each in volume.pool.clones)
+            if isinstance(volume, Volume) and volume.needs_sources:
+                found = readable_extents(self._records, volume, *volume.active_segments())
+                self.parts |= dict.fromkeys(disk.node for _, disk in found)
         before, after = _of_uses(old), _of_uses(new)
         self.nodes |= {node for node in {*before, *after} if before.get(node) != after.get(node)}
         for volume in (old, new):

@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+from vastskyd.manager.derived.extent_sources import sources_of
 from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.derived.uses import user_specs
 from vastskyd.manager.rules.attachment.states import is_omitted
@@ -411,6 +412,7 @@ def _segment_spec(
         keep=next((each for each in segment.in_sync() if each in own.keep), None) if own else None,
         undecided=scrub is not None and segment.undecided_bytes > 0,
         rewrite_parity=scrub is not None and scrub.rewrite_parity and has_parity,
+        sources=sources_of(context.records, volume, segment) if volume.needs_sources else (),
     )
 
 

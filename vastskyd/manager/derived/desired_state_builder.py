@@ -18,6 +18,7 @@ from vastskyd.manager.derived.desired_state import (
     extent_spec,
     volume_spec,
 )
+from vastskyd.manager.derived.extent_sources import read_grants
 from vastskyd.manager.derived.uses import use_specs
 from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
@@ -184,6 +185,7 @@ class DesiredStateBuilder:
         return StorageDesiredState(
             disks=tuple(disk_spec(context, disk, self._sent[node.id].names) for disk in disks),
             candidates=candidate_messages(context, node.id),
+            readers=read_grants(context.records, node.id),
         )
 
     def _volume_spec(

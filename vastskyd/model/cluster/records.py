@@ -594,6 +594,11 @@ class Volume(SparseRecord):
         return self.size_bytes - self.header_bytes
 
     @property
+    def needs_sources(self) -> bool:
+        """Whether its head may read its legs and kept legs from their disks."""
+        return self.lacks_blocks
+
+    @property
     def is_scheduled(self) -> bool:
         return bool(self.schedule or self.backups or self.origin)
 

@@ -15,6 +15,7 @@ from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion
 from vastskyd.model.cluster.records import Role
+from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.protocol.host_inventory import ArrayMember, HostInventory
@@ -22,6 +23,7 @@ from vastskyd.model.record import Duration, PointInTime, Record
 from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.model.state.reported_state import NodeReportedState
+from vastskyd.model.units import MIB, SECTOR_BYTES
 
 # --- requests to nodes -------------------------------------------------------------------
 
@@ -117,6 +119,33 @@ class BadSectors(Record):
     """The start and end in bytes of ranges of the extent that cannot be read now."""
 
     ranges: tuple[tuple[int, int], ...]
+
+
+READ_MAX_BYTES = MIB
+READ_TIMEOUT_S = 55.0
+
+
+class ReadExtent(Record):
+    """Head to storage host: read these bytes of an extent from its disk. Answer: ExtentData.
+    DeniedError: the host has no such `ReadGrant`."""
+
+    extent: ExtentId
+    epoch: int
+    start: int
+    end: int
+
+    def check(self) -> None:
+        is_aligned = not (self.start % SECTOR_BYTES or self.end % SECTOR_BYTES)
+        if not (is_aligned and 0 <= self.start < self.end <= self.start + READ_MAX_BYTES):
+            raise InvalidError(f"bytes {self.start} to {self.end} cannot be read in one request")
+
+
+class ExtentData(Record):
+    """`parts` are the readable runs before `end`, by their offsets in the extent. After read
+    errors, `end` may precede the requested end; the rest was not examined."""
+
+    parts: tuple[tuple[int, bytes], ...]
+    end: int
 
 
 class OpenUse(Record):
@@ -346,6 +375,7 @@ _NODE_METHODS: Methods = {
     "flush_paths": (FlushPaths, Flushed),
     "check_progress": (CheckProgress, Progress),
     "find_bad_sectors": (FindBadSectors, BadSectors),
+    "read_extent": (ReadExtent, ExtentData),
     "open_use": (OpenUse, UseOpened),
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),

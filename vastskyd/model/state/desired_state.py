@@ -206,11 +206,23 @@ class DiskSpec(SparseRecord):
     managers do not say."""
 
 
+class ReadGrant(SparseRecord):
+    """Allows a head to read a leg or a kept leg from its disk."""
+
+    extent: ExtentId
+    disk: DiskId
+    head: NodeId
+    epoch: int
+
+
 class StorageDesiredState(SparseRecord):
+    ADDED: ClassVar[Mapping[str, int]] = {"readers": 6}
+
     disks: tuple[DiskSpec, ...] = ()
     extents: tuple[ExtentSpec, ...] = ()
     servers: tuple[ExportServerSpec, ...] = ()
     candidates: tuple[CandidateMessage, ...] = msgspec.field(default=(), name="offers")
+    readers: tuple[ReadGrant, ...] = ()
 
 
 class Endpoint(SparseRecord):
@@ -309,6 +321,15 @@ class LayoutChangeSpec(SparseRecord):
     parity: Parity | None = None
 
 
+class ExtentSource(SparseRecord):
+    """An extent that the head may read from its disk, and where that host's vastskyd listens."""
+
+    extent: ExtentId
+    node: NodeId
+    addresses: tuple[str, ...]
+    port: int
+
+
 class SegmentSpec(SparseRecord):
     """The desired state of a segment on the head."""
 
@@ -323,6 +344,7 @@ class SegmentSpec(SparseRecord):
         "undecided": 4,
         "forced": 2,
         "cached": 2,
+        "sources": 6,
     }
 
     index: int
@@ -357,6 +379,8 @@ class SegmentSpec(SparseRecord):
     cached: bool = False
     """Its legs may hold unflushed writes, or may have lost some: compare their bitmaps, and drop no
     leg without the manager."""
+    sources: tuple[ExtentSource, ...] = ()
+    """While the volume lacks blocks: the legs in any state, and then the kept legs."""
 
     def all_legs(self) -> tuple[LegSpec, ...]:
         return self.legs if self.change is None else (*self.legs, *self.change.legs)

@@ -35,6 +35,7 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
     hole_before,
 )
+from vastskyd.simulator.kernel.direct_io import try_read
 from vastskyd.simulator.kernel.write_cache import WriteCache
 from vastskyd.simulator.loop import delay
 from vastskyd.simulator.queues import RateQueue
@@ -471,6 +472,11 @@ class FakeDisks:
             if not isinstance(found, LegSuper):
                 return None
             return ArrayMember(number=found.member, working=tuple(dict(found.roles)))
+
+    async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
+        async with self._door.step("disks.try_read"):
+            work = try_read(self._usable(path), offset_bytes, length_bytes)
+            return await self._kernel.call("read", work, 45, exclusive_key=f"read {path}")
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         async with self._door.step("disks.write_slot"):

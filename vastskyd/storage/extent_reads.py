@@ -1,0 +1,104 @@
+"""Reads extents for the heads of volumes that lack blocks, without a device or an export."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from vastskyd.model.errors import DeniedError, DeviceError, LateError, NotFoundError
+from vastskyd.model.ids import DiskId, ExtentId, NodeId
+from vastskyd.model.ondisk.disk_metadata import SLOT_OFFSETS_BYTES, ExtentRecord, ExtentRecordState
+from vastskyd.model.protocol.peer_requests import READ_TIMEOUT_S, ExtentData, ReadExtent
+from vastskyd.model.state.desired_state import StorageDesiredState
+from vastskyd.model.units import KIB, align_down, align_up
+from vastskyd.ports.disks import Disks
+from vastskyd.ports.host import Clock
+from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
+
+_BLOCK_BYTES = 4 * KIB
+_FAILURES_MAX = 8
+# How long single blocks are read. A search that ended before the first bad one would make the next
+# request fail as a whole again.
+_AFTER_FAILURE_S, _SEARCH_S = 1.0, 10.0
+
+
+class ExtentReads:
+    """`desired` has the grants."""
+
+    def __init__(self, enrolled: EnrolledDisks, disks: Disks, clock: Clock) -> None:
+        self.desired = StorageDesiredState()
+        self._enrolled = enrolled
+        self._disks = disks
+        self._clock = clock
+        self._turns = defaultdict[DiskId, asyncio.Lock](asyncio.Lock)
+
+    async def read(self, head: NodeId, request: ReadExtent) -> ExtentData:
+        async with self._turn(head, request.extent, request.epoch) as (disk, record):
+            request.check()
+            start, end = request.start, request.end
+            if end > record.length_bytes:
+                raise NotFoundError(f"extent {record.id} ends at byte {record.length_bytes}")
+            if content := await self._read(disk, record, start, end):
+                return ExtentData(parts=((start, content),), end=end)
+            found = ExtentData(parts=(), end=end)
+            if end > _block_end(start):
+                found = await self._read_blocks(disk, record, start, end)
+            if not await self._disks.try_read(disk.path, SLOT_OFFSETS_BYTES[0], _BLOCK_BYTES):
+                raise DeviceError(f"{disk.path} cannot be read at all")
+            return found
+
+    @asynccontextmanager
+    async def _turn(
+        self, head: NodeId, extent: ExtentId, epoch: int
+    ) -> AsyncIterator[tuple[EnrolledDisk, ExtentRecord]]:
+        """Serves one request for each disk at a time."""
+        disk, record = self._granted(head, extent, epoch)
+        try:
+            async with asyncio.timeout(READ_TIMEOUT_S), self._turns[disk.description.disk]:
+                yield disk, record
+        except TimeoutError:
+            raise LateError(f"{disk.path} did not answer within {READ_TIMEOUT_S:g} s") from None
+        if self._granted(head, extent, epoch)[0] is not disk:  # a wipe may have begun, too
+            raise NotFoundError(f"{disk.path} was removed")
+
+    def _granted(
+        self, head: NodeId, extent: ExtentId, epoch: int
+    ) -> tuple[EnrolledDisk, ExtentRecord]:
+        grant = next((each for each in self.desired.readers if each.extent == extent), None)
+        if grant is None or (grant.head, grant.epoch) != (head, epoch):
+            raise DeniedError(f"{head} may not read extent {extent} in epoch {epoch}")
+        disk = self._enrolled.get(grant.disk)
+        if disk is None or all(each.id != grant.disk for each in self.desired.disks):
+            raise NotFoundError(f"disk {grant.disk} is absent or has failed")
+        record = disk.record(extent)
+        if record is None or record.state is not ExtentRecordState.READY:
+            raise NotFoundError(f"extent {extent} has no data on {disk.path}")
+        return disk, record
+
+    async def _read_blocks(
+        self, disk: EnrolledDisk, record: ExtentRecord, at: int, end: int
+    ) -> ExtentData:
+        runs = defaultdict[int, bytearray](bytearray)
+        run, failures, began_s = at, 0, self._clock.monotonic_s()
+        while at < end and failures < _FAILURES_MAX:
+            start, at = at, min(end, _block_end(at))
+            if content := await self._read(disk, record, start, at):
+                runs[run] += content
+            else:
+                run, failures = at, failures + 1
+            if self._clock.monotonic_s() - began_s >= (_AFTER_FAILURE_S if failures else _SEARCH_S):
+                break
+        return ExtentData(parts=tuple((run, bytes(each)) for run, each in runs.items()), end=at)
+
+    async def _read(
+        self, disk: EnrolledDisk, record: ExtentRecord, start: int, end: int
+    ) -> bytes | None:
+        """The disk's sectors may be larger than the leg's."""
+        sector_bytes = disk.block.sector_bytes or _BLOCK_BYTES
+        first, last = align_down(start, sector_bytes), align_up(end, sector_bytes)
+        content = await self._disks.try_read(disk.path, record.offset_bytes + first, last - first)
+        return content and content[start - first : end - first]
+
+
+def _block_end(at: int) -> int:
+    return align_down(at, _BLOCK_BYTES) + _BLOCK_BYTES
