@@ -15,9 +15,10 @@ import msgspec
 import pytest
 
 from tests.fakes.etcd import one_member
+from tests.model.join_fixtures import TEXT as JOIN_FILE
 from tests.model.metadata_fixtures import parity_slot
 from tests.peers.level_fixtures import RETIRED_FLAGS, name_in
-from tests.samples import SAMPLES, lost, require_history, sample, since
+from tests.samples import SAMPLES, lost, require_history, sample, since, stored_in, whole
 from tools.releases.history import RELEASES, run_python
 from tools.releases.samples import cluster, devices, interfaces, level_4, streams
 from tools.releases.samples.protocol import kinds
@@ -34,6 +35,7 @@ from vastskyd.model.api.requests import AttachVolume, CreateVolume
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import DiskId, NodeId
+from vastskyd.model.join_file import account_of, secret_of
 from vastskyd.model.ondisk.disk_metadata_codec import decode, encode
 from vastskyd.model.ondisk.disk_metadata_slots import Current, choose
 from vastskyd.model.protocol.levels import OLDEST, adapt_request
@@ -52,7 +54,6 @@ from vastskyd.store.sqlite import SqliteStore
 from vastskyd.stream.format import StreamReader, StreamWriter
 
 SHIPPED = ET.parse(Path(__file__).parents[1] / "packaging/org.vastsky.Vastsky1.xml").getroot()
-SLOT_HEADER_BYTES = 56
 # The kinds of records that release 0.2.0 lacks, with the level that introduced each.
 ADDED_KINDS = {"authority": 1, "backup_targets": 2, "backup_tasks": 2}
 # The names of modules and records in release 0.2.0, by those in 0.3.0.
@@ -76,17 +77,6 @@ def state(version: str, tmp_path: Path) -> Path:
     directory.mkdir()
     unpack_directory(sample(version, "state"), directory)
     return directory
-
-
-def whole(value: Any) -> Any:
-    """As msgspec.to_builtins, with the members that have their defaults."""
-    if isinstance(value, msgspec.Struct):
-        names = zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True)
-        members = {key: whole(getattr(value, name)) for name, key in names}
-        return list(members.values()) if value.__struct_config__.array_like else members
-    if isinstance(value, tuple):
-        return [whole(each) for each in value]
-    return msgspec.to_builtins(value)
 
 
 def database(path: Path) -> dict[str, dict[str, bytes]]:
@@ -187,6 +177,22 @@ def test_level_4_features_survive_in_records_and_disk_metadata(state: Path) -> N
     assert (replaced.id, replaced.identity) in {(v, s.identity) for v, s in settings if s.identity}
 
 
+@since(5)
+def test_level_5_features_survive_in_records_and_disk_metadata(state: Path) -> None:
+    records = load(database(state / "manager.db"))
+    shares = {name: records.volume(name).serving.share for name in ("member", "macs", "public")}
+    member, macs, public = shares.values()
+    assert account_of(member.domain.secret).domain == "ad.test"
+    assert member.domain.previous == secret_of(JOIN_FILE) != member.domain.secret
+    assert (macs.streams, macs.time_machine, macs.users[0].read_only) == (True, True, True)
+    assert [(each.all_squash, each.insecure) for each in public.nfs] == [(True, True)]
+    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
+    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
+    key = records.the_cluster().sealing_key
+    settings = [e.settings or unseal(key, e.volume, e.set_revision, e.sealed) for e in extents]
+    assert {e.serving.share for e in settings if e and e.serving} >= set(shares.values())
+
+
 @all_releases
 def test_disks(version: str, state: Path) -> None:
     extents = 0
@@ -199,9 +205,7 @@ def test_disks(version: str, state: Path) -> None:
         assert found.other_damaged == ""
         extents += len(found.description.extents)
         for slot in slots:
-            length = int.from_bytes(slot[12:16], "little")
-            stored = msgspec.msgpack.decode(slot[SLOT_HEADER_BYTES:][:length])
-            assert list(lost(stored, whole(decode(slot)[0]))) == []
+            assert list(lost(stored_in(slot), whole(decode(slot)[0]))) == []
     assert extents
 
 

@@ -11,6 +11,7 @@ import pytest
 from tools.releases import history
 
 SAMPLES = Path(__file__).parent
+_SLOT_HEADER_BYTES = 56
 
 
 def sample(version: str, name: str) -> Any:
@@ -21,6 +22,23 @@ def since(level: int) -> pytest.MarkDecorator:
     """Runs a test for each `version` with at least this protocol level."""
     versions = [version for version, each in history.RELEASES.items() if each.level >= level]
     return pytest.mark.parametrize("version", versions)
+
+
+def whole(value: Any) -> Any:
+    """As msgspec.to_builtins, with the members that have their defaults."""
+    if isinstance(value, msgspec.Struct):
+        names = zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True)
+        members = {key: whole(getattr(value, name)) for name, key in names}
+        return list(members.values()) if value.__struct_config__.array_like else members
+    if isinstance(value, tuple):
+        return [whole(each) for each in value]
+    return msgspec.to_builtins(value)
+
+
+def stored_in(slot: bytes) -> Any:
+    """Returns all members in a slot of disk metadata, including unknown ones."""
+    length = int.from_bytes(slot[12:16], "little")
+    return msgspec.msgpack.decode(slot[_SLOT_HEADER_BYTES:][:length])
 
 
 def lost(old: Any, new: Any, where: str = "") -> Iterator[str]:

@@ -34,6 +34,13 @@ def main(output: Path, scratch: Path) -> None:
         from . import drivers  # noqa: PLC0415 - not in 0.4.0
 
         samples["drivers"] = drivers.export()
+    if LEVEL > 4:
+        from . import bad_blocks, faults  # noqa: PLC0415 - not in 0.6.0
+
+        samples["bad_blocks"] = bad_blocks.export()
+        samples["faults"] = faults.export()
+        member = volume_formats.volumes_in(captured.desired)["member"]
+        samples["volumes"]["domain_share"] = volume_formats.domain_share(member)
     output.mkdir(parents=True)
     for name, sample in samples.items():
         (output / f"{name}.json").write_text(to_json(sample) + "\n")

@@ -1,6 +1,7 @@
 """Records parity superblocks, LUKS headers, key files, and what clients remember of a share."""
 
 import asyncio
+import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -113,6 +114,18 @@ def share(volume: VolumeSpec) -> dict[str, Any]:
         **{name: files[name] for name in ("smbpasswd", "etc/passwd", "etc/group", "MACHINE.SID")},
         **{name: options[name] for name in ("netbios name", "shadow:format")},
         "export": [path, *(each for each in client.split(",") if each.startswith("fsid"))],
+    }
+
+
+def domain_share(volume: VolumeSpec) -> dict[str, Any]:
+    """Returns what logins, file ownership and ACLs depend on, and what a running member reads."""
+    files = smb.settings(ServedVolume(volume.id, "", volume.serving, name=volume.name), "/run/s")
+    options = dict(line.partition(" = ")[::2] for line in files["etc/smb.conf"].splitlines())
+    prefixes = ("realm", "workgroup", "netbios name", "idmap config", "acl_xattr:", "admin users")
+    return {
+        "options": {name: value for name, value in options.items() if name.startswith(prefixes)},
+        "streams": dict(each.split(" = ") for each in files["etc/streams.conf"].splitlines()),
+        "domain.json": json.loads(files["domain.json"]),
     }
 
 

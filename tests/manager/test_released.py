@@ -1,0 +1,76 @@
+"""Lost blocks, kept legs and split brains that earlier releases have recorded are still known."""
+
+from typing import Any
+
+import msgspec
+import pytest
+
+from tests.samples import lost, sample, since, stored_in, whole
+from tools.releases.samples.text import unpack
+from vastskyd.manager.state.cluster_state import load
+from vastskyd.manager.state.kept_legs import kept_extents, recovered_kept_at
+from vastskyd.manager.state.split_brains import has_split_brain
+from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.ondisk.disk_metadata import DiskDescription
+from vastskyd.model.ondisk.disk_metadata_codec import decode
+from vastskyd.model.ondisk.disk_metadata_slots import choose
+from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD
+from vastskyd.model.units import MIB
+
+pytestmark = since(5)
+METHODS = {"lost_block": "find_bad_sectors", "split_brain": "compare_history"}
+
+
+def unpacked(text: str) -> Any:
+    return msgspec.msgpack.decode(unpack(text))
+
+
+def disks(cluster: dict[str, Any]) -> list[DiskDescription]:
+    return [choose(tuple(map(unpack, slots))).description for slots in cluster["slots"].values()]
+
+
+@pytest.mark.parametrize("fault", METHODS)
+def test_stored_state_opens_without_loss(version: str, fault: str) -> None:
+    cluster = sample(version, "faults")[fault]
+    records = load(raw := unpacked(cluster["records"]))
+    for kind, entries in raw.items():
+        stored = {key: msgspec.msgpack.decode(content) for key, content in entries.items()}
+        now = {str(key): whole(each) for key, each in getattr(records, kind).items()}
+        assert list(lost(stored, now, kind)) == []
+    for slot in (unpack(each) for slots in cluster["slots"].values() for each in slots):
+        assert list(lost(stored_in(slot), whole(decode(slot)[0]))) == []
+    identities = msgspec.convert(cluster["identities"], tuple[Identity, ...])
+    assert list(lost(cluster["identities"], whole(identities))) == []
+
+
+@pytest.mark.parametrize("fault", METHODS)
+def test_messages_decode_without_loss(version: str, fault: str) -> None:
+    messages = unpacked(sample(version, "faults")[fault]["messages"])
+    assert METHODS[fault] in {method for method, _, _ in messages}
+    for method, asked, answered in messages:
+        for kind, content in ((BY_METHOD[method], asked), (ANSWERS[BY_METHOD[method]], answered)):
+            now = whole(msgspec.msgpack.decode(content, type=kind))
+            assert list(lost(msgspec.msgpack.decode(content), now, method)) == []
+
+
+def test_a_lost_range_and_its_kept_leg(version: str) -> None:
+    cluster = sample(version, "faults")["lost_block"]
+    records = load(unpacked(cluster["records"]))
+    volume = records.volume("v")
+    assert [(e.offset_bytes, e.length_bytes) for e in volume.lost_ranges] == [(2 * MIB, MIB)]
+    (kept,) = kept_extents(records, volume.id)
+    on_disks = {extent.id: extent for disk in disks(cluster) for extent in disk.extents}
+    assert recovered_kept_at(records, on_disks.pop(kept.id))
+    assert [each.settings.lacks_blocks for each in on_disks.values()] == [True, True]
+
+
+def test_a_split_brain(version: str) -> None:
+    cluster = sample(version, "faults")["split_brain"]
+    records = load(unpacked(cluster["records"]))
+    volume = records.volume("v")
+    assert has_split_brain(records, volume)
+    others = [e for disk in disks(cluster) for e in disk.extents if e.volume != volume.id]
+    assert [each.settings.split_from for each in others] == [volume.id, volume.id]
+    assert (
+        {disk.history for disk in disks(cluster)} == {records.the_cluster().history.number} != {0}
+    )
