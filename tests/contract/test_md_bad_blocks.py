@@ -293,26 +293,20 @@ async def test_without_a_log_a_returning_leg_shows_it_too(stack: Stack) -> None:
     assert superblock.device_uuid(after) == superblock.device_uuid(before)  # no full rebuild
 
 
-@pytest.mark.parametrize("is_read_first", [False, True])
+@pytest.mark.parametrize("is_logged", [False, True])
 async def test_a_resync_spares_an_old_copy_only_of_a_logged_block(
-    stack: Stack, is_read_first: bool
+    stack: Stack, is_logged: bool
 ) -> None:
     world, md, dm = stack.world, stack.world.kernel.md, stack.world.kernel.dm
     await start(stack, 2, 2)
-    (source, target), old, mask = stack.legs, os.urandom(len(BLOCK)), MaskName.of(stack.name(0))
+    target, old, mask = stack.legs[1], os.urandom(len(BLOCK)), MaskName.of(stack.name(0))
     await world.write(stack.array, FAR, old)
     await md.fail(stack.array, target)
     await world.write(stack.array, FAR + 8192, OTHER)
     path = await dm.ensure_mask(mask, stack.paths[0], at(FAR), LEG_SIZE)
     await dm.ensure_leg(stack.name(0), (path,), LEG_SIZE)
-    position = 0 if is_read_first else None
-    while position is not None:
-        position, bad = await md.read_source(stack.array, source, path, target, position)
-        if bad is not None:
-            await md.hold_writes(stack.array, 0, SIZE)
-            for block in (bad, bad + 8192):
-                await md.log_unreadable(stack.array, source, path, block)
-            await md.release_writes(stack.array)
+    if is_logged:
+        log(stack, 0, FAR)
     await md.add(stack.array, target, fresh=False)
     await stack.whole()
     await dm.ensure_leg(stack.name(0), (stack.paths[0],), LEG_SIZE)
@@ -320,4 +314,4 @@ async def test_a_resync_spares_an_old_copy_only_of_a_logged_block(
         await dm.remove(mask.dm_name(part))
     assert await logs(stack) == [at(FAR)] * 2
     assert await md.read_leg(target, FAR + 8192, len(BLOCK)) == OTHER
-    assert (await md.read_leg(target, FAR, len(BLOCK)) == old) is is_read_first
+    assert (await md.read_leg(target, FAR, len(BLOCK)) == old) is is_logged

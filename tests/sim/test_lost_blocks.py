@@ -10,7 +10,15 @@ from tests.sim.backups import BACK_UP, add_target, fails
 from tests.sim.cluster import APART, SimCluster, data_grain
 from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.releases import run_older
-from tests.sim.fixtures.replicas import Replica, apart, masks, replaced, replicas, unreadable
+from tests.sim.fixtures.replicas import (
+    GRAINS,
+    Replica,
+    apart,
+    masks,
+    replaced,
+    replicas,
+    unreadable,
+)
 from tests.sim.shapes import simulated
 from tests.sim.sharing import SLOW_COPIES
 from vastskyd.head.observer import observe
@@ -188,12 +196,30 @@ async def return_to_a_bad_sector(cluster: SimCluster, last: Replica, away: Repli
     assert away.is_intact()
 
 
-@pytest.mark.parametrize("is_sata", [False, pytest.param(True, marks=LONG)])
-@simulated(lambda: SimCluster(1, {"h1": (tuple(Role), 1), "s1": ((Role.STORAGE,), 1)}))
-async def test_the_heads_own_disk_spares_it_too(cluster: SimCluster, is_sata: bool) -> None:
+def head_with_a_disk() -> SimCluster:
+    return SimCluster(1, {"h1": (tuple(Role), 1), "s1": ((Role.STORAGE,), 1)})
+
+
+@LONG
+@simulated(head_with_a_disk)
+async def test_a_mask_on_the_heads_own_disk_spares_it_too(cluster: SimCluster) -> None:
     last, away = sorted(await replicas(cluster), key=lambda leg: leg.disk.node)
-    last.media.plain_errors = is_sata
+    last.media.plain_errors = True
     await return_to_a_bad_sector(cluster, last, away)
+
+
+@simulated(head_with_a_disk)
+async def test_a_resync_reads_its_source_once(cluster: SimCluster) -> None:
+    own, _ = sorted(await replicas(cluster), key=lambda leg: leg.disk.node)
+    (source,) = (m.block for m in array(cluster).members if own.extent.id in m.block.uuid)
+    (extent,) = source.below()
+    cluster.world.power_cut("s1")
+    for number in range(GRAINS):
+        assert await cluster.checker.write("h1", "v", number)
+    before = extent.io.reads
+    cluster.power_on("s1")
+    await cluster.until("it is back", 60, cluster.redundant)
+    assert GRAINS <= extent.io.reads - before < 2 * GRAINS
 
 
 @simulated(apart)

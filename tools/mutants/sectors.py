@@ -35,13 +35,6 @@ MUTANTS = (
         _LOGS + "a_leg_is_needed_for_a_block_that_the_other_masks",
     ),
     mutant(
-        "sectors-source-not-read",
-        "a media error of the head's own disk destroys the last good copy",
-        "vastskyd/head/source_checks.py",
-        ("unmasked_resync(volume, add, observed)", "None"),
-        _LOST + "the_heads_own_disk_spares_it_too[False]",
-    ),
-    mutant(
         "sectors-skipped-unnoticed",
         "a leg counts as in sync although md has left an area out",
         "vastskyd/head/leg_monitor.py",

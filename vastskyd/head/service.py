@@ -49,7 +49,6 @@ from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.scrubber import Scrubber
 from vastskyd.head.snapshot_groups import SnapshotGroups
-from vastskyd.head.source_checks import SourceChecks
 from vastskyd.head.stalls import Stalls
 from vastskyd.head.sync_settings import SyncSettings
 from vastskyd.head.turns import Assemblies, Releases
@@ -139,7 +138,6 @@ class HeadRole:
         self._reader = ExtentReader(peers, clock)
         self._masks = Masks(port, kernel, peers, clock, self._wake)
         self._lost = LostBlocks(kernel, clock, self._start, self._scrubber.run_alone, self._wake)
-        self._sources = SourceChecks(kernel.md, clock, self._scrubber.run_alone, self._wake)
         self._acts: dict[VolumeId, _Act] = {}
         self._repathed: set[LegName] = set()  # may get another path, while their batch continues
         self._releases, self._assemblies = Releases(kernel), Assemblies()
@@ -180,7 +178,7 @@ class HeadRole:
         ended = (
             self._connections.stop(), self._scrubber.stop(), self._server.stop(), self._lost.stop(),
             self._changes.stop(), self._uses.stop(), self._exports.stop(), self._masks.stop(),
-            self._stalls.stop(), self._releases.stop(), self._sources.stop(),
+            self._stalls.stop(), self._releases.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -317,7 +315,7 @@ class HeadRole:
         for spec in desired.volumes:
             if (status := plans[spec.id].status) is not None:
                 status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
-                status = self._masks.with_counts(self._sources.with_progress(status), observed)
+                status = self._masks.with_counts(status, observed)
                 status = self._exports.with_revoked(spec, self._lost.look(spec, status, observed))
                 self._statuses[spec.id] = self._server.with_report(spec, status)
         marked = self._observer.changes.marked
@@ -328,7 +326,6 @@ class HeadRole:
         marked.update(self._assemblies.to_examine({*restless, *waiting} - idle))
         marked.update(self._monitor.restless, self._monitor.excused, self._acts)
         marked.update(self._scrubber.ending, self._server.stalls, self._monitor.may_break)
-        marked.update(self._sources.checks)
 
     def _follow_uses(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[VolumeId]
@@ -381,7 +378,6 @@ class HeadRole:
         if new is None or new.epoch != old.epoch:
             self._waits.forget(old)
             self._lost.forget(old.id)
-            self._sources.forget(old.id)
             self._assemblies.turns.pop(old.id, None)
         gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
         self._connections.forget(gone)
@@ -410,7 +406,6 @@ class HeadRole:
             else:
                 plan = plan_spec(spec, observed, failures, users, awaited=awaited)
             plan = self._masks.amend(spec, plan, observed, failures)
-            plan = self._sources.amend(spec, plan, observed)
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):
                 self._unmapping.snapshot_users.pop(spec.id, None)
             gone = not spec.attached and spec.id not in observed.volume_ids()

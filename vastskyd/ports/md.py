@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from enum import StrEnum
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 import msgspec
 
@@ -96,13 +96,6 @@ class Superblock(msgspec.Struct, frozen=True):
     array_uuid: str
     events: int
     in_array: bool
-
-
-class SourceRead(NamedTuple):
-    """The offsets in a leg at which to continue, and of a block with a media error."""
-
-    next_bytes: int | None
-    bad_bytes: int | None
 
 
 class Md(Protocol):
@@ -245,14 +238,6 @@ class Md(Protocol):
     async def mark_bad_blocks(self, device: str, leg: str) -> None:
         """Fills a rebuilt leg's bad blocks with a marker, by which `assemble` recognizes those that
         were overwritten before a crash. Use it only while hold_writes holds the whole array."""
-
-    async def read_source(self, device: str, leg: str, path: str, to: str, at: int) -> SourceRead:
-        """Reads what md would copy from `leg` to the former member `to`, through the leg's `path`.
-        Begins at byte `at`, and stops after about half a second, or at a media error."""
-
-    async def log_unreadable(self, device: str, leg: str, path: str, at: int) -> None:
-        """Adds the block to the leg's log if it still has a media error. Use it only while
-        hold_writes holds the whole array."""
 
     async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
         """Reads whole blocks of an array or a leg, and ignores errors. Unlike a check, that makes

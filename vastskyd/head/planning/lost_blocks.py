@@ -2,15 +2,13 @@
 
 from collections.abc import Iterator
 from functools import reduce
-from typing import NamedTuple
 
-from vastskyd.head.planning.actions import AddMember
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name, member_state
 from vastskyd.model.cluster.lost_ranges import IN_METADATA, IN_POOL, IN_VOLUME, Located
-from vastskyd.model.cluster.records import LegState, Transport
+from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range, difference, intersection, merged, shifted, without_ranges
-from vastskyd.model.segment_layout import GUARD_BYTES, guarded_length
+from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import MdArray, MemberState
@@ -67,34 +65,6 @@ def needlessly_protected(
     }
     names = (kernel_name(leg.device) for leg in observed.members(array) if leg.name.extent in whole)
     return tuple(name for name in names if name in array.protected)
-
-
-class Resync(NamedTuple):
-    """The device of the `source` leg, the `path` below it, and the array's size."""
-
-    add: AddMember
-    source: str
-    path: str
-    size_bytes: int
-
-
-def unmasked_resync(volume: VolumeSpec, add: AddMember, observed: ObservedDevices) -> Resync | None:
-    """Returns the resync of a returning leg, if md sees the media errors of its only source."""
-    array = observed.arrays.get((add.volume, add.number))
-    if array is None:
-        return None
-    whole = [m for m in observed.members(array) if member_state(array, m) is MemberState.IN_SYNC]
-    if not array.logs_bad_blocks or len(whole) != 1:
-        return None
-    resyncs = (
-        Resync(add, whole[0].device, path.device, guarded_length(segment.length_bytes))
-        for segment in volume.segments
-        for leg in segment.legs
-        if leg.extent == add.extent and leg.state is LegState.BEHIND
-        for path in observed.live_paths(whole[0].name.extent, volume.epoch)
-        if path.name.network < 0 or path.transport is Transport.NVME
-    )
-    return next(resyncs, None)
 
 
 def common(found: Gaps) -> tuple[Range, ...]:

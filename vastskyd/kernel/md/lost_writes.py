@@ -16,7 +16,6 @@ import msgspec
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.md import attributes, superblock
 from vastskyd.model.errors import DeviceError, NotFoundError
-from vastskyd.model.ranges import Range
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_up
 
 # struct bitmap_super_s in drivers/md/md-bitmap.h: magic, sectors covered, bytes for each bit.
@@ -93,14 +92,6 @@ def adopt_bitmap(array: str, leg: str) -> bool:
         text = " ".join(found[first : first + _RANGES_AT_ONCE])
         sysfs.write_attribute(directory / "bitmap_set_bits", text)
     return True
-
-
-def dirty_ranges(leg: str) -> tuple[Range, ...] | None:
-    """Returns the array's bytes that are dirty in the leg's bitmap, or None if it has none."""
-    if (bitmap := _read_bitmap(leg, _read_superblock(leg))) is None:
-        return None
-    runs = re.finditer("1+", f"{bitmap.dirty:b}"[::-1])
-    return tuple((run.start() * bitmap.chunk_bytes, run.end() * bitmap.chunk_bytes) for run in runs)
 
 
 def ranges(chunks: int) -> list[str]:

@@ -6,15 +6,12 @@ from functools import partial
 from vastskyd.kernel.md import (
     attributes,
     bad_blocks,
+    rewrites,
     scrub,
-    sources,
 )
 from vastskyd.kernel.md.array_calls import CALL_TIMEOUT_S, READ_TIMEOUT_S, ArrayCalls
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ranges import Range
-from vastskyd.ports.md import (
-    SourceRead,
-)
 
 _BAD_READ_S = 30.0
 
@@ -68,17 +65,8 @@ class Repairs(ArrayCalls):
         act = partial(bad_blocks.mark, os.path.basename(device), member)
         await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_repair_lane(member))
 
-    async def read_source(self, device: str, leg: str, path: str, to: str, at: int) -> SourceRead:
-        act = partial(sources.read, os.path.basename(device), os.path.basename(leg), path, to, at)
-        return await self._calls.call(act, _BAD_READ_S, f"read {leg}", exclusive_key=f"read:{leg}")
-
-    async def log_unreadable(self, device: str, leg: str, path: str, at: int) -> None:
-        member, what = os.path.basename(leg), f"log a bad block of {leg}"
-        act = partial(sources.log, os.path.basename(device), member, path, at)
-        await self._calls.call(act, _BAD_READ_S, what, exclusive_key=_repair_lane(member))
-
     async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
-        act, what = partial(sources.reread, device, ranges), f"read bad blocks of {device}"
+        act, what = partial(rewrites.reread, device, ranges), f"read bad blocks of {device}"
         await self._calls.call(act, _BAD_READ_S, what, exclusive_key=what)
 
 

@@ -12,7 +12,7 @@ from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoun
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
-from vastskyd.ports.md import CheckStatus, MdArray, MemberState, SourceRead, Superblock
+from vastskyd.ports.md import CheckStatus, MdArray, MemberState, Superblock
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
@@ -374,16 +374,6 @@ class FakeMd:
         async with self._door.step("md.mark_bad_blocks"):
             array, member = self._raid1(device), self._member_of(leg)
             await self._kernel.call(f"mark {leg}", array.mark(member), CALL_TIMEOUT_S)
-
-    async def read_source(self, device: str, leg: str, path: str, to: str, at: int) -> SourceRead:
-        async with self._door.step("md.read_source"):
-            work = self._raid1(device).read_source(self._member_of(leg), path, to, at)
-            return await self._kernel.call(f"read {leg}", work, CALL_TIMEOUT_S)
-
-    async def log_unreadable(self, device: str, leg: str, path: str, at: int) -> None:
-        async with self._door.step("md.log_unreadable"):
-            work = self._raid1(device).log_unreadable(self._member_of(leg), path, at)
-            await self._kernel.call(f"log {leg}", work, CALL_TIMEOUT_S)
 
     async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
         async with self._door.step("md.reread"):

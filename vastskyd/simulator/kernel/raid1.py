@@ -12,11 +12,10 @@ from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
 from vastskyd.model.ranges import Range, merged
 from vastskyd.model.units import GRAIN_BYTES
-from vastskyd.ports.md import MemberState, SourceRead
-from vastskyd.simulator.kernel.array import DATA_GRAIN, SUPER_GRAIN, FakeArray
+from vastskyd.ports.md import MemberState
+from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
 from vastskyd.simulator.kernel.blocks import (
-    DENSE_GRAINS_MAX,
     Bio,
     Block,
     IoError,
@@ -98,28 +97,6 @@ class Raid1Array(FakeArray):
         member.marked = bad
         self.supers_changed()
         await self.flush_supers()
-
-    async def read_source(self, member: Member, path: str, to: str, at: int) -> SourceRead:
-        """Reads only the beginning of a large array."""
-        known = await self.kernel.find(to).submit(Bio(Op.READ_META, SUPER_GRAIN))
-        copied = self.all_bits() if isinstance(known, LegSuper) and known.bad else self.bits
-        for grain in range(min(copied.bit_length(), DENSE_GRAINS_MAX)):
-            start = (DATA_GRAIN + grain) * GRAIN_BYTES
-            is_copied = start >= at and copied >> grain & 1 and grain not in member.bad
-            if is_copied and await self._has_media_error(path, start):
-                return SourceRead(start + GRAIN_BYTES, start)
-        return SourceRead(None, None)
-
-    async def log_unreadable(self, member: Member, path: str, at: int) -> None:
-        if await self._has_media_error(path, at):
-            self._log([member], at // GRAIN_BYTES - DATA_GRAIN)
-
-    async def _has_media_error(self, path: str, at: int) -> bool:
-        try:
-            await self.kernel.find(path).submit(Bio(Op.READ, at // GRAIN_BYTES))
-        except IoError as error:
-            return isinstance(error, MediumError)
-        return False
 
     async def _leg_hole(self, grain: int, count: int) -> int:
         ahead = (bad - grain for member in self.members for bad in member.bad if bad >= grain)
