@@ -155,6 +155,7 @@ class HeadRole:
         self._statuses: dict[VolumeId, VolumeStatus] = {}
         self._copies = False
         self._is_first_look = True
+        self._began_s = 0.0  # the last pass may have missed the timers that expired after this
 
     def set_leg_timeouts(self, leg_timeout_s: float, parity_timeout_s: float) -> None:
         self._monitor.leg_timeout_s = leg_timeout_s
@@ -198,7 +199,7 @@ class HeadRole:
             most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
         timers = (self._waits, self._monitor, self._server, self._observer)
-        left_s = min(each.next_s(now_s) for each in timers) - now_s
+        left_s = min(each.next_s(self._began_s) for each in timers) - now_s
         return min(most_s, max(_REST_MIN_S, left_s))
 
     async def converge(
@@ -212,6 +213,7 @@ class HeadRole:
         `revision` if none is running. The manager relies on that revision.
         """
         await self._releases.wait()
+        self._began_s = self._clock.monotonic_s()
         await self._observer.test_kernel()
         changes = self._observer.changes
         if desired is None:

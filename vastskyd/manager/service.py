@@ -130,7 +130,7 @@ class Manager:
         self._balancing = Balancing()
         self._history = WorkHistory()
         self._rechecked: Iterator[VolumeId] = iter(())
-        self._recheck_s = 0.0
+        self._recheck_s = self._pass_began_s = 0.0
         self._probes = Probes(
             node, peers, clock, self._node_status, lambda: self._state, self._due.set
         )
@@ -235,7 +235,7 @@ class Manager:
             self._due.clear()
 
     async def _run_pass(self) -> None:
-        reported = self._reported
+        reported, self._pass_began_s = self._reported, self._clock.monotonic_s()
         try:
             await self._changes.make(self._reconcile)
         except NoSpaceError:  # the events were not stored
@@ -331,11 +331,14 @@ class Manager:
         return context
 
     def _idle_s(self) -> float:
-        """Returns how long the manager can sleep if nothing happens."""
+        """Returns how long the manager can sleep if nothing happens. The last pass may have
+        missed a timeout that expired while it ran."""
         context = self._context()
+        took_s = context.monotonic_s - self._pass_began_s
+        then = replace(context, monotonic_s=self._pass_began_s, wall_s=context.wall_s - took_s)
         if self._sender.has_work or self._store.error:
             return _TICK_S
-        left_s = [self._recheck_s - context.monotonic_s, next_timeout_s(context)]
+        left_s = [self._recheck_s - context.monotonic_s, next_timeout_s(then) - took_s]
         if self._awaited:
             left_s.append(_TICK_S)
         for node in self._state.nodes:
@@ -345,7 +348,7 @@ class Manager:
             if not self._probes.is_probing(node):
                 left_s.append(0.0)
             event_s = UNREACHABLE_EVENT_S - (context.monotonic_s - node_status.since_s)
-            if event_s > 0:
+            if event_s > -took_s:
                 left_s.append(event_s)
         return max(_IDLE_MIN_S, min(left_s))
 
