@@ -127,6 +127,7 @@ class Scrubber:
         for key, (volume, segment) in orders.items():
             layout = SEGMENT_LAYOUTS[volume.layout_of(segment)]
             found = layout.comparable(volume, segment, observed)
+            found = None if _is_leaving_write_back(segment, observed) else found
             pool = observed.pools.get(volume.id)
             if volume.pool and volume.pool.mapped and not (pool and pool.made):
                 continue
@@ -373,6 +374,12 @@ class Scrubber:
                 error = as_vastsky_error(f"release writes to {array}", raised)
                 log.warning("%s: writes to a part of it are still held: %s", array, error.message)
             await self._clock.sleep(_LOOK_S)
+
+
+def _is_leaving_write_back(segment: SegmentSpec, observed: ObservedDevices) -> bool:
+    """A manager before 0.8.0 keeps write-back during a scrub, which then must not wait."""
+    legs = (observed.legs.get(leg.extent) for leg in segment.legs if not leg.wants_write_back)
+    return any(leg is not None and observed.is_cached(leg) for leg in legs)
 
 
 def _run_of(volume: VolumeSpec, segment: SegmentSpec) -> _Run:

@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+import msgspec
+
 from vastskyd.manager.derived.extent_sources import sources_of
 from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.derived.uses import user_specs
@@ -395,12 +397,13 @@ def _segment_spec(
     scrub, has_parity = volume.scrub if is_scrubbed else None, segment.parity is not None
     own = scrub if scrub and scrub.segment == segment.index else None
     is_forced = attachment.forced and attachment.state is AttachmentState.ATTACHING
+    legs = _leg_specs(on, segment, segment.legs, admitted)
     return SegmentSpec(
         index=segment.index,
         length_bytes=segment.length_bytes,
         initialised=segment.initialised,
         in_doubt=segment.in_doubt,
-        legs=_leg_specs(on, segment, segment.legs, admitted),
+        legs=tuple(map(_write_through, legs)) if own else legs,
         scrub=volume.scrub_order if own else 0,
         layout=segment.layout,
         map_bytes=segment.map_bytes,
@@ -414,6 +417,11 @@ def _segment_spec(
         rewrite_parity=scrub is not None and scrub.rewrite_parity and has_parity,
         sources=sources_of(context.records, volume, segment) if volume.needs_sources else (),
     )
+
+
+def _write_through(leg: LegSpec) -> LegSpec:
+    """With write-back, a bad sector that a scrub meets would cost the whole leg."""
+    return msgspec.structs.replace(leg, write_back=False, shared_write_back=False)
 
 
 def _change_spec(on: _Attached, segment: Segment, change: LayoutChange) -> LayoutChangeSpec:

@@ -10,7 +10,12 @@ from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views
 from vastskyd.manager.rules.legs.copy_changes import change_note
 from vastskyd.manager.state.absences import awaits_start
-from vastskyd.manager.state.caches import leg_obstacle, use_obstacle, volume_obstacle
+from vastskyd.manager.state.caches import (
+    leg_obstacle,
+    scrub_obstacle,
+    use_obstacle,
+    volume_obstacle,
+)
 from vastskyd.manager.state.clones import is_on_source, is_tentative, pending_obstacle
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.kept_legs import kept_extents
@@ -414,6 +419,7 @@ def cache_note(
         return ""
     kinds = (
         leg_obstacle(context, segment, leg)
+        or scrub_obstacle(volume, segment)
         or _connection_obstacle(context.node_of(leg.extent), on.head)
         for segment in volume.segments
         for leg in segment.legs

@@ -76,8 +76,14 @@ def leg_obstacle(context: PlanningContext, segment: Segment, leg: Leg) -> str:
     return "the last in-sync leg" if len(segment.in_sync()) < 2 else ""
 
 
+def scrub_obstacle(volume: Volume, segment: Segment) -> str:
+    scrub = volume.scrub
+    is_scrubbed = scrub and scrub.segment == segment.index and not scrub.waits_since_s
+    return "the segment that is being scrubbed" if is_scrubbed else ""
+
+
 def is_write_back(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
-    """Returns whether the volume's head should connect the leg in write-back mode."""
+    """Returns whether the head should connect the leg in write-back mode, except for a scrub."""
     on = volume.attachment
     if not (is_cached(volume, segment) and may_cache(volume)) or on is None or on.mending:
         return False
