@@ -6,10 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import APART, POLICY, TUNING, SimCluster, data_grain
+from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.replicas import GRAINS, Replica, replaced, replicas, unreadable
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import CacheMode, Layout
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import DiskBlock
 
@@ -84,6 +85,53 @@ async def test_a_read_costs_no_leg(cluster: SimCluster, layout: Layout) -> None:
     assert await longest_write_s(cluster, reading) < 30
     assert not await reading
     assert {"sector-repaired", "leg-lost"} & {*await cluster.events()} == {"sector-repaired"}
+
+
+@pytest.mark.default_cases("2-7")
+@pytest.mark.parametrize("error_s", range(3, 8))
+@pytest.mark.parametrize("count", [2, 3, 4])
+def test_concurrent_reads_of_bad_sectors_end(count: int, error_s: int) -> None:
+    async def body(writers: Writers) -> None:
+        cluster, (name,) = writers.cluster, writers.names
+        for grain in range(16):
+            assert await cluster.checker.write("h1", name, grain)
+        first = cluster.state_of(name).segments[0].legs[0]
+        leg = Replica(cluster, cluster.state().extents[first.extent])
+        leg.media.error_s = error_s
+
+        async def read(grain: int) -> None:
+            leg.damage(grain)
+            for _ in range(3):  # md alternates between the legs
+                assert await cluster.checker.read("h1", name, grain)
+
+        reads = asyncio.gather(*(read(4 * n) for n in range(count)))
+        assert await longest_write_s(cluster, cluster.spawn(asyncio.wait_for(reads, 60)), name) < 30
+
+    measure(body, ["two"])
+
+
+@pytest.mark.parametrize("error_s", [0, pytest.param(7, marks=LONG)])
+@pytest.mark.parametrize("slow_s", [0, pytest.param(0.3, marks=LONG)])
+@simulated(with_timeout)
+async def test_a_scrub_suspends_write_back(
+    cluster: SimCluster, error_s: int, slow_s: float
+) -> None:
+    async def is_cached() -> bool:
+        return all(leg.write_back for leg in (await cluster.volume("v")).segments[0].legs)
+
+    async def is_explained() -> bool:
+        return "being scrubbed" in (await cluster.volume("v")).cache_note
+
+    legs = await replicas(cluster, cache=CacheMode.WRITE_BACK)
+    await cluster.until("it uses write-back", 10, is_cached)
+    for leg, grain in zip(legs, (0, 2), strict=True):
+        leg.media.error_s, leg.media.slow_s = error_s, slow_s
+        leg.damage(grain)
+    explained = cluster.spawn(cluster.until("the view explains it", 10, is_explained))
+    await cluster.do(SCRUB, 200)
+    await expect_repaired(cluster, legs)
+    await explained
+    await cluster.until("it uses write-back again", 10, is_cached)
 
 
 @layouts

@@ -92,7 +92,7 @@ class Stalls:
         for extent, path in live.items():
             each = paths.setdefault(extent, Backlog(path))
             each.leg, each.segment = wanted.get(extent, (None, None))
-            if each in self._overdue:
+            if each in self._overdue and not _has_returned_error(path, observed):
                 log.warning("leg %s: no progress for %.0f s", extent, each.stalled_s(now_s))
                 backlogs.end(each, leg_timeout_s, now_s)
                 cut.append(paths.pop(extent).path.device)
@@ -191,6 +191,14 @@ class Stalls:
         if answer is None:
             await self._clock.sleep(_ASK_AFTER_S)
         del self._questions[node]
+
+
+def _has_returned_error(path: LegPath, observed: ObservedDevices) -> bool:
+    """Such a leg is searched or times out. A cut would cancel both, and repeat its requests."""
+    leg = observed.leg(path.name.extent, path.name.epoch)
+    if leg is None or not leg.queues_io:
+        return False
+    return path in observed.paths_of(leg) and not observed.works(leg)
 
 
 def _scrubbed(
