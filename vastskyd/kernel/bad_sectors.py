@@ -1,8 +1,8 @@
 """Finds the unreadable blocks of an extent.
 
 The kernel's log names the first sector of each failed request. That is only a hint: a block counts
-if reading it fails now, twice or after the disk's own retries, while the disk's metadata
-stays readable.
+if reading it fails now, repeatedly or after the disk's own retries. Control reads of the disk's
+metadata, at the start and after each error, show whether the whole disk or its path fails.
 """
 
 import asyncio
@@ -39,6 +39,8 @@ _PIECE_BYTES = 64 * KIB
 _OLDER_HINTS_S = 1.0
 # A disk that takes this long to fail a read has retried it. Writes wait for each further attempt.
 _RETRIED_S = 1.0
+_CONTROLS, _CONTROLS_S = 512, 0.1
+_ERRATIC_ROUNDS, _CONFIRMATION_S = 32, 0.4
 _MEDIA_ERRORS = (errno.EIO, errno.ENODATA, errno.EILSEQ, errno.EREMOTEIO)
 
 
@@ -71,8 +73,8 @@ def _search(extent: ExtentId, log: str, effort_s: float) -> tuple[Range, ...]:
     hints = failed_reads(log, sysfs.whole(device).name, range(first, first + row.length_sectors))
     with direct_io.opened(f"/dev/{device.name}", os.O_RDONLY | os.O_DIRECT) as fd:
         fails = partial(_fails, fd, int(start) * SECTOR_BYTES)
-        found = confirmed(fails, hints, row.length_sectors * SECTOR_BYTES, effort_s)
-        return () if not found or _fails(fd, 0, SLOT_OFFSETS_BYTES[0], BLOCK_BYTES) else found
+        disk_fails = partial(_fails, fd, 0, SLOT_OFFSETS_BYTES[0], BLOCK_BYTES)
+        return confirmed(fails, disk_fails, hints, row.length_sectors * SECTOR_BYTES, effort_s)
 
 
 def failed_reads(log: str, disk: str, sectors: range) -> list[int]:
@@ -92,31 +94,106 @@ def failed_reads(log: str, disk: str, sectors: range) -> list[int]:
     return found
 
 
+class _DiskFailsError(Exception):
+    """A control read has failed, so the other errors say nothing about their blocks."""
+
+
+class _Probe:
+    """Reads an extent. `bad` has the offsets of the blocks that have failed every read, with the
+    duration of the first. `is_erratic`: some error has not recurred."""
+
+    def __init__(self, fails: Callable[[int, int], bool], disk_fails: Callable[[], bool]) -> None:
+        self._fails = fails
+        self._disk_fails = disk_fails
+        self._control_s = 0.0
+        self.bad: dict[int, float] = {}
+        self.is_erratic = False
+
+    def control(self) -> None:
+        began_s = time.monotonic()
+        if self._disk_fails():
+            raise _DiskFailsError
+        self._control_s = time.monotonic() - began_s
+
+    def error_s(self, at: int, length: int = BLOCK_BYTES) -> float | None:
+        """Returns how long the read takes to fail, or None if it succeeds."""
+        began_s = time.monotonic()
+        if not self._fails(at, length):
+            return None
+        took_s = time.monotonic() - began_s
+        self.control()
+        return took_s
+
+    def test(self, at: int) -> None:
+        if at not in self.bad and (took_s := self.error_s(at)) is not None:
+            self.bad[at] = took_s
+            if took_s < _RETRIED_S:
+                self._repeat(at)
+
+    def _repeat(self, at: int) -> float:
+        """Returns the time that the block has taken to fail again."""
+        began_s = time.monotonic()
+        if self.error_s(at) is not None:
+            return time.monotonic() - began_s
+        del self.bad[at]
+        self.is_erratic = True
+        return 0.0
+
+    def confirm(self) -> None:
+        """Tests whether the disk fails reads at random, and whether the errors have ended. Each
+        error uses up one of the kernel's few log messages, so one round normally has to do."""
+        end_s = time.monotonic() + _CONTROLS_S
+        for _ in range(_CONTROLS if self.bad else 0):
+            if time.monotonic() + self._control_s > end_s:
+                break
+            self.control()
+        left_s = _CONFIRMATION_S
+        for _ in range(_ERRATIC_ROUNDS):
+            for at, took_s in list(self.bad.items()):
+                if took_s <= left_s:
+                    left_s -= self._repeat(at)
+            if not self.is_erratic:
+                return
+
+
 def confirmed(
-    fails: Callable[[int, int], bool], hints: list[int], size_bytes: int, effort_s: float
+    fails: Callable[[int, int], bool],
+    disk_fails: Callable[[], bool],
+    hints: list[int],
+    size_bytes: int,
+    effort_s: float,
 ) -> tuple[Range, ...]:
-    """Returns the unreadable ranges that requests at the offsets `hints` may have met."""
-    found: list[Range] = []
+    """Returns the unreadable ranges that requests at the offsets `hints` may have met. `fails`
+    reads a part of the extent, and `disk_fails` the control block."""
+    probe = _Probe(fails, disk_fails)
+    try:
+        if hints:
+            probe.control()
+            _scan(probe, hints, size_bytes, effort_s)
+            probe.confirm()
+    except _DiskFailsError:
+        return ()
+    found = [(at, at + BLOCK_BYTES) for at in probe.bad]
+    return merged(found[: _enough(found)])
+
+
+def _scan(probe: _Probe, hints: list[int], size_bytes: int, effort_s: float) -> None:
     began_s = time.monotonic()
 
     def has_enough() -> bool:
-        return bool(found) and time.monotonic() - began_s > effort_s
-
-    def is_bad(at: int) -> bool:
-        asked_s = time.monotonic()
-        if not fails(at, BLOCK_BYTES):
-            return False
-        return time.monotonic() - asked_s >= _RETRIED_S or fails(at, BLOCK_BYTES)
+        return bool(probe.bad) and time.monotonic() - began_s > effort_s
 
     for number, piece in enumerate(dict.fromkeys(_pieces(hints[:MASK_RANGES_MAX], size_bytes))):
         is_older = number * _PIECE_BYTES > _REQUEST_MAX_BYTES
         if has_enough() or (is_older and time.monotonic() - began_s > _OLDER_HINTS_S):
             break
-        if not number or fails(piece, _PIECE_BYTES):  # the first one is likely to fail
-            for at in range(piece, min(piece + _PIECE_BYTES, size_bytes), BLOCK_BYTES):
-                if not has_enough() and is_bad(at):
-                    found.append((at, at + BLOCK_BYTES))
-    return merged(found[: _enough(found)])
+        # The first piece is likely to fail.
+        if not number or probe.error_s(piece, _PIECE_BYTES) is not None:
+            blocks = range(piece, min(piece + _PIECE_BYTES, size_bytes), BLOCK_BYTES)
+            for at in blocks:
+                if not has_enough():
+                    probe.test(at)
+            probe.is_erratic |= number > 0 and not any(at in probe.bad for at in blocks)
 
 
 def _enough(blocks: list[Range]) -> int:

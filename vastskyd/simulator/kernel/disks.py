@@ -5,7 +5,7 @@ import asyncio
 import itertools
 import random
 from collections import deque
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator, Coroutine, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
@@ -138,6 +138,9 @@ class FakeMedia:
     def _used(self) -> set[int]:
         """Returns the grains that have content or a defect."""
         return {*self.data, *self.meta, *self.bad, *self.unreadable, *self.unwritable, *self.worn}
+
+    def is_defect(self, grain: int) -> bool:
+        return grain in self.bad or grain in self.unreadable or grain in self.worn
 
     def _is_bad(self, bio: Bio) -> bool:
         if self.fails_reads if bio.op in _READS else self.fails_writes:
@@ -295,16 +298,22 @@ class DiskBlock(Block):
             raise IoError("the last request that failed was no read")
         near = dict.fromkeys(bio.grain + n for bio in hints for n in range(4))
         media = self.media
-        defects = {*media.bad, *media.unreadable, *media.worn}
-        bad = [grain - extent.start for grain in near if grain in defects and grain in extent]
+
+        def failing(among: Iterable[int]) -> list[int]:
+            if self.pulled or media.failed or media.fails_reads or media.is_defect(0):
+                return []
+            return [grain for grain in among if media.is_defect(grain) and grain in extent]
+
+        bad = failing(near)
         reads_each = 3 if media.error_s < 1 else 1
         if media.error_s:
             del bad[1 + int(effort_s / reads_each / media.error_s) :]
         await asyncio.sleep(0.1 * bool(bad))
-        await asyncio.sleep(self.retry(reads_each * media.error_s * len(bad)))
-        self._may_log(reads_each * len(bad))
-        found = merged((grain * GRAIN_BYTES, (grain + 1) * GRAIN_BYTES) for grain in bad)
-        return () if self.pulled or media.failed or media.fails_reads else found[:MASK_RANGES_MAX]
+        errors = reads_each * len(bad) + bool(hints and media.fails_reads)
+        await asyncio.sleep(self.retry(errors * media.error_s))
+        self._may_log(errors)
+        starts = ((grain - extent.start) * GRAIN_BYTES for grain in failing(bad))
+        return merged((start, start + GRAIN_BYTES) for start in starts)[:MASK_RANGES_MAX]
 
     @asynccontextmanager
     async def wiping(self, first: int, count: int) -> AsyncIterator[None]:
