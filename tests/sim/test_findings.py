@@ -71,9 +71,10 @@ def test_failed_only_copy_returns_errors_and_can_be_detached() -> None:
         for number in (1, 2):
             assert not await asyncio.wait_for(cluster.checker.write("h2", "v", number), 30)
         await cluster.until("that is said", 5, lambda: problem(cluster, "v is unavailable"))
-        cluster.power_on(store)
         await cluster.detach()
-        await cluster.delete()
+        deleting = await cluster.start_job(requests.DeleteVolume(volume="v"))
+        cluster.power_on(store)
+        await cluster.job(deleting)
         await cluster.insist(requests.DeleteVolume(volume="w"))
         (failed,) = [
             disk for disk in cluster.state().disks.values() if disk.state is DiskState.FAILED

@@ -202,6 +202,7 @@ class StorageRole:
         desired = self._enrolled.without_diverged(desired)
         self.reads.desired = desired
         self._enrolled.retire_unknown(desired.disks)
+        self._probes.retry_failed(desired.disks, now_s)
         enrolling = [disk.id for disk in desired.disks if disk.enrol]
         self._smart.update(self._enrolled.smart_paths(desired.disks), enrolling)
         if await self._enrolled.enrol(desired.disks, self._clock):

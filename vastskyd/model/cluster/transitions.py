@@ -18,7 +18,7 @@ _TABLES: dict[type[StrEnum], dict[StrEnum, frozenset[StrEnum]]] = {
             {DiskState.ONLINE, DiskState.FAILING, DiskState.MISSING, DiskState.FAILED}
         ),
         DiskState.MISSING: frozenset({DiskState.ONLINE, DiskState.FAILED}),
-        DiskState.FAILED: frozenset(),
+        DiskState.FAILED: frozenset({DiskState.ONLINE}),
         DiskState.UNSEEN: frozenset(),
     },
     ExtentState: {

@@ -4,6 +4,7 @@ import msgspec
 
 from vastskyd.manager.rules.hosts.disk_discovery import MATCHES, forget_retired, refused_automatic
 from vastskyd.manager.rules.hosts.disk_health import follow_report, follow_smart
+from vastskyd.manager.rules.legs.redundancy import may_be_needed
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
@@ -104,9 +105,22 @@ def _follow_disk(
         context.records.update(disk, state=DiskState.MISSING, reason=message)
         text = f"{disk_name(disk)} is missing: {message}"
         context.event(Severity.ERROR, "disk-missing", disk.id, text)
-    elif disk.state is DiskState.MISSING and condition is DiskCondition.PRESENT:
+    elif condition is DiskCondition.PRESENT and _may_return(context, disk):
         context.records.update(disk, state=DiskState.ONLINE, reason="")
         context.event(Severity.INFO, "disk-returned", disk.id, f"{disk_name(disk)} is back")
+
+
+def _may_return(context: PlanningContext, disk: Disk) -> bool:
+    """A disk that has failed is trusted again only if a volume has not managed without it."""
+    if disk.state is not DiskState.FAILED:
+        return disk.state is DiskState.MISSING
+    found = filter(None, map(context.records.leg_of, context.records.extents_on(disk.id)))
+    return any(
+        leg.extent in segment.in_sync()
+        or (segment.parity is not None and may_be_needed(context, volume, segment, leg))
+        for volume, segment, leg in found
+        if segment.initialised
+    )
 
 
 def _follow_latency(context: PlanningContext, disk: Disk, slow_ms: int) -> None:
