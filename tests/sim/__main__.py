@@ -31,6 +31,7 @@ from tests.sim import (
 )
 from tests.sim.disaster.storm import DisasterStorm
 from tests.sim.season import Mode
+from tests.sim.transient_storm import TransientStorm
 
 STORMS = {
     "storm": storm.run,
@@ -64,6 +65,7 @@ STORMS = {
     "cache-shared": cache_storm.SharedCacheStorm.run_seed,
     "cache-served": cache_storm.ServedCacheStorm.run_seed,
     "disaster": DisasterStorm.run_seed,
+    "transient": TransientStorm.run_seed,
 }
 """In "lossy" ones the manager's records are lost, too."""
 MODES = (*(mode.value for mode in Mode), *STORMS)
@@ -128,7 +130,7 @@ def _run(seed: int, mode: str, hours: float, trace: list[str] | None = None) -> 
     error = ""
     try:
         if mode in STORMS:
-            STORMS[mode](seed, trace)
+            accidents.update(STORMS[mode](seed, trace) or ())
             hours = STORM_HOURS
         else:
             season.run(seed, Mode(mode), hours, accidents, trace)

@@ -77,6 +77,11 @@ def waive(reason: str) -> None:
     _watches[-1].is_waived = True
 
 
+def disturb() -> None:
+    """Reports a fault that the checks cannot see, such as a disk's errors."""
+    _watches[-1]._disturb()
+
+
 async def watched(main: Coroutine[Any, Any, T]) -> T:
     """Awaits `main`, and cancels it at the first finding: a loop can take minutes of CPU time."""
     watch = _Watch()
