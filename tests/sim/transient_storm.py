@@ -291,6 +291,7 @@ class TransientStorm:
         for what, attempt in (("read", self._reads), ("written", self._writes)):
             failed = await self._failing(attempt)
             assert not failed, f"{failed} cannot be {what}: {await self._problems()}"
+        await asyncio.sleep(30)  # so that reads reach the rebuilt legs too
         await self.checker.read_all(HEAD, NAME)
         self.world.check()
 

@@ -415,9 +415,9 @@ def _last_of_their_set(desired: HeadDesiredState, observed: ObservedDevices) -> 
     for spec in desired.volumes:
         for segment in spec.active_segments():
             in_sync = [leg.extent for leg in segment.legs if leg.state is LegState.IN_SYNC]
-            redundant = LAYOUTS[spec.layout_of(segment)].redundant
             if segment.parity is None:
-                found += in_sync if redundant and len(in_sync) == 1 else []
+                is_stuck = len(in_sync) == 1 or _has_no_working_leg(spec, segment, observed)
+                found += in_sync if is_stuck and LAYOUTS[spec.layout_of(segment)].redundant else []
                 continue
             legs = [seen for each in in_sync if (seen := observed.leg(each, spec.epoch))]
             working = {leg.name.extent for leg in legs if observed.works(leg)}
@@ -427,6 +427,17 @@ def _last_of_their_set(desired: HeadDesiredState, observed: ObservedDevices) -> 
                 if len(working - {leg.name.extent}) < segment.parity.data_legs
             ]
     return frozenset(found)
+
+
+def _has_no_working_leg(spec: VolumeSpec, segment: SegmentSpec, observed: ObservedDevices) -> bool:
+    """The manager then drops no leg, so each must be retried until one answers."""
+    for leg in segment.legs:
+        if _is_unassembled(observed, spec, segment, leg):
+            return False
+        seen = observed.leg(leg.extent, spec.epoch)
+        if leg.state is LegState.IN_SYNC and seen and seen.queues_io and observed.works(seen):
+            return False
+    return True
 
 
 def _dispensable(
