@@ -19,7 +19,8 @@ from tests.contract.md_fixtures import (
 from tests.contract.world import World
 from tests.waiting import until
 from vastskyd.kernel.md import bad_blocks, mdadm, superblock
-from vastskyd.model.device_names import MASK_PARTS, MaskName
+from vastskyd.model.device_names import MASK_PARTS, MaskName, VolumeDeviceName
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.md import MemberState
@@ -315,3 +316,65 @@ async def test_a_resync_spares_an_old_copy_only_of_a_logged_block(
     assert await logs(stack) == [at(FAR)] * 2
     assert await md.read_leg(target, FAR + 8192, len(BLOCK)) == OTHER
     assert (await md.read_leg(target, FAR, len(BLOCK)) == old) is is_logged
+
+
+async def user_of(stack: Stack) -> str:
+    uuid, table = (
+        VolumeDeviceName(stack.name(0).volume, 1).dm_uuid(),
+        (LinearTarget(stack.array, 0, SIZE),),
+    )
+    return await stack.world.kernel.dm.ensure_linear("vastsky-user", uuid, table, public=False)
+
+
+async def test_a_write_that_all_legs_refuse_is_logged_until_a_rewrite(stack: Stack) -> None:
+    world, md, offset = stack.world, stack.world.kernel.md, MD_DATA_OFFSET_BYTES + FAR
+    await start(stack, 2, 2)
+    for path in stack.paths:
+        await world.refuse_writes(path, offset)
+    for _ in range(2):
+        with pytest.raises(OSError, match="Input/output"):
+            await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
+        with pytest.raises(DeviceError, match="no leg"):
+            await md.rewrite(stack.array, ((offset, BLOCK),))
+    for path in stack.paths:
+        await world.mend_path(path)
+    assert (await stack.states(), await logs(stack)) == (WHOLE, [at(FAR)] * 2)
+    assert await read(stack, FAR) is None
+    await md.rewrite(stack.array, ((offset, BLOCK[:512]),))
+    assert len((await stack.shown()).write_errors) == 2
+    await md.rewrite(stack.array, ((offset + 512, BLOCK[512:]),))
+    assert await read(stack, FAR) == BLOCK
+    log(stack, 0, 0)  # the flags are shown only with an entry
+    assert not (await stack.shown()).write_errors
+    await world.write(stack.array, FAR, OTHER)
+
+
+async def test_a_released_leg_takes_writes_to_its_logged_blocks(stack: Stack) -> None:
+    world = stack.world
+    await start(stack, 1, 2)
+    await world.refuse_writes(stack.paths[0], MD_DATA_OFFSET_BYTES + FAR)
+    for _ in range(2):
+        with pytest.raises(OSError, match="Input/output"):
+            await asyncio.wait_for(world.write(stack.array, FAR, OTHER), 20)
+        await world.mend_path(stack.paths[0])
+    await world.kernel.md.store_bad_blocks(stack.array, tuple((await stack.shown()).write_errors))
+    await world.write(stack.array, FAR, OTHER)
+    assert await read(stack, FAR) == OTHER
+
+
+async def test_a_rewrite_precedes_the_writes_of_suspended_users(stack: Stack) -> None:
+    world, md, parts = stack.world, stack.world.kernel.md, ((at(FAR)[0][0], BLOCK),)
+    await start(stack, 1, 2)
+    log(stack, 0, FAR)
+    user = await user_of(stack)
+    with pytest.raises(DeviceError, match="not suspended"):
+        await md.rewrite(stack.array, parts)
+    await md.suspend_users(stack.array)
+    write = asyncio.ensure_future(world.write(user, FAR, OTHER))
+    await md.rewrite(stack.array, parts)
+    found = await read(stack, FAR), write.done(), bad_blocks.lacks_data(stack.paths[0])
+    await md.resume_users(stack.array)
+    await write
+    await world.kernel.dm.remove("vastsky-user")
+    assert found == (BLOCK, False, False)
+    assert await read(stack, FAR) == OTHER

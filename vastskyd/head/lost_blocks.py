@@ -51,7 +51,8 @@ class _Known:
 
 
 class LostBlocks:
-    """`start` runs work in the background. `run_alone` is that of the Scrubber."""
+    """`start` runs work in the background. `run_alone` is that of the Scrubber, and `confirmed`
+    that of BlockRecovery."""
 
     def __init__(
         self,
@@ -59,12 +60,14 @@ class LostBlocks:
         clock: Clock,
         start: _Starter,
         run_alone: _Starter,
+        confirmed: Callable[[VolumeId], set[ExtentId]],
         changed: Callable[[str], None],
     ) -> None:
         self._kernel = kernel
         self._clock = clock
         self._start = start
         self._run_alone = run_alone
+        self._confirmed = confirmed
         self._changed = changed
         self._known: dict[VolumeId, _Known] = {}
 
@@ -102,11 +105,15 @@ class LostBlocks:
         lost, legs = common(found), {leg.extent: leg for leg in status.legs}
         # md rewrites no logged block. A leg with a mask or without a path may yet get the entry.
         is_final = all(observed.works(leg) and not leg.masked for leg in observed.members(array))
+        final = self._confirmed(volume.id) if is_final else set()
         for leg in spec.legs:
             extent = leg.extent
             if found.get(extent, lost) == lost:
                 known.lacking.pop(extent, None)
-            elif now_s - known.lacking.setdefault(extent, now_s) >= DAMAGED_AFTER_S or is_final:
+            elif (
+                now_s - known.lacking.setdefault(extent, now_s) >= DAMAGED_AFTER_S
+                or extent in final
+            ):
                 legs[extent] = replace(legs[extent], damaged=True)
             is_rebuilt = leg.state is LegState.REBUILDING  # a returning leg may still have the data
             if not (is_rebuilt and legs[extent].condition is LegCondition.ACTIVE):

@@ -57,7 +57,7 @@ class _Search:
     `met` has the ranges of all its masks, of which writes have ended `rewritten`. `ended` are those
     of a mask whose path has failed. Requests have waited for searches since `began_s`, including
     a recent one that found nothing at `in_vain_s`. `writing` waits for the `unconfirmed` writes,
-    which have ended a mask but may still fail."""
+    which have ended a mask but may still fail. `is_outdated`: a masked block is readable again."""
 
     task: asyncio.Task[tuple[Range, ...] | None] | None = None
     found: tuple[Range, ...] = ()
@@ -65,6 +65,7 @@ class _Search:
     again_s: float = 0.0
     was_cut: bool = False
     retry: bool = False
+    is_outdated: bool = False
     recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
     met: tuple[Range, ...] = ()
     rewritten: int = 0
@@ -81,7 +82,7 @@ class _Search:
         repeats = sum(ranges == found for _, ranges in self.recent)
         if found and repeats < _REPEATS_MAX and len(self.recent) < _MASKS_MAX:
             self.recent.append((now_s, found))
-            self.task, self.found = None, found
+            self.task, self.found, self.is_outdated = None, found, False
             self.met = merged((*self.met, *found))[:_MET_MAX]
         elif found is None:
             self.task, self.retry = None, True
@@ -156,6 +157,12 @@ class Masks:
             if not ((seen and seen.masked) or (search and search.found) or name.extent in busy):
                 self._removals[name] = asyncio.create_task(self._remove(name))
         return excused
+
+    def lift(self, name: MaskName) -> None:
+        """Removes a mask with a block that is readable again."""
+        if search := self._searches.get(name):
+            search.is_outdated = True
+            self._changed(name.extent)
 
     def searching(self, idle: Container[ExtentId]) -> set[ExtentId]:
         """Returns the legs whose timeout must not run yet. No user waits for the `idle` ones."""
@@ -240,12 +247,15 @@ class Masks:
 
     def _follow_write(self, search: _Search, seen: ObservedLeg, observed: ObservedDevices) -> None:
         """A write ends the whole mask. Without redundancy, its other ranges are still lost."""
-        if seen.masked and seen.failed and not observed.is_disconnected(seen):
+        is_written = seen.failed and not observed.is_disconnected(seen)
+        is_lifted, search.is_outdated = search.is_outdated, search.is_outdated and bool(seen.masked)
+        if seen.masked and (is_written or is_lifted):
             search.ended = seen.masked
         elif search.ended and observed.works(seen):
             ranges, search.ended = search.ended, ()
             array = observed.array_with(seen)
-            if array and list(array.members.values()).count(MemberState.IN_SYNC) > 1:
+            states = list(array.members.values()) if array else []
+            if states.count(MemberState.IN_SYNC) > 1 and not is_lifted:
                 search.unconfirmed = search.take_unconfirmed() + 1
                 search.writing = asyncio.create_task(self._await_write(seen))
             elif not seen.masked:
@@ -284,7 +294,7 @@ class Masks:
             if seen and seen.masked:
                 if returning or not is_safe:  # before another leg is added or dropped
                     return replace(plan, actions=(step,), releases=())
-                if not observed.works(seen) or is_logged(seen, observed):
+                if not observed.works(seen) or is_logged(seen, observed) or search.is_outdated:
                     plan = _instead(plan, step, step)
             elif search.task or _has_mask(plan) or MaskName.of(name) in self._removals:
                 plan = _instead(plan, step)

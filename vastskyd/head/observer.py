@@ -308,8 +308,15 @@ def _combine(shown: _Shown) -> ObservedDevices:
         ciphers=_ciphers(shown.devices),
         splits=splits,
         masks=frozenset(masks.values()),
+        suspended_above=_suspended_above(shown),
         scope=shown.scope,
     )
+
+
+def _suspended_above(shown: _Shown) -> dict[VolumeId, str]:
+    below = {f"/dev/{name}" for each in shown.devices if each.suspended for name in each.slaves}
+    arrays = (each for each in shown.arrays if each.device in below and each.level == 1)
+    return {parse_array_uuid(each.uuid)[0]: each.device for each in arrays}
 
 
 def _connections(

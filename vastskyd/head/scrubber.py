@@ -68,10 +68,18 @@ class Scrubber:
     """Runs the scrubs that the manager requests.
 
     After a daemon restart they start again, except for an md check that is still running. `changed`
-    is called when a scrub has ended.
+    is called when a scrub has ended. `recover` reads a segment's known bad blocks again.
     """
 
-    def __init__(self, md: Md, pools: ThinPools, clock: Clock, changed: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        md: Md,
+        pools: ThinPools,
+        clock: Clock,
+        recover: Callable[[VolumeId, int], Awaitable[None]],
+        changed: Callable[[], None],
+    ) -> None:
+        self._recover = recover
         self._md = md
         self._pools = pools
         self._clock = clock
@@ -214,6 +222,7 @@ class Scrubber:
     async def _run(self, key: _Key, scrub: _Scrub) -> None:
         where = f"scrub of volume {key[0]}, segment {key[1]}"
         try:
+            await self._recover(*key)
             mismatch_bytes = await self._check_past_gaps(scrub)
             if scrub.segment.parity is not None:
                 await self._require_in_sync(scrub.segment)  # md needs all legs to compare a row
@@ -249,6 +258,7 @@ class Scrubber:
             await self._require_in_sync(scrub.segment)
             known, step = (*known, *new), _CHECK_REQUEST_BYTES
             areas = merged((align_down(a, step) - step, align_up(b, step) + step) for a, b in new)
+            await self._clock.sleep(2 * _LOOK_S)  # until `holders` knows that the check has ended
             await self._md.reread(scrub.segment.array, shifted(areas, GUARD_BYTES))
         raise DeviceError("md's check of the array was interrupted")
 

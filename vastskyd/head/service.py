@@ -10,6 +10,7 @@ from operator import attrgetter
 
 import msgspec
 
+from vastskyd.head.block_recovery import BlockRecovery
 from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.connections import Connections
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
@@ -126,7 +127,6 @@ class HeadRole:
         self._monitor = LegMonitor(leg_timeout_s)
         self.pauses = Pauses()
         self._resyncs = ResyncCounters(kernel.dm)
-        self._scrubber = Scrubber(kernel.md, kernel.pools, clock, changed)
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._wake)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
@@ -135,9 +135,15 @@ class HeadRole:
             addresses, port, kernel.initiator, peers, clock, self._wake, routes
         )
         self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._wake)
-        self._reader = ExtentReader(peers, clock)
         self._masks = Masks(port, kernel, peers, clock, self._wake)
-        self._lost = LostBlocks(kernel, clock, self._start, self._scrubber.run_alone, self._wake)
+        self._reader = ExtentReader(peers, clock)
+        self._recovery = recovery = BlockRecovery(
+            kernel.md, self._reader, clock, self._masks.lift, self._start, self._wake
+        )
+        self._scrubber = Scrubber(kernel.md, kernel.pools, clock, recovery.retry_all, changed)
+        self._lost = LostBlocks(
+            kernel, clock, self._start, self._scrubber.run_alone, recovery.confirmed, self._wake
+        )
         self._acts: dict[VolumeId, _Act] = {}
         self._repathed: set[LegName] = set()  # may get another path, while their batch continues
         self._releases, self._assemblies = Releases(kernel), Assemblies()
@@ -179,7 +185,7 @@ class HeadRole:
         ended = (
             self._connections.stop(), self._scrubber.stop(), self._server.stop(), self._lost.stop(),
             self._changes.stop(), self._uses.stop(), self._exports.stop(), self._masks.stop(),
-            self._stalls.stop(), self._releases.stop(),
+            self._stalls.stop(), self._releases.stop(), self._recovery.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -198,7 +204,7 @@ class HeadRole:
         if self._acts or self._background or self._scrubber.busy or self._uses.busy or self._copies:
             most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
-        timers = (self._waits, self._monitor, self._server, self._observer)
+        timers = (self._waits, self._monitor, self._server, self._observer, self._recovery)
         left_s = min(each.next_s(self._began_s) for each in timers) - now_s
         return min(most_s, max(_REST_MIN_S, left_s))
 
@@ -274,6 +280,7 @@ class HeadRole:
         stalled = self._stalls.look(desired, observed, self._monitor.leg_timeout_s, searched)
         stalls, now_s = self._stalls.backlogs.stalls, self._clock.monotonic_s()
         seen = self._monitor.look(observed, desired, now_s, lost, stalls, self._connections.silent)
+        self._recovery.resume_abandoned(observed)
         self.pauses.look(desired, observed, seen.failures, now_s)
         for device in (*stalled, *seen.cut):
             self._cut(Disconnect(device))
@@ -317,7 +324,7 @@ class HeadRole:
         for spec in desired.volumes:
             if (status := plans[spec.id].status) is not None:
                 status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
-                status = self._masks.with_counts(status, observed)
+                status = self._masks.with_counts(self._recovery.with_holders(status), observed)
                 status = self._exports.with_revoked(spec, self._lost.look(spec, status, observed))
                 self._statuses[spec.id] = self._server.with_report(spec, status)
         marked = self._observer.changes.marked
@@ -340,7 +347,8 @@ class HeadRole:
             and (base := base_for_uses(spec, observed)) is not None
         }
         self._exports.look(desired, observed, self._bases)
-        self._observer.changes.marked |= self._uses.look(desired, observed, self._bases)
+        paused = self._recovery.take_suspended()
+        self._observer.changes.marked |= self._uses.look(desired, observed, self._bases, paused)
 
     async def open_use(self, user: NodeId, request: OpenUse) -> UseOpened:
         return await self._exports.open(user, request)
@@ -380,6 +388,7 @@ class HeadRole:
         if new is None or new.epoch != old.epoch:
             self._waits.forget(old)
             self._lost.forget(old.id)
+            self._recovery.forget(old.id)
             self._assemblies.turns.pop(old.id, None)
         gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
         self._connections.forget(gone)
@@ -407,7 +416,8 @@ class HeadRole:
                 plan = plan_spec(attached, observed, failures, (), awaited=awaited).detaching()
             else:
                 plan = plan_spec(spec, observed, failures, users, awaited=awaited)
-            plan = self._masks.amend(spec, plan, observed, failures)
+            self._recovery.look(spec, observed)
+            plan = self._masks.amend(spec, self._recovery.amend(spec.id, plan), observed, failures)
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):
                 self._unmapping.snapshot_users.pop(spec.id, None)
             gone = not spec.attached and spec.id not in observed.volume_ids()

@@ -133,8 +133,10 @@ class Uses:
         desired: HeadDesiredState,
         observed: ObservedDevices,
         bases: Mapping[VolumeId, ObservedVolume],
+        suspended: set[VolumeId],
     ) -> set[VolumeId]:
-        """Starts the next actions of the uses. Returns the volumes that are not at rest."""
+        """Starts the next actions of the uses. Returns the volumes that are not at rest. Devices
+        of some volumes were `suspended` since the last look."""
         wanted = {UseName(spec.volume, spec.number): spec for spec in desired.uses}
         names = (name for name in {**observed.uses, **self._work} if observed.covers(name.volume))
         revoked = [name for name in names if name not in wanted]
@@ -147,7 +149,7 @@ class Uses:
                 seen = observed.uses.get(name) or ObservedUse(name)
                 work = self._work.setdefault(name, _Work())
                 is_paused = spec.volume in bases and observed.may_fail_read_ahead(spec.volume)
-                work.note_pause(seen.link, is_paused=is_paused)
+                work.note_pause(seen.link, is_paused=is_paused or spec.volume in suspended)
                 status = self._follow(spec, seen, bases.get(spec.volume))
                 self.statuses[spec.volume] = status
                 if status.condition is not UseCondition.ACTIVE or work.tasks():

@@ -9,6 +9,12 @@ import msgspec
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.ranges import Range
 
+LOST_MARKER = b"VASTSKY LOST    "
+"""The beginning of a sector that mark_bad_blocks has filled."""
+
+Part = tuple[int, bytes]
+"""An offset in a leg, and the content there."""
+
 
 class MemberState(StrEnum):
     IN_SYNC = "in-sync"
@@ -63,6 +69,13 @@ class MdArray(msgspec.Struct, frozen=True):
     resync, and targets if `may_skip`. Empty during the resync, and while no log has entries."""
     corrected: Mapping[str, int] = {}
     """How many blocks of such an array's members md has rewritten after a read, not in a check."""
+    write_errors: frozenset[str] = frozenset()
+    """The members that md counts as in sync, but that may miss writes to their logged blocks. They
+    can be FAULTY in `members`. This and the following are set only while a log has entries."""
+    needs_resync: bool = False
+    """The array was not stopped cleanly, and its resync has not ended."""
+    sync_source: str = ""
+    """The member that a resync or a check reads first."""
 
     def may_skip(self) -> bool:
         """Returns whether a rebuild of this raid1 may leave out an area around an unreadable
@@ -233,11 +246,24 @@ class Md(Protocol):
 
     async def store_bad_blocks(self, device: str, release: tuple[str, ...] = ()) -> None:
         """Makes the bad block logs durable. md itself defers that after it has cleared entries.
-        Also protects the targets if `may_skip`, and releases the members with these names."""
+        Also protects the targets if `may_skip`, and makes md forget the write errors of the
+        members with these names."""
 
     async def mark_bad_blocks(self, device: str, leg: str) -> None:
         """Fills a rebuilt leg's bad blocks with a marker, by which `assemble` recognizes those that
         were overwritten before a crash. Use it only while hold_writes holds the whole array."""
+
+    async def suspend_users(self, device: str) -> None:
+        """Suspends the device-mapper devices above a raid1 array, and waits for their I/O. They
+        stay suspended until resume_users, even after an error or if vastskyd exits."""
+
+    async def rewrite(self, device: str, parts: tuple[Part, ...]) -> None:
+        """Writes whole sectors through an array whose users are suspended, which clears their
+        entries. A member that refuses them keeps its entries, and has a write error. Raises
+        DeviceError, but leaves the array writable, if all do."""
+
+    async def resume_users(self, device: str) -> None:
+        """Resumes those devices, once no suspension or rewrite of any process is in progress."""
 
     async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
         """Reads whole blocks of an array or a leg, and ignores errors. Unlike a check, that makes

@@ -149,7 +149,7 @@ def plan_volume(
     )
     draft.actions += dict.fromkeys(unused)
     _drop_dead_paths(draft)
-    if draft.only_connects():
+    if draft.only_connects() and spec.id not in observed.suspended_above:
         _expose(*_without_new_segments(draft, segments))
     there = (device is not None and device.usable) if spec.exposed else _runs(draft, segments)
     condition = VolumeCondition.ACTIVE if there else VolumeCondition.ASSEMBLING

@@ -157,8 +157,11 @@ def plan_change(draft: Draft, segment: ObservedSegment, target: Target | None) -
 def _answers(draft: Draft, segment: ObservedSegment) -> bool:
     """Returns whether the copy device's table can be replaced now.
 
-    The reload waits for I/O on the segment's own legs and journal.
+    The reload waits for I/O on the segment's own legs and journal, and would resume a device that
+    is suspended for a rewrite.
     """
+    if draft.spec.id in draft.observed.suspended_above:
+        return False
     return journal_answers(draft, segment) and not any(
         status.away or status.condition is LegCondition.HELD for status in segment.statuses.values()
     )

@@ -168,6 +168,8 @@ class ObservedDevices:
     """The devices below dm-crypt: a volume's by None, and its snapshots' by thin device id."""
     splits: Mapping[SplitName, DmDevice] = field(default_factory=dict)
     masks: frozenset[MaskName] = frozenset()
+    suspended_above: Mapping[VolumeId, str] = field(default_factory=dict)
+    """An array of the volume whose users are suspended for a rewrite."""
     scope: Collection[str] | None = None
 
     def covers(self, key: str) -> bool:
@@ -266,7 +268,7 @@ class ObservedDevices:
         """Returns whether a leg in use is suspended, or may be so before the next observation."""
         legs = (leg for leg in self._legs_by_volume.get(volume, ()) if leg.queues_io)
         idle = {kernel_name(x.device) for x in legs if x.suspended or self.is_disconnected(x)}
-        return bool(idle and idle & self.stands_on(volume))
+        return bool(idle and idle & self.stands_on(volume)) or volume in self.suspended_above
 
     def is_local(self, leg: ObservedLeg) -> bool:
         return any(path.name.network < 0 for path in self.paths_of(leg))

@@ -28,6 +28,7 @@ def not_at_rest(
     yield from (volume for volume in observed.volume_ids() if volume not in plans)
     yield from (mask.extent for mask in observed.masks)
     yield from observed.with_bad_blocks  # md clears an entry without an event
+    yield from observed.suspended_above
     yield from (each.volume for each in observed.stale_devices)
     yield from (volume for (volume, _), each in observed.mirrors.items() if each.copying)
     yield from (volume for volume, _ in observed.copies)

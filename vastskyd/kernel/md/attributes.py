@@ -99,7 +99,7 @@ def array(kernel_name: str) -> MdArray | None:
         refuses_writes=state == "broken",
         writes_held=_held_sectors(kernel_name) != (0, 0),
         slow_bitmap=not bitmap.is_coarse(directory(kernel_name)),
-        write_mostly=frozenset(name for name in ours if _is_write_mostly(kernel_name, name)),
+        write_mostly=frozenset(name for name in ours if "write_mostly" in flags(kernel_name, name)),
         quick=frozenset() if _writes_behind(kernel_name) else quick(ours, os.uname().release),
     )
 
@@ -116,10 +116,9 @@ def _with_logs(found: MdArray, array: str) -> MdArray:
     has_logs = sysfs.attribute(f"{md}/max_read_errors") == WITH_LOGS
     errors = ((name, sysfs.attribute(f"{md}/dev-{name}/errors")) for name in texts if has_logs)
     return msgspec.structs.replace(
-        found,
+        _with_flags(found, array) if logs else found,
         members={**found.members, **dict.fromkeys(failed, MemberState.FAULTY)},
         bad_blocks=logs,
-        protected=frozenset(_protected(array) if logs else ()),
         logs_bad_blocks=has_logs and not is_full,
         corrected={name: -(-n // _PAGE_SECTORS) for name, t in errors if (n := first_number(t))},
     )
@@ -190,11 +189,6 @@ def _writes_behind(array: str) -> bool:
     write-mostly legs have them. vastskyd never enables it.
     """
     return sysfs.attribute(directory(array) / "bitmap/backlog") not in (None, "0")
-
-
-def _is_write_mostly(array: str, member: str) -> bool:
-    state = sysfs.attribute(member_directory(array, member) / "state") or ""
-    return "write_mostly" in state.split(",")
 
 
 def check_status(kernel_name: str) -> CheckStatus | None:
@@ -320,12 +314,28 @@ def _masked(member: str) -> tuple[Range, ...]:
         return ()
 
 
-def _protected(array: str) -> list[str]:
-    """Returns the members that have the flag write_error without an error, outside a resync."""
-    if sysfs.attribute(directory(array) / "resync_start") != "none":
-        return []
-    states = {m: sysfs.attribute(member_directory(array, m) / "state") for m in members(array)}
-    return [m for m in states if _REFUSED & {*(states[m] or "").split(",")} == {"write_error"}]
+def _with_flags(found: MdArray, array: str) -> MdArray:
+    """A member is protected if it has the flag write_error without an error, outside a resync."""
+    needs_resync = sysfs.attribute(directory(array) / "resync_start") != "none"
+    states = {member: flags(array, member) for member in found.members}
+    whole = [member for member, words in states.items() if "in_sync" in words]
+    protected = (member for member, words in states.items() if _REFUSED & words == {"write_error"})
+
+    def read_order(member: str) -> tuple[bool, int]:  # raid1_sync_request in drivers/md/raid1.c
+        slot = sysfs.attribute(member_directory(array, member) / "slot")
+        return "write_mostly" in states[member], first_number(slot)
+
+    return msgspec.structs.replace(
+        found,
+        protected=frozenset(() if needs_resync else protected),
+        write_errors=frozenset(member for member in whole if _REFUSED & states[member]),
+        needs_resync=needs_resync,
+        sync_source=min(whole, key=read_order, default=""),
+    )
+
+
+def flags(array: str, member: str) -> frozenset[str]:
+    return frozenset((sysfs.attribute(member_directory(array, member) / "state") or "").split(","))
 
 
 def in_sync(array: str) -> list[str]:

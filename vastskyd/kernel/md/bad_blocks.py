@@ -21,8 +21,8 @@ from vastskyd.kernel.direct_io import BLOCK_BYTES
 from vastskyd.kernel.md import attributes, scrub, superblock
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.ranges import Range, intersection, merged, without_ranges
-from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down
-from vastskyd.ports.md import MemberState
+from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down
+from vastskyd.ports.md import LOST_MARKER, MemberState
 
 _LOG_AT = MD_DATA_OFFSET_BYTES - 2 * BLOCK_BYTES
 _MARKED_AT = MD_DATA_OFFSET_BYTES - BLOCK_BYTES
@@ -31,8 +31,9 @@ _ENTRY = struct.Struct("<Q")
 _END = 2**64 - 1
 _LENGTH_BITS = 10
 _ENTRY_MAX_BYTES = 512 * SECTOR_BYTES
-# The volume's writes wait while these blocks are written.
+# The volume's writes wait for this many writes of markers. `prepare` reads this many listed blocks.
 _MARKED_MAX = 64
+_MARKING_BYTES = 256 * KIB
 
 
 class _Leg(NamedTuple):
@@ -93,10 +94,10 @@ def skip_in_resync(array: str) -> None:
         members = attributes.members(array)
         if any(attributes.logged(array, member) for member in members):
             for member in members:
-                _set_state(array, member, "write_error")
+                set_state(array, member, "write_error")
 
 
-def _set_state(array: str, member: str, word: str) -> None:
+def set_state(array: str, member: str, word: str) -> None:
     sysfs.write_attribute(attributes.member_directory(array, member) / "state", word)
 
 
@@ -106,13 +107,15 @@ def store(array: str, release: tuple[str, ...] = ()) -> None:
         return
     for member, state in found.members.items():
         if state in (MemberState.RECOVERING, MemberState.SPARE) and found.may_skip():
-            _set_state(array, member, "write_error")
-        elif member in release and member in found.protected:
-            _set_state(array, member, "-write_error")
+            set_state(array, member, "write_error")
+        elif member in release and member in found.protected | found.write_errors:
+            set_state(array, member, "-write_error")
+            if member not in found.protected:
+                set_state(array, member, "-want_replacement")
     logs = {member: attributes.logged(array, member) for member in attributes.in_sync(array)}
     for member in islice(logs, 1):
         # No leg has this flag, but state_store writes all superblocks.
-        _set_state(array, member, "-failfast")
+        set_state(array, member, "-failfast")
     for member, logged in logs.items():
         block = _read(leg := f"/dev/{member}", superblock.OFFSET_BYTES)
         marked = _marked(leg, block)
@@ -130,12 +133,13 @@ def mark(array: str, member: str) -> None:
 
 def write_markers(leg: str, ranges: tuple[Range, ...]) -> None:
     block = _read(leg, superblock.OFFSET_BYTES)
-    pieces = list(islice(_pieces(ranges), _MARKED_MAX))
-    for at, start, end in pieces:
-        content = bytearray(BLOCK_BYTES if end - start == BLOCK_BYTES else _read(leg, at))
-        content[start - at : end - at] = _marker(block) * ((end - start) // SECTOR_BYTES)
-        direct_io.write(leg, at, bytes(content))
-    _write_marked(leg, block, merged((start, end) for _, start, end in pieces))
+    for _, start, end in islice(_pieces(ranges, _MARKING_BYTES), _MARKED_MAX):
+        at, last = align_down(start, BLOCK_BYTES), align_down(end, BLOCK_BYTES)
+        before = _read(leg, at)[: start - at] if at < start else b""
+        after = _read(leg, last)[end - last :] if last < end else b""
+        direct_io.write(leg, at, before + _marker(block) * ((end - start) // SECTOR_BYTES) + after)
+    listed = islice(_pieces(ranges), _MARKED_MAX)
+    _write_marked(leg, block, merged((start, end) for _, start, end in listed))
 
 
 def _equal(legs: tuple[str, ...], ranges: tuple[Range, ...]) -> Iterator[Range]:
@@ -154,16 +158,16 @@ def _changed(leg: str, block: bytes, marked: tuple[Range, ...]) -> Iterator[Rang
                     yield sector, sector + SECTOR_BYTES
 
 
-def _pieces(ranges: Iterable[Range]) -> Iterator[tuple[int, int, int]]:
+def _pieces(ranges: Iterable[Range], size: int = BLOCK_BYTES) -> Iterator[tuple[int, int, int]]:
     """Splits the ranges by blocks. Yields the block's offset, and the piece's start and end."""
     for start, end in ranges:
-        for at in range(align_down(start, BLOCK_BYTES), end, BLOCK_BYTES):
-            yield at, max(start, at), min(end, at + BLOCK_BYTES)
+        for at in range(align_down(start, size), end, size):
+            yield at, max(start, at), min(end, at + size)
 
 
 def _marker(block: bytes) -> bytes:
     """Returns a sector that no volume contains: each full rebuild gives the leg a random UUID."""
-    return (b"VASTSKY LOST    " + superblock.device_uuid(block)).ljust(SECTOR_BYTES, b"\xff")
+    return (LOST_MARKER + superblock.device_uuid(block)).ljust(SECTOR_BYTES, b"\xff")
 
 
 def _marked(leg: str, block: bytes) -> tuple[Range, ...]:

@@ -12,6 +12,7 @@ from vastskyd.kernel.md import (
 from vastskyd.kernel.md.array_calls import CALL_TIMEOUT_S, READ_TIMEOUT_S, ArrayCalls
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ranges import Range
+from vastskyd.ports.md import Part
 
 _BAD_READ_S = 30.0
 
@@ -64,6 +65,17 @@ class Repairs(ArrayCalls):
         member, what = os.path.basename(leg), f"mark the bad blocks of {leg}"
         act = partial(bad_blocks.mark, os.path.basename(device), member)
         await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_repair_lane(member))
+
+    async def suspend_users(self, device: str) -> None:
+        what = f"suspend the users of {device}"
+        await self._scrub("rewrite", what, device, rewrites.suspend_users)
+
+    async def rewrite(self, device: str, parts: tuple[Part, ...]) -> None:
+        act = partial(rewrites.rewrite, parts=parts)
+        await self._scrub("rewrite", f"rewrite bad blocks of {device}", device, act)
+
+    async def resume_users(self, device: str) -> None:
+        await self._scrub("resume", f"resume the users of {device}", device, rewrites.resume_users)
 
     async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
         act, what = partial(rewrites.reread, device, ranges), f"read bad blocks of {device}"

@@ -331,6 +331,7 @@ def volume_spec(
         crypt=crypt_spec(volume),
         shared=volume.shared,
         split=bool(volume.split_from),
+        holders=volume.holders or (None if volume.lacks_blocks else ()),
         users=user_specs(context, volume, head.id) if volume.uses else (),
     )
     for extension in context.extensions:

@@ -69,7 +69,7 @@ class RestJudge:
             or volume.scrub is not None
             or volume.unclean
             or volume.lost_ranges
-            or (volume.lacks_blocks and volume.attachment is not None)
+            or ((volume.lacks_blocks or volume.holders) and volume.attachment is not None)
             or volume.id in self._context.records.indexes.kept
             or (volume.split_from and split_brain(self._context.records, volume))
             or volume.growing

@@ -11,6 +11,7 @@ import msgspec
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
 from vastskyd.model.cluster.histories import ForcedAttach, History
+from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.keys import header_bytes
 from vastskyd.model.cluster.lost_ranges import LostRange
 from vastskyd.model.cluster.maintenance import Maintenance
@@ -413,6 +414,7 @@ VOLUME_FIELDS: Final = {
     "scrubbed": VolumeField(0, Kept.COMPACTED, shown=True),
     "lost_ranges": VolumeField(5, Kept.NEVER, shown=True),
     "lacks_blocks": VolumeField(5, Kept.NEVER, stored=True),
+    "holders": VolumeField(6, Kept.NEVER),
     "scrub_order": VolumeField(0, Kept.NEVER),
     "scrub_failed_s": VolumeField(0, Kept.COMPACTED),
     "unclean": VolumeField(0, Kept.NEVER),
@@ -489,6 +491,8 @@ class Volume(SparseRecord):
     lost_ranges: tuple[LostRange, ...] = ()
     lacks_blocks: bool = False
     """Some or all legs lack blocks. Its head reports which."""
+    holders: tuple[SegmentHolders, ...] = ()
+    """As its head has last reported them."""
     scrub_order: int = 0
     """The number of the last request to scrub a segment."""
     scrub_failed_s: PointInTime = 0.0

@@ -11,6 +11,7 @@ import msgspec
 
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import History
+from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.parity import Parity
@@ -453,6 +454,7 @@ class VolumeSpec(SparseRecord):
         "shared": 2,
         "users": 2,
         "split": 5,
+        "holders": 6,
     }
 
     id: VolumeId
@@ -481,6 +483,8 @@ class VolumeSpec(SparseRecord):
     users: tuple[UserSpec, ...] = ()
     split: bool = False
     """It results from a split brain, so its legs may carry the UUIDs of another volume."""
+    holders: tuple[SegmentHolders, ...] | None = None
+    """As last reported. None if legs may lack blocks that no head has reported holders for."""
 
     def active_segments(self) -> tuple[SegmentSpec, ...]:
         """Returns the data segments, and then the journals."""

@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.cluster.flushes import FlushProfile
+from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
@@ -346,6 +347,7 @@ class VolumeStatus(SparseRecord):
         "revoked": 2,
         "passed": 5,
         "lost": 5,
+        "holders": 6,
     }
 
     id: VolumeId
@@ -370,16 +372,19 @@ class VolumeStatus(SparseRecord):
     """While it is being assembled, this grows as long as the head advances with other volumes."""
     lost: tuple[Located, ...] | None = ()
     """The ranges that no leg can read; None while they are being located."""
+    holders: tuple[SegmentHolders, ...] = ()
+    """One for each `raid1` segment whose legs may lack blocks."""
 
     @property
     def has_bad_sectors(self) -> bool:
-        return self.lacks_blocks or any(leg.bad_sectors for s in self.segments for leg in s.legs)
+        counts = (leg.bad_sectors for segment in self.segments for leg in segment.legs)
+        return self.lacks_blocks or bool(self.holders) or any(counts)
 
     @property
     def lacks_blocks(self) -> bool:
-        return bool(self.lost) or any(
-            each.has_gaps or any(leg.damaged for leg in each.legs) for each in self.segments
-        )
+        if self.lost or any(each.has_entries for each in self.holders):
+            return True
+        return any(each.has_gaps or any(leg.damaged for leg in each.legs) for each in self.segments)
 
 
 class HeadReportedState(SparseRecord):

@@ -37,6 +37,7 @@ class FakeArray(Block):
     level = 1
     data_legs = 1
     paused = False
+    log_events = 0  # md signals a new entry in a bad block log, but not a cleared one
 
     def __init__(
         self, kernel: KernelState, name: str, uuid: str, size_bytes: int, copies: int
@@ -194,28 +195,34 @@ class FakeArray(Block):
         return Bio(Op.WRITE_META, SUPER_GRAIN, content)
 
     async def _to_all(self, members: list[Member], bio: Callable[[Member], Bio]) -> list[Member]:
-        """Sends I/O to the members and returns those that succeeded.
+        """Sends I/O to the members and returns those that succeeded."""
+        tasks = [self.kernel.spawn(self._error_of(m, bio(m))) for m in members]
+        errors = await asyncio.gather(*tasks)
+        for member, error in zip(members, errors, strict=True):
+            if error:
+                self._write_failed(member, bio(member), error)
+        return [m for m, error in zip(members, errors, strict=True) if not error]
 
-        The others are marked faulty.
-        """
-        tasks = [self.kernel.spawn(self._try(m, bio(m))) for m in members]
-        done = await asyncio.gather(*tasks)
-        for member, well in zip(members, done, strict=True):
-            if not well:
-                self.fault(member)
-        return [m for m, well in zip(members, done, strict=True) if well]
+    def _write_failed(self, member: Member, bio: Bio, error: IoError) -> None:
+        self.fault(member)
+
+    def shown_state(self, member: Member) -> MemberState:
+        return member.state
 
     async def _send(self, members: list[Member], bio: Bio) -> list[Member]:
         return await self._to_all(members, lambda _: bio)
 
     async def _try(self, member: Member, bio: Bio) -> bool:
+        return await self._error_of(member, bio) is None
+
+    async def _error_of(self, member: Member, bio: Bio) -> IoError | None:
         member.pending += 1
         try:
             await member.block.submit(bio)
-        except IoError:
-            return False
+        except IoError as error:
+            return error
         else:
-            return True
+            return None
         finally:
             member.pending -= 1
 

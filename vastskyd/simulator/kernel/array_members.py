@@ -48,6 +48,7 @@ class Member:
     `todo` holds the grains that it still lacks while RECOVERING, and `repairs` the writes to it
     that bypass md. `bad` are the grains in its bad block log, and `marked` those with a marker.
     Writes leave out the bad grains of a `protected` member, as with md's flag write_error.
+    A member that has `refused` a write also has its flag want_replacement.
     """
 
     block: Block
@@ -60,6 +61,7 @@ class Member:
     repairs: int = 0
     corrected: int = 0
     protected: bool = False
+    refused: bool = False
     write_mostly: bool = False
     bad: frozenset[int] = frozenset()
     marked: frozenset[int] = frozenset()

@@ -290,6 +290,7 @@ class FakeKernel:
                     each.sync_action,
                     each.broken,
                     [m.state for m in each.devices()],
+                    each.log_events,
                 )
             elif isinstance(each, NbdBlock):
                 events[each.path] = (each.path_name, each.alive)

@@ -12,8 +12,9 @@ from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoun
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
-from vastskyd.ports.md import CheckStatus, MdArray, MemberState, Superblock
+from vastskyd.ports.md import CheckStatus, MdArray, MemberState, Part, Superblock
 from vastskyd.simulator.faults import Door
+from vastskyd.simulator.kernel import rewrites
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
 from vastskyd.simulator.kernel.blocks import (
@@ -249,7 +250,7 @@ class FakeMd:
         async with self._door.step("md.add"):
             array, block = self._array(device), self._kernel.find(leg)
             member = _member(array, block)
-            if member is not None and member.state is MemberState.FAULTY:
+            if member is not None and array.shown_state(member) is MemberState.FAULTY:
                 await self._remove(array, member)
             elif member is not None:
                 return
@@ -322,6 +323,8 @@ class FakeMd:
         Like the kernel, it first waits for all I/O in flight on the array, on any leg
         (drivers/md/md.c: rdev_attr_store, mddev_suspend).
         """
+        if array.shown_state(member) is not member.state:
+            await array.locked(partial(array.fault_but_last, member))
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + BUSY_TIMEOUT_S
         while member in array.members:
@@ -367,13 +370,29 @@ class FakeMd:
                 if member.state is not MemberState.IN_SYNC and _describe(array).may_skip():
                     member.protected = True
                 elif member.block.name in release:
-                    member.protected = False
+                    member.protected = member.refused = False
             array.supers_changed()
 
     async def mark_bad_blocks(self, device: str, leg: str) -> None:
         async with self._door.step("md.mark_bad_blocks"):
             array, member = self._raid1(device), self._member_of(leg)
             await self._kernel.call(f"mark {leg}", array.mark(member), CALL_TIMEOUT_S)
+
+    async def suspend_users(self, device: str) -> None:
+        await self._rewriting("suspend_users", device, rewrites.suspend_users)
+
+    async def rewrite(self, device: str, parts: tuple[Part, ...]) -> None:
+        await self._rewriting("rewrite", device, partial(rewrites.rewrite, parts=parts))
+
+    async def resume_users(self, device: str) -> None:
+        await self._rewriting("resume_users", device, rewrites.resume_users)
+
+    async def _rewriting(
+        self, step: str, device: str, act: Callable[[Raid1Array], Coroutine[Any, Any, None]]
+    ) -> None:
+        async with self._door.step(f"md.{step}"):
+            what, work = f"{step} {device}", act(self._raid1(device))
+            await self._kernel.call(what, work, CALL_TIMEOUT_S, exclusive_key=what)
 
     async def reread(self, device: str, ranges: tuple[Range, ...]) -> None:
         async with self._door.step("md.reread"):
@@ -506,10 +525,16 @@ def _describe(array: FakeArray) -> MdArray:
     syncing = array.sync_action != "idle"
     journal = array.journal if isinstance(array, ParityArray) else None
     has_entries = any(m.bad for m in array.members)
+    flagged = [m for m in array.members if m.protected or m.refused] if has_entries else []
+    source = (
+        array.source()
+        if has_entries and isinstance(array, Raid1Array) and array.in_sync()
+        else None
+    )
     return MdArray(
         device=array.path,
         uuid=array.uuid,
-        members={m.block.name: m.state for m in array.members},
+        members={m.block.name: array.shown_state(m) for m in array.members},
         running=array.running,
         raid_devices=array.copies,
         read_only=not array.writable,
@@ -526,7 +551,10 @@ def _describe(array: FakeArray) -> MdArray:
         paused=array.paused,
         refuses_writes=journal is None and array.broken and array.clean,
         bad_blocks={m.block.name: bad_ranges(m) for m in array.members if m.bad},
-        protected=frozenset(m.block.name for m in array.members if m.protected and has_entries),
+        protected=frozenset(m.block.name for m in flagged if not m.refused),
+        write_errors=frozenset(m.block.name for m in flagged if m.state is MemberState.IN_SYNC),
+        needs_resync=has_entries and bool(array.need_resync),
+        sync_source=source.block.name if source else "",
         corrected={m.block.name: m.corrected for m in array.members if m.corrected},
         logs_bad_blocks=isinstance(array, Raid1Array) and array.has_log,
     )

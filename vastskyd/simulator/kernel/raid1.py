@@ -10,9 +10,9 @@ from contextlib import suppress
 
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
-from vastskyd.model.ranges import Range, merged
-from vastskyd.model.units import GRAIN_BYTES
-from vastskyd.ports.md import MemberState
+from vastskyd.model.ranges import Range, merged, without_ranges
+from vastskyd.model.units import GRAIN_BYTES, SECTOR_BYTES
+from vastskyd.ports.md import LOST_MARKER, MemberState, Part
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
 from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
 from vastskyd.simulator.kernel.blocks import (
@@ -22,16 +22,28 @@ from vastskyd.simulator.kernel.blocks import (
     KernelState,
     MediumError,
     Op,
+    pieces,
 )
+from vastskyd.simulator.kernel.devicemapper.tables import MaskTable
 
 BITMAP_GRAIN = 1
-_MARKER = (1 << 62) - 1
+_MARKER = LOST_MARKER.ljust(SECTOR_BYTES, b"\xff")
+_GARBAGE = (1 << 62) - 2
 _LOG_MAX = 512
 
 
 def bad_ranges(member: Member) -> tuple[Range, ...]:
     starts = ((DATA_GRAIN + grain) * GRAIN_BYTES for grain in member.bad)
     return merged((start, start + GRAIN_BYTES) for start in starts)
+
+
+def _marker(kernel: KernelState) -> int:
+    return kernel.contents.number(_MARKER * (GRAIN_BYTES // SECTOR_BYTES))
+
+
+def _masked(member: Member) -> tuple[Range, ...]:
+    tables = (getattr(path, "table", None) for path in member.block.below())
+    return next((table.masked for table in tables if isinstance(table, MaskTable)), ())
 
 
 async def overwritten(legs: list[tuple[Block, LegSuper]]) -> frozenset[int]:
@@ -41,7 +53,9 @@ async def overwritten(legs: list[tuple[Block, LegSuper]]) -> frozenset[int]:
         read, marked = Bio(Op.READ, DATA_GRAIN + grain), (b for b, s in legs if grain in s.marked)
         with suppress(IoError):
             value = await next(marked).submit(read)
-            if value != _MARKER and {await block.submit(read) for block, _ in legs} == {value}:
+            if value != _marker(legs[0][0].kernel) and {
+                await block.submit(read) for block, _ in legs
+            } == {value}:
                 found.add(grain)
     return frozenset(found)
 
@@ -73,6 +87,7 @@ class Raid1Array(FakeArray):
             return False
         for member in members:
             member.bad |= {grain}
+        self.log_events += 1
         self.supers_changed()
         return True
 
@@ -87,11 +102,64 @@ class Raid1Array(FakeArray):
                 member.bad -= {bio.grain - DATA_GRAIN}
         return written
 
+    def _write_failed(self, member: Member, bio: Bio, error: IoError) -> None:
+        """Logs the block, and keeps the leg (drivers/md/raid1.c, narrow_write_error). After other
+        errors, md could not write the leg's superblock either."""
+        is_used = member.state is not MemberState.FAULTY
+        if is_used and self.has_log and bio.op is Op.WRITE and isinstance(error, MediumError):
+            member.protected = member.refused = True
+            grain = bio.grain - DATA_GRAIN
+            repeats_entries = self.kernel.read_error_breaks_raid1  # Linux 6.12 does not
+            if (grain not in member.bad or repeats_entries) and self._log([member], grain):
+                return
+        self.fault(member)
+
+    def shown_state(self, member: Member) -> MemberState:
+        """A leg with a write error may count as failed, as in kernel/md/attributes.py."""
+        if member.refused and member.protected:
+            for other in (each for each in self.in_sync() if each.bad < member.bad):
+                masked = _masked(other) if member.state is MemberState.IN_SYNC else ()
+                if not without_ranges(masked, bad_ranges(member)):
+                    return MemberState.FAULTY
+        return member.state
+
+    async def rewrite(self, parts: tuple[Part, ...]) -> None:
+        """Does what kernel/md/rewrites.py does. A part of a grain cannot clear its entry."""
+        writes = [
+            Bio(Op.WRITE, grain, self.kernel.contents.number(content[first : first + length]))
+            for at, content in parts
+            for grain, _, length in pieces(at, len(content))
+            for first in [grain * GRAIN_BYTES - at]
+            if length == GRAIN_BYTES
+        ]
+        takers = [each for each in self.in_sync() if await self._accepts(each, writes)]
+        if not takers:
+            raise IoError(f"no leg of {self.name} accepts the write")
+        refused = [each for each in takers if each.refused]
+        for member in refused:
+            member.protected = False
+        try:
+            for bio in writes:
+                await self.submit(bio.at(bio.grain - DATA_GRAIN))
+            await self._flush()
+        finally:
+            for member in refused:
+                member.protected = member.refused = bool(member.bad)
+        self.supers_changed()
+        await self.flush_supers()
+
+    async def _accepts(self, member: Member, writes: list[Bio]) -> bool:
+        for bio in (*writes, Bio(Op.FLUSH, 0)):
+            if not await self._try(member, bio):
+                member.protected = member.refused = True
+                return False
+        return True
+
     async def mark(self, member: Member) -> None:
         member.repairs += 1
         try:
             for grain in sorted(bad := member.bad):
-                await member.block.submit(Bio(Op.WRITE, DATA_GRAIN + grain, _MARKER))
+                await member.block.submit(Bio(Op.WRITE, DATA_GRAIN + grain, _marker(self.kernel)))
         finally:
             member.repairs -= 1
         member.marked = bad
@@ -307,9 +375,9 @@ class Raid1Array(FakeArray):
         return len(set(found)) > 1 or bool(unreadable)
 
     def _resync_targets(self) -> list[Member]:
-        return [m for m in self.in_sync() if m is not self._source()]
+        return [m for m in self.in_sync() if m is not self.source()]
 
-    def _source(self) -> Member:
+    def source(self) -> Member:
         """Returns the leg to copy from: the first one that is not write-mostly. Reads ahead of a
         resync ignore that flag (drivers/md/raid1.c: raid1_sync_request, choose_first_rdev)."""
         return min(self.in_sync(), key=lambda m: m.write_mostly)
@@ -334,7 +402,7 @@ class Raid1Array(FakeArray):
                     if is_new and action == "recover" and self._having(grain) != self.in_sync():
                         skipped = grain + 1  # Linux 6.12 abandons the request
                     if not self.broken and self._log(self.working(), grain):
-                        garbage = Bio(Op.WRITE, DATA_GRAIN + grain, _MARKER - 1)
+                        garbage = Bio(Op.WRITE, DATA_GRAIN + grain, _GARBAGE)
                         await self._send(receivers if is_new else [], garbage)
                         await self.flush_supers()
                         continue
@@ -350,7 +418,7 @@ class Raid1Array(FakeArray):
                             self.fault(member)
                     return False
                 bio = Bio(Op.WRITE, DATA_GRAIN + grain, value)
-                if action == "resync" and grain in self._source().bad:
+                if action == "resync" and grain in self.source().bad:
                     receivers = self.in_sync()
                 await self._put(receivers, bio)
                 await self.flush_supers()

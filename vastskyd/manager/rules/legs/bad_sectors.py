@@ -1,10 +1,13 @@
 """Records the legs that lack blocks, and the ranges that a volume has lost on all legs."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.cluster.lost_ranges import (
     IN_METADATA,
@@ -14,9 +17,9 @@ from vastskyd.model.cluster.lost_ranges import (
     LostPlace,
     LostRange,
 )
-from vastskyd.model.cluster.records import Layout, Severity, Volume
+from vastskyd.model.cluster.records import Layout, Segment, Severity, Volume
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ranges import difference
+from vastskyd.model.ranges import Range, difference, merged, total_bytes
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import (
     LegCondition,
@@ -24,9 +27,11 @@ from vastskyd.model.state.reported_state import (
     VolumeCondition,
     VolumeStatus,
 )
+from vastskyd.model.units import MIB
 
 BAD_SECTORS_MAX = 64
 LOST_HINT = "overwrite these blocks from a backup, or from a kept leg, which is wiped afterwards"
+_SHORT_LOG_RANGES, _SHORT_LOG_BYTES = 64, 16 * MIB
 _OUTSIDE = {IN_METADATA: LostPlace.METADATA, IN_POOL: LostPlace.POOL}
 
 
@@ -36,6 +41,8 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         if not (status and on and context.node_status[on.head].has(Capability.BAD_SECTORS)):
             continue
         volume, is_complete = before, status.condition is VolumeCondition.ACTIVE
+        if volume.holders != status.holders:
+            volume = _record_holders(context, volume, status)
         if volume.lacks_blocks is not status.lacks_blocks and (is_complete or status.lacks_blocks):
             context.records.update(volume, lacks_blocks=status.lacks_blocks)
             volume = context.records.volumes[volume.id]
@@ -51,6 +58,24 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         after = context.records.update(volume, lost_ranges=lost)
         if not volume.lost_ranges or lost_bytes(after) > lost_bytes(volume):
             context.event(Severity.ERROR, "data-lost", volume.id, lost_note(after))
+        elif not lost:
+            message = f"volume {volume.name} has no lost blocks any more"
+            context.event(Severity.INFO, "data-recovered", volume.id, message)
+
+
+def _record_holders(context: PlanningContext, volume: Volume, status: VolumeStatus) -> Volume:
+    """A rebuild that a full log has suspended resumes when the log has become short again."""
+    for segment in (each for each in volume.segments if each.unreadable):
+        before, now = _logged(segment, volume.holders), _logged(segment, status.holders)
+        is_short = len(now) <= _SHORT_LOG_RANGES and total_bytes(now) <= _SHORT_LOG_BYTES
+        if is_short and total_bytes(now) < total_bytes(before):
+            volume = context.put_segment(volume, replace(segment, unreadable=False))
+    return context.records.update(volume, holders=status.holders)
+
+
+def _logged(segment: Segment, holders: Iterable[SegmentHolders]) -> tuple[Range, ...]:
+    logs = next((dict(each.logs) for each in holders if each.index == segment.index), {})
+    return merged(each for leg in segment.in_sync() for each in logs.get(leg, ()))
 
 
 def _count_sectors(context: PlanningContext, volume: Volume, leg: LegStatus) -> None:

@@ -186,7 +186,7 @@ def _track_rebuilds(
     context: PlanningContext, volume: Volume, segment: Segment, reported: SegmentStatus
 ) -> None:
     """Starts a job for each resyncing leg that has none, such as a leg that has returned."""
-    behind = segment.in_state(LegState.BEHIND, LegState.REBUILDING)
+    behind = () if segment.unreadable else segment.in_state(LegState.BEHIND, LegState.REBUILDING)
     for status in reported.legs:
         recovering = status.condition is LegCondition.RECOVERING
         if (

@@ -1,0 +1,171 @@
+"""Checks the deduced holders against a model of md's writes, errors and logs."""
+
+import itertools
+import random
+from dataclasses import dataclass, field, replace
+
+import pytest
+
+from vastskyd.head.planning.holders import Logs, advance, complete
+from vastskyd.head.planning.recovery import Schedule, agreed
+from vastskyd.model.cluster.holders import SegmentHolders
+from vastskyd.model.protocol.peer_requests import ExtentData
+from vastskyd.model.ranges import intersection, merged
+from vastskyd.ports.md import LOST_MARKER
+
+BLOCKS = range(4)
+GARBAGE = -1
+
+
+@dataclass
+class Leg:
+    data: list[int] = field(default_factory=lambda: [0] * len(BLOCKS))
+    log: set[int] = field(default_factory=set)
+    stored: set[int] = field(default_factory=set)
+    write_error: bool = False
+
+
+class Array:
+    """An entry that a write has cleared returns before the next observation only by a crash."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self.rng, self.epoch, self.versions = rng, 1, itertools.count(1)
+        self.legs = {name: Leg() for name in "abc"[: rng.randint(1, 3)]}
+        self.members = dict(self.legs)
+        self.current = [0] * len(BLOCKS)
+        self.cleared: set[int] = set()
+        self.syncing = False
+
+    def store(self) -> None:
+        for leg in self.members.values():
+            leg.stored = set(leg.log)
+
+    def write(self, block: int) -> None:
+        version, has_failed = next(self.versions), False
+        for leg in self.members.values():
+            if leg.write_error and block in leg.log:
+                continue
+            if self.rng.random() < 0.4:
+                leg.write_error = has_failed = True
+                leg.log.add(block)
+            else:
+                self.current[block] = leg.data[block] = version
+                self.cleared |= leg.log & {block}
+                leg.log.discard(block)
+        if has_failed:
+            self.store()
+
+    def fail_reads(self, block: int) -> None:
+        readers = [leg for leg in self.members.values() if block not in leg.log]
+        for leg in self.members.values() if readers else ():
+            leg.log.add(block)
+            if self.syncing and leg is not readers[0]:
+                leg.data[block] = GARBAGE
+        self.store()
+
+    def change_members(self) -> None:
+        if len(self.members) > 1 and self.rng.random() < 0.6:
+            del self.members[self.rng.choice(list(self.members))]
+        elif len(self.members) < 3:
+            lost = set.intersection(*(leg.log for leg in self.members.values()))
+            leg = Leg([GARBAGE if each in lost else self.current[each] for each in BLOCKS], lost)
+            self.members[name := f"n{len(self.legs)}"] = leg
+            self.legs[name] = leg
+        self.store()
+
+    def crash(self) -> None:
+        self.epoch += 1
+        for leg in self.members.values():
+            leg.log, leg.write_error = set(leg.stored), False
+
+    def run(self, before: SegmentHolders) -> None:
+        self.cleared, self.syncing = set(), self.rng.random() < 0.2
+        for name, leg in self.members.items():
+            leg.write_error &= name in before.reliable or self.rng.random() < 0.5
+        if is_changed := self.rng.random() < 0.3:
+            self.change_members()
+        for block in self.rng.choices(BLOCKS, k=self.rng.randrange(4)):
+            if block not in self.cleared:
+                self.rng.choice((self.write, self.write, self.fail_reads))(block)
+        if self.rng.random() < 0.15:
+            self.crash()
+        elif not is_changed and self.rng.random() < 0.2:
+            self.change_members()
+
+    def observe(self) -> Logs:
+        members = self.members
+        logs = {name: merged((n, n + 1) for n in leg.log) for name, leg in members.items()}
+        if is_cut := self.rng.random() < 0.1:
+            logs = {name: log[:1] for name, log in logs.items()}
+        reliable = frozenset(name for name, leg in members.items() if not leg.write_error)
+        found = Logs(self.epoch, logs, reliable, self.syncing, frozenset(members), is_cut)
+        return replace(found, sync_source=next(iter(members)))
+
+
+@pytest.mark.parametrize("seeds", [400, pytest.param(20_000, marks=pytest.mark.long)])
+def test_each_holding_has_a_leg_with_the_current_data(seeds: int) -> None:
+    for seed in range(seeds):
+        array = Array(random.Random(seed))
+        known = complete(0, 1, array.legs, syncing=False)
+        for step in range(12):
+            array.run(known)
+            known = advance(known, array.observe())
+            for block in BLOCKS:
+                for group in holders(known, block):
+                    found = {array.legs[name].data[block] for name in group}
+                    assert array.current[block] in found, (seed, step, block, group)
+
+
+def holders(known: SegmentHolders, block: int) -> list[tuple[str, ...]]:
+    return [h.extents for h in known.holdings if intersection(h.ranges, [(block, block + 1)])]
+
+
+def seen(legs: str, logging: str, refusing: str = "", epoch: int = 1, **more: object) -> Logs:
+    logs = {leg: ((0, 1),) if leg in logging else () for leg in legs}
+    found = Logs(epoch, logs, frozenset(legs) - {*refusing}, False, frozenset(legs))
+    return replace(found, **more)
+
+
+MOVED = [seen("a", ""), seen("ac", "ac"), seen("acd", "acd"), seen("cd", "cd")]
+CASES = {
+    "both fail a read": ([seen("ab", "ab")], ["a", "b"]),
+    "both fail a write": ([seen("ab", "ab", "ab")], ["ab"]),
+    "one has missed a write": ([seen("ab", "a", "a"), seen("ab", "ab", "ab")], ["b"]),
+    "the last leg fails a write": ([seen("a", ""), seen("a", "a", "a")], ["a"]),
+    "a resync fails": ([seen("ab", "ab", syncing=True, sync_source="b")], ["b"]),
+    "a rebuild fails": (MOVED[:2], ["a"]),
+    "and the head crashes": ([*MOVED[:2], seen("ac", "ac", epoch=2)], ["ac"]),
+    "all legs move": ([*MOVED, seen("de", "de")], ["a"]),
+    "a move and a detach": ([*MOVED, seen("cd", "cd", epoch=2, was_clean=True)], ["a"]),
+    "a move and a crash": ([*MOVED, seen("cd", "cd", epoch=2)], ["acd"]),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_holders_are_not_forgotten_needlessly(case: str) -> None:
+    known, (observations, expected) = complete(0, 1, "ab", syncing=False), CASES[case]
+    for each in observations:
+        known = advance(known, each)
+    assert list(map("".join, holders(known, 0))) == expected
+
+
+def test_entries_without_a_record_have_no_holder() -> None:
+    assert not holders(advance(SegmentHolders(index=0), seen("ab", "ab")), 0)
+
+
+def test_copies_must_be_readable_and_equal_unless_they_have_a_marker() -> None:
+    x, y, marker = b"x" * 512, b"y" * 512, LOST_MARKER.ljust(512)
+    first = ExtentData(parts=((0, x + x + marker + marker + x + y),), end=3072)
+    second = ExtentData(parts=((0, x + y + y + marker), (2560, y)), end=3072)
+    assert agreed([first, second]).parts == ((0, x), (1024, y), (2560, y))
+
+
+@pytest.mark.parametrize(("was_slow", "most"), [(False, 330), (True, 7)])
+def test_attempts_in_a_day_are_bounded(was_slow: bool, most: int) -> None:
+    schedule, count = Schedule(), 0
+    schedule.follow(((0, 1),), 0)
+    while schedule.due_s < 24 * 3600:
+        schedule.follow(((0, 1),), schedule.due_s)
+        schedule.tried(schedule.due_s, was_slow=was_slow)
+        count += 1
+    assert most / 2 < count <= most
