@@ -24,6 +24,7 @@ from tests.sim.sharing import SLOW_COPIES
 from vastskyd.head.observer import observe
 from vastskyd.head.planning.lost_blocks import needlessly_protected
 from vastskyd.head.planning.observed import LegFailure
+from vastskyd.head.planning.recovery import BadBlocks
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout, Role
@@ -154,13 +155,16 @@ async def test_legs_whose_sectors_stay_bad_are_moved(cluster: SimCluster) -> Non
 
 
 @simulated(without_spare)
-async def test_a_scrub_never_spreads_a_logged_block(cluster: SimCluster) -> None:
+async def test_a_scrub_never_spreads_a_logged_block(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     kept, other = await replicas(cluster)
     await cluster.create("filler", 79 * MIB)  # no leg can move
     (member,) = (m for m in array(cluster).members if kept.extent.id in m.block.uuid)
     member.bad = frozenset({1 + BAD})  # after the guard
     kept.media.data[data_grain(kept.extent) + BAD] = 999
     other.media.data[data_grain(other.extent) + 5] = 998
+    monkeypatch.setattr(BadBlocks, "piece_from", lambda *_: None)  # the entry stays
     await cluster.do(requests.ScrubVolume(volume="v", keep=kept.disk.node))
     assert not await unreadable(cluster)
 
@@ -375,10 +379,13 @@ async def test_a_restart_does_not_hide_that_a_block_was_logged_twice(cluster: Si
 @pytest.mark.parametrize("writes_early", [False, True])
 @simulated(lambda: SimCluster(1, APART, policy=SLOW_COPIES))
 async def test_a_protected_target_ends_up_complete(cluster: SimCluster, writes_early: bool) -> None:
-    worn, _ = await replicas(cluster)
+    worn, other = await replicas(cluster)
     md = array(cluster)
+    for leg, grain in ((worn, 0), (other, 0), (worn, BAD)):
+        leg.damage(grain)
     for member in md.members:
         member.bad = frozenset({1, 1 + BAD} if worn.extent.id in member.block.uuid else {1})
+    await cluster.until("it is known", 60, lambda: cluster.state().extents[worn.extent.id].damaged)
     await cluster.start_job(requests.RetireDisk(disk=worn.disk.id))
     await cluster.until(
         "it has the entry", 60, lambda: any(m.protected and m.bad for m in md.members)

@@ -4,8 +4,38 @@ from tools.mutants.mutant import Mutant, mutant
 
 _LOST = "tests/sim/test_lost_blocks.py::test_"
 _LOGS = "tests/kernel/test_md_logs.py::test_"
+_RECOVERY = "tests/sim/test_block_recovery.py::test_"
+_HOLDERS = "tests/head/test_holders.py::test_each_holding_has_a_leg_with_the_current_data[400]"
 
 MUTANTS = (
+    mutant(
+        "sectors-stale-holder",
+        "a leg that has missed a write supplies a lost block",
+        "vastskyd/head/planning/holders.py",
+        ("name not in array.write_errors", "True"),
+        _RECOVERY + "legs_that_differ_after_unobserved_write_errors_supply_nothing",
+    ),
+    mutant(
+        "sectors-holder-after-crash",
+        "an entry that a crash has brought back hides an overwrite",
+        "vastskyd/head/planning/holders.py",
+        ("now.was_clean and now.epoch == before.epoch + 1", "True"),
+        _HOLDERS,
+    ),
+    mutant(
+        "sectors-garbage-of-resync",
+        "the garbage that a resync has written is taken for a lost block",
+        "vastskyd/head/planning/holders.py",
+        ("before.syncing or now.syncing", "False"),
+        _HOLDERS,
+    ),
+    mutant(
+        "sectors-rewrite-undoes-write",
+        "a recovered block replaces a newer write",
+        "vastskyd/head/block_recovery.py",
+        ("intersection(ranges, valid)", "ranges"),
+        _RECOVERY + "a_rewrite_never_undoes_a_write[before]",
+    ),
     mutant(
         "sectors-cut-while-retrying",
         "a leg falls behind while its disk retries a bad sector",

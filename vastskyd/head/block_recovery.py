@@ -38,7 +38,8 @@ log = logging.getLogger(__name__)
 
 # An attempt ends once its failed reads have taken this long. Each counts at least _FAILURE_MIN_S.
 _EFFORT_S, _SCRUB_EFFORT_S, _FAILURE_MIN_S = 1.0, 300.0, 0.005
-_SLOW_S = 1.0
+# A disk that fails as a whole after this time has stalled.
+_SLOW_S = 5.0
 # One suspension rewrites about this much. It starts no read after _PAUSE_S, and waits no longer
 # than _PAUSE_MAX_S for them.
 _BATCH_BYTES, _BATCH_RANGES = 4 * MIB, 16
@@ -153,7 +154,7 @@ class _Attempt:
         if ranges_of(found.parts) != ((start, found.end),):
             self._segment.confirmed.add(extent)
             self._failing_s += max(_FAILURE_MIN_S, self._now() - began_s)
-            self.was_slow |= self._now() - began_s >= _SLOW_S
+            self.was_slow |= found.is_slow
         return found
 
     async def _rewrite_readable(self) -> None:

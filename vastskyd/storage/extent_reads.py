@@ -17,6 +17,7 @@ from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 
 _BLOCK_BYTES = 4 * KIB
 _FAILURES_MAX = 8
+_SLOW_S = 1.0
 # How long single blocks are read. A search that ended before the first bad one would make the next
 # request fail as a whole again.
 _AFTER_FAILURE_S, _SEARCH_S = 1.0, 10.0
@@ -38,14 +39,16 @@ class ExtentReads:
             start, end = request.start, request.end
             if end > record.length_bytes:
                 raise NotFoundError(f"extent {record.id} ends at byte {record.length_bytes}")
+            began_s = self._clock.monotonic_s()
             if content := await self._read(disk, record, start, end):
                 return ExtentData(parts=((start, content),), end=end)
+            is_slow = self._clock.monotonic_s() - began_s >= _SLOW_S
             found = ExtentData(parts=(), end=end)
             if end > _block_end(start):
                 found = await self._read_blocks(disk, record, start, end)
             if not await self._disks.try_read(disk.path, SLOT_OFFSETS_BYTES[0], _BLOCK_BYTES):
                 raise DeviceError(f"{disk.path} cannot be read at all")
-            return found
+            return ExtentData(parts=found.parts, end=found.end, is_slow=is_slow)
 
     @asynccontextmanager
     async def _turn(

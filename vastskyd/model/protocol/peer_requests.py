@@ -146,6 +146,8 @@ class ExtentData(Record):
 
     parts: tuple[tuple[int, bytes], ...]
     end: int
+    is_slow: bool = False
+    """The disk has retried a sector for so long that its other requests have stalled."""
 
 
 class OpenUse(Record):
