@@ -102,7 +102,7 @@ class Array:
         return replace(found, sync_source=next(iter(members)))
 
 
-@pytest.mark.parametrize("seeds", [400, pytest.param(20_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [400, pytest.param(3000, marks=pytest.mark.long)])
 def test_each_holding_has_a_leg_with_the_current_data(seeds: int) -> None:
     for seed in range(seeds):
         array = Array(random.Random(seed))

@@ -44,7 +44,8 @@ async def test_only_the_current_head_reads_legs_and_kept_legs(cluster: SimCluste
     kept.media.error_s, now = 7, asyncio.get_running_loop().time
     for length, attempts in ((4 * KIB, 1), (MIB, 2)):
         began_s = now()
-        assert await read(cluster, kept, BAD, BAD + length) == ExtentData((), BAD + 4 * KIB)
+        found = await read(cluster, kept, BAD, BAD + length)
+        assert found == ExtentData((), BAD + 4 * KIB, is_slow=True)
         assert (now() - began_s) // 7 == attempts
     kept.media.error_s, kept.media.unreadable[0] = 0, None
     with pytest.raises(DeviceError, match="at all"):

@@ -270,7 +270,7 @@ class BlockRecovery:
                 known = holders.segments.get(each.index)
                 array = observed.array(spec.id, each) if known else None
                 if (blocks := BadBlocks(spec, each, observed, array, known)).ranges:
-                    self._follow(before.pop(each.index, None) or _Segment(blocks), blocks)
+                    self._follow(before.pop(each.index, _Segment(blocks)), blocks)
         for segment in before.values():
             _end(segment)
 

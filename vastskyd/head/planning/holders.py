@@ -23,7 +23,7 @@ from vastskyd.ports.md import MdArray, MemberState
 # Forgetting a holding is safe: its blocks only stay lost.
 HOLDINGS_MAX, HOLDING_RANGES_MAX, REPORTED_RANGES_MAX = 16, 1024, 16384
 _END = 1 << 52
-_ALL = ((0, _END),)
+_ALL: tuple[Range, ...] = ((0, _END),)
 
 Ranges = tuple[Range, ...]
 _Group = frozenset[ExtentId]
@@ -144,7 +144,8 @@ def _overwritten_by_resync(before: SegmentHolders, now: Logs) -> tuple[Ranges, _
         return (), frozenset()
     earlier = dict(before.logs)
     lost = reduce(intersection, map(now.perhaps_logged, now.logs), _ALL)
-    new = without_ranges(lost, reduce(intersection, earlier.values(), _ALL))
+    lost_before = reduce(intersection, earlier.values(), _ALL)
+    new = without_ranges(lost, lost_before)
     is_steady = before.epoch == now.epoch and {*earlier} == {*now.logs} == now.reliable
     source = now.sync_source if is_steady else None
     if source is None or intersection(new, earlier[source]):
