@@ -47,6 +47,7 @@ _REAL_ONLY = [
     "test_kernel_targets.py",
     "test_late_writes.py",
     "test_md_bad_blocks.py",
+    "test_md_held_io.py",
     "test_md_portable.py",
     "test_md_windows.py",
     "test_pool_reserve.py",

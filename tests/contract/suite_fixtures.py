@@ -3,7 +3,7 @@
 # By area, then by guest: each guest has one CPU, and they should finish at about the same time.
 SUITES = {
     "md": (
-        "contract/test_md.py",
+        "contract/test_md.py contract/test_md_held_io.py",
         "contract/test_flushes.py contract/test_md_resize.py contract/test_md_bad_blocks.py"
         " contract/test_md_portable.py",
     ),

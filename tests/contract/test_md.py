@@ -23,7 +23,7 @@ from tests.contract.world import World
 from vastskyd.model import device_names
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES
-from vastskyd.ports.md import CheckStatus, MemberState
+from vastskyd.ports.md import FEW_WRITES, CheckStatus, MemberState
 
 
 @pytest.fixture
@@ -263,6 +263,29 @@ async def test_while_a_superblock_is_held_no_leg_is_failed(stack: Stack) -> None
     assert states[0] in faulty, states
     assert states[1] in faulty, states
     assert states[2] is MemberState.IN_SYNC
+
+
+@pytest.mark.parametrize(("legs", "stale"), [(2, True), (2, False), (1, True)])
+async def test_only_a_stale_leg_that_is_not_the_last_fails_early(
+    stack: Stack, legs: int, stale: bool
+) -> None:
+    await stack.create(legs, 2)
+    kernel = stack.world.kernel
+    await kernel.md.make_writable(stack.array)
+    offsets = [number * MIB for number in range(FEW_WRITES + 1)]
+    for offset in offsets:
+        await stack.world.write(stack.array, offset, BLOCK)
+    await stack.world.fail_path(stack.paths[0])
+    write = asyncio.gather(*(stack.world.write(stack.array, at, OTHER) for at in offsets))
+    await asyncio.wait([write], timeout=1.5)
+    await kernel.md.prepare_release(stack.array, stack.legs[0], stale=stale)
+    await asyncio.wait([write], timeout=1.5)
+    assert not write.done()
+    assert ((await stack.states())[0] is MemberState.FAULTY) == (stale and legs > 1)
+    await stack.world.mend_path(stack.paths[0])
+    await kernel.dm.retry_leg(stack.name(0))
+    await write
+    await stack.world.write(stack.array, 0, BLOCK)
 
 
 async def test_returning_leg_is_added_back(stack: Stack) -> None:

@@ -98,13 +98,20 @@ def test_queued_io_is_failed_before_md_removes_a_leg() -> None:
     states = (IN, BEHIND, BEHIND)
     actions = Stack(states, dead=(1, 2), faulty=(1,)).actions()
     assert actions[:2] == [
-        StopQueueing(LegName(VOLUME, 0, extent(2), EPOCH)),
+        StopQueueing(LegName(VOLUME, 0, extent(2), EPOCH), "/dev/md9", device(2), stale=True),
         FailMember("/dev/md9", device(2)),
     ]
     waiting = Stack((IN, IN, BEHIND), dead=(1, 2), faulty=(2,)).actions()
     assert not [action for action in waiting if isinstance(action, RemoveMember)]
     alone = Stack((IN, IN, BEHIND), dead=(2,), faulty=(2,)).actions()
     assert RemoveMember("/dev/md9", device(2)) in alone
+
+
+@pytest.mark.parametrize("state", [IN, JOIN, BEHIND])
+def test_only_a_leg_outside_the_set_is_failed_before_its_release(state: LegState) -> None:
+    """md would acknowledge the held writes while nothing records that the leg lacks them."""
+    (release,) = Stack((IN, IN, state), dead=(2,)).plan().releases
+    assert (release.leg, release.stale) == (device(2), state is BEHIND)
 
 
 def released(stack: Stack) -> list[str]:

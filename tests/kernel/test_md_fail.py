@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from vastskyd.kernel.md import attributes, fail_leg
+from vastskyd.kernel.md import attributes, fail_leg, held_io
 from vastskyd.model.errors import ConflictError, DeviceError
 
 # A Python that was built with an old glibc lacks these.
@@ -23,6 +23,8 @@ def array(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (tmp_path / f"dev-{leg}").mkdir()
         (tmp_path / f"dev-{leg}" / "state").write_text("in_sync\n")
         (tmp_path / f"dev-{leg}" / "errors").write_text("7\n")
+        (tmp_path / f"dev-{leg}" / "slot").write_text("0\n")
+        (tmp_path / f"dev-{leg}" / "bad_blocks").touch()
     return tmp_path
 
 
@@ -94,3 +96,28 @@ async def test_a_refused_request_is_reported(array: Path, state: str) -> None:
         (array / "dev-dm-1" / "state").symlink_to(f"/proc/{os.getpid()}/fd/{file.fileno()}")
         with pytest.raises(DeviceError):
             await fail_leg.fail("md9", "dm-1")
+
+
+@pytest.mark.parametrize("other", ["in_sync", "spare", "faulty"])
+def test_last_leg_is_not_failed_before_its_release(array: Path, other: str) -> None:
+    (array / "dev-dm-2" / "state").write_text(other)
+    held_io.fail_early("md9", "dm-1")
+    assert ("faulty" in (array / "dev-dm-1" / "state").read_text()) == (other == "in_sync")
+
+
+@pytest.mark.parametrize(
+    ("state", "fills_log", "fails_fast"),
+    [
+        ("faulty,write_error,want_replacement", True, True),
+        ("faulty,write_error", False, True),
+        ("faulty,in_sync,blocked,write_error,want_replacement", False, False),
+    ],
+)
+def test_repairs_are_skipped_only_for_a_faulty_leg(
+    array: Path, monkeypatch: pytest.MonkeyPatch, state: str, fills_log: bool, fails_fast: bool
+) -> None:
+    monkeypatch.setattr(held_io, "FAULTY_TIMEOUT_S", 0.01)
+    (array / "dev-dm-1" / "state").write_text(f"{state}\n")
+    held_io.skip_repairs("md9", "dm-1")
+    assert bool((array / "dev-dm-1" / "bad_blocks").read_text()) == fills_log
+    assert ("failfast" in (array / "dev-dm-1" / "state").read_text()) == fails_fast

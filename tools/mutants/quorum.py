@@ -49,6 +49,27 @@ MUTANTS = (
         f"{_AT_HEAD}::test_queued_io_is_not_failed_below_the_write_quorum",
     ),
     mutant(
+        "quorum-head-fails-a-committed-leg-early",
+        "held writes are acknowledged before anything records that a leg lacks them",
+        _MD_ARRAYS,
+        ("stale=leg.name.extent not in committed", "stale=True"),
+        f"{_AT_HEAD}::test_only_a_leg_outside_the_set_is_failed_before_its_release",
+    ),
+    mutant(
+        "quorum-last-leg-is-failed-early",
+        "the last in-sync leg is failed before its release, which breaks the array",
+        "vastskyd/kernel/md/held_io.py",
+        ("if set(attributes.in_sync(array)) - {member}:", "if True:"),
+        "tests/kernel/test_md_fail.py::test_last_leg_is_not_failed_before_its_release",
+    ),
+    mutant(
+        "quorum-working-leg-gets-a-full-log",
+        "a leg that md still uses gets failfast and a full bad block log",
+        "vastskyd/kernel/md/held_io.py",
+        ("            return []", "            break"),
+        "tests/kernel/test_md_fail.py::test_repairs_are_skipped_only_for_a_faulty_leg",
+    ),
+    mutant(
         "quorum-head-lets-go-too-soon",
         "a head drops a leg that is being replaced while another is failing",
         _ARRAY,

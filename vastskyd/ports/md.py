@@ -14,6 +14,9 @@ LOST_MARKER = b"VASTSKY LOST    "
 
 Part = tuple[int, bytes]
 """An offset in a leg, and the content there."""
+PREPARE_RELEASE_S = 0.05
+# So many held writes cost less than prepare_release would on a head with many volumes.
+FEW_WRITES = 3
 
 
 class MemberState(StrEnum):
@@ -212,6 +215,14 @@ class Md(Protocol):
 
         A parity array rebuilds the whole leg, and is `paused` at first. This cancels a check or
         resync, and restarts the rebuild of another leg. Raises BusyError if no slot is free.
+        """
+
+    async def prepare_release(self, device: str, leg: str, *, stale: bool) -> None:
+        """Lets a raid1 complete the leg's held I/O quickly after the stop_queueing that must
+        follow. Returns within PREPARE_RELEASE_S, and continues in the background.
+
+        A `stale` leg may be failed at once, unless it is the last in sync. md then acknowledges the
+        held writes before it has recorded that, so the leg must have left the in-sync set.
         """
 
     async def fail(self, device: str, leg: str) -> None:

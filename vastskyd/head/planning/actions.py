@@ -1,6 +1,7 @@
 """Defines the actions by which a head changes its devices. Each is safe to repeat."""
 
 import logging
+from contextlib import suppress
 
 import msgspec
 
@@ -103,9 +104,17 @@ class SetUpMultipath(DeviceAction, frozen=True):
 
 
 class StopQueueing(DeviceAction, frozen=True):
+    """Fails the leg's held I/O. The other fields are set for a member of a raid1 array."""
+
     name: LegName
+    array: str = ""
+    leg: str = ""
+    stale: bool = False
 
     async def run(self, kernel: Kernel) -> None:
+        if self.array:
+            with suppress(DeviceError, NotFoundError):
+                await kernel.md.prepare_release(self.array, self.leg, stale=self.stale)
         await kernel.dm.stop_queueing(self.name)
 
 

@@ -17,6 +17,7 @@ from vastskyd.head.planning.actions import (
     StopArray,
     StopQueueing,
 )
+from vastskyd.head.planning.layouts.array_legs import release_leg
 from vastskyd.head.planning.layouts.contract import Draft
 from vastskyd.head.planning.layouts.md_arrays import journal_answers
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
@@ -242,7 +243,7 @@ def _release(draft: Draft, segment: SegmentSpec) -> None:
     """Fails the I/O that the other legs have queued, since the table reload waits for it."""
     own = {leg.extent for leg in segment.legs}
     draft.actions += [
-        StopQueueing(leg.name)
+        release_leg(leg, draft.observed)
         for leg in draft.observed.legs.values()
         if (leg.name.volume, leg.name.segment) == (draft.spec.id, segment.index)
         and leg.name.extent not in own

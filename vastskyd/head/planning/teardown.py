@@ -14,12 +14,12 @@ from vastskyd.head.planning.actions import (
     RemoveCopy,
     RemovePool,
     RemoveStaleDevice,
-    StopQueueing,
     UnmapCloneSource,
     UnmapLeg,
     UnmapVolume,
 )
 from vastskyd.head.planning.encryption import UnmapCipher
+from vastskyd.head.planning.layouts.array_legs import release_leg
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
 from vastskyd.head.planning.leg_paths import disconnect
 from vastskyd.head.planning.observed import (
@@ -71,7 +71,7 @@ def plan_teardown(
         return plan_teardown(volume, observed, failures, force=True)
     # Nobody can write any more, so no acknowledgement depends on these legs.
     released += [
-        StopQueueing(leg.name)
+        release_leg(leg, observed)
         for leg in legs
         if leg.queues_io and not force and leg.name.extent in failures
     ]

@@ -25,6 +25,7 @@ from vastskyd.kernel.md import (
     bitmap,
     busy,
     fail_leg,
+    held_io,
     identity,
     lost_writes,
     mdadm,
@@ -42,10 +43,11 @@ from vastskyd.kernel.md.array_calls import (
 from vastskyd.kernel.md.repairs import Repairs
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.device_names import parse_array_uuid
-from vastskyd.model.errors import BusyError, DeviceError, LateError
+from vastskyd.model.errors import BusyError, DeviceError, LateError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import (
+    PREPARE_RELEASE_S,
     CheckStatus,
     MdArray,
     MemberState,
@@ -84,6 +86,7 @@ class LinuxMd(Repairs):
         self._starting: set[str] = set()
         # Two legs that may each be failed may be too many together.
         self._failing = weakref.WeakValueDictionary[str, asyncio.Lock]()
+        self._releasing: set[asyncio.Task[None]] = set()
         self._has_parity = False
 
     async def arrays(self, volumes: Collection[VolumeId] | None = None) -> tuple[MdArray, ...]:
@@ -315,6 +318,26 @@ class LinuxMd(Repairs):
         what = f"look for bad blocks of {leg}"
         act = partial(bad_blocks.lacks_data, leg)
         return await self._calls.call(act, READ_TIMEOUT_S, what, exclusive_key=f"superblock:{leg}")
+
+    async def prepare_release(self, device: str, leg: str, *, stale: bool) -> None:
+        array, member = os.path.basename(device), sysfs.kernel_name(leg)
+        if held_io.holds_little(array):
+            return
+
+        async def attempt(act: Callable[[str, str], None]) -> None:
+            what = f"prepare {device} for the release of {member}"
+            call = partial(translate_errors, what, partial(act, array, member))
+            try:
+                await self._calls.call(call, CALL_TIMEOUT_S, what)
+            except VastskyError as error:
+                log.info("%s", error.message)
+
+        acts = [held_io.fail_early] * stale + [held_io.skip_repairs]
+        tasks = [asyncio.create_task(attempt(act)) for act in acts]
+        for task in tasks:
+            self._releasing.add(task)
+            task.add_done_callback(self._releasing.discard)
+        await asyncio.wait(tasks[:1], timeout=PREPARE_RELEASE_S if stale else 0)
 
     async def fail(self, device: str, leg: str) -> None:
         async with self._failing.setdefault(device, asyncio.Lock()):

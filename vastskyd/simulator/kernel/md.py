@@ -12,7 +12,15 @@ from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoun
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import GRAIN_BYTES, KIB, MD_DATA_OFFSET_BYTES
-from vastskyd.ports.md import CheckStatus, MdArray, MemberState, Part, Superblock
+from vastskyd.ports.md import (
+    FEW_WRITES,
+    PREPARE_RELEASE_S,
+    CheckStatus,
+    MdArray,
+    MemberState,
+    Part,
+    Superblock,
+)
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel import rewrites
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
@@ -297,6 +305,16 @@ class FakeMd:
             await array.write_bitmap([member])
         array.supers_changed()
         array.start_sync()
+
+    async def prepare_release(self, device: str, leg: str, *, stale: bool) -> None:
+        array = self._array(device)
+        member = _member(array, self._kernel.find(leg))
+        if member is None or (member.pending <= FEW_WRITES and array.sync_action == "idle"):
+            return
+        async with self._door.step("md.prepare_release"):
+            if stale:
+                work = self._kernel.spawn(array.locked(partial(array.fault_but_last, member)))
+                await asyncio.wait((work,), timeout=PREPARE_RELEASE_S)
 
     async def fail(self, device: str, leg: str) -> None:
         async with self._door.step("md.fail"):

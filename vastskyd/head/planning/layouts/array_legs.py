@@ -113,6 +113,16 @@ def may_leave(segment: ObservedSegment, extent: ExtentId, copies: int) -> bool:
     )
 
 
+def release_leg(
+    leg: ObservedLeg, observed: ObservedDevices, *, stale: bool = False
+) -> StopQueueing:
+    """Returns the action that fails a leg's held I/O. `stale`: no recovery can use the leg."""
+    array = observed.array_with(leg)
+    if array is None or array.level != 1 or array.read_only or observed.works(leg):
+        return StopQueueing(leg.name)
+    return StopQueueing(leg.name, array.device, leg.device, stale)
+
+
 def legs_to_start(
     draft: Draft, segment: ObservedSegment, *, patient: bool = False, others: int = 0
 ) -> tuple[ObservedLeg, ...] | None:

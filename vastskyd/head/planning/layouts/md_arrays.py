@@ -2,6 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Mapping
+from functools import partial
 
 from vastskyd.head.planning.actions import (
     AddMember,
@@ -17,6 +18,7 @@ from vastskyd.head.planning.actions import (
 from vastskyd.head.planning.layouts.array_legs import (
     may_leave,
     observe_segment,
+    release_leg,
     unused_legs,
 )
 from vastskyd.head.planning.layouts.contract import ComparableSegment, Draft, SegmentLayout
@@ -29,6 +31,7 @@ from vastskyd.head.planning.observed import (
     member_state,
 )
 from vastskyd.model.cluster.parity import array_number, split_array_number
+from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
 from vastskyd.ports.md import MdArray, MemberState
@@ -78,31 +81,29 @@ class MdLayout(SegmentLayout):
         cut = [seen for seen in working if kernel_name(seen.device) in without_io]
         used = [seen for seen in working if seen not in cut]
         journal_works = journal_answers(draft, segment)
+        release = partial(_release, segment, observed)
         for seen in used:
             extent = seen.name.extent
             unwanted = extent not in wanted or segment.statuses[extent].message
             if unwanted and self.may_drop(segment, extent):
                 if journal_works and _answers(used, observed, but=seen):
-                    draft.actions += [
-                        StopQueueing(seen.name),
-                        FailMember(array.device, seen.device),
-                    ]
+                    draft.actions += [release(seen), FailMember(array.device, seen.device)]
                 elif observed.works(seen):
                     draft.actions.append(FailLegIo(seen.name))
                 elif seen.queues_io:
-                    draft.actions.append(StopQueueing(seen.name))
+                    draft.actions.append(release(seen))
                 return
         copies = draft.spec.copies_of(segment.spec)
         for seen in used:
             leg = wanted.get(seen.name.extent)
             if leg is not None and leg.leaving and may_leave(segment, leg.extent, copies):
-                draft.actions += [StopQueueing(seen.name), FailMember(array.device, seen.device)]
+                draft.actions += [release(seen), FailMember(array.device, seen.device)]
                 return
         answers = journal_works and _answers(used, observed)
         if cut and answers:
             draft.actions.append(FailMember(array.device, cut[0].device))
             return
-        draft.actions += [StopQueueing(seen.name) for seen in faulty if seen.queues_io]
+        draft.actions += [release(seen) for seen in faulty if seen.queues_io]
         if faulty and not cut and answers:
             draft.actions.append(RemoveMember(array.device, faulty[0].device))
 
@@ -154,6 +155,11 @@ class MdLayout(SegmentLayout):
         if len(legs) != volume.copies_of(segment):
             return None
         return ComparableSegment(array.device, segment.length_bytes, tuple(legs), segment.parity)
+
+
+def _release(segment: ObservedSegment, observed: ObservedDevices, leg: ObservedLeg) -> StopQueueing:
+    committed = segment.in_state(LegState.IN_SYNC, LegState.JOINING)
+    return release_leg(leg, observed, stale=leg.name.extent not in committed)
 
 
 def _answers(
