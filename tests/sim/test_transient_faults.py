@@ -1,5 +1,7 @@
 """Disk faults that end cost no data: the storm, and what it has found."""
 
+import asyncio
+
 import pytest
 
 from tests.sim import runs
@@ -42,5 +44,25 @@ def test_failed_disks_return_if_they_are_needed(layout: Layout, legs: int, neede
         assert set(states()) == {DiskState.FAILED}
         await storm.verify()
         assert states().count(DiskState.ONLINE) >= needed
+
+    runs.run(main())
+
+
+@pytest.mark.default_cases("raid1-2-apart")
+@pytest.mark.parametrize("hosts", ["apart", "converged", "single"])
+@pytest.mark.parametrize(
+    ("layout", "legs"),
+    [(Layout.RAID1, 2), (Layout.RAID1, 3), (Layout.MIRROR, 3), (Layout.RAID5, 3)],
+)
+def test_a_write_outlasts_errors_of_all_legs(layout: Layout, legs: int, hosts: str) -> None:
+    async def main() -> None:
+        storm = await prepared(Setup(layout, legs, hosts=hosts))
+        faults = [Fault(storm.disk_of(each)[1], "failed") for each in storm.extents()]
+        outage = storm.cluster.spawn(storm.inject(1, *faults))
+        write = storm.cluster.spawn(storm.checker.write(HEAD, NAME, 7))
+        await outage
+        assert await asyncio.wait_for(write, 90)
+        await storm.verify()
+        assert not storm.notes
 
     runs.run(main())

@@ -17,6 +17,7 @@ from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.records import Encryption, FailureDomain, Layout, Role, Transport
+from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.node.cluster_node import Tuning
 from vastskyd.simulator import loop
@@ -26,7 +27,6 @@ from vastskyd.simulator.kernel.host import FakeHost
 HEAD, NAME, GRAINS, PROGRAMS = "n1", "v", 8, 3
 SHORTEST_S, LONGEST_S = 0.1, 600.0
 RECOVERY_S = 900.0
-REATTACHED = "remedy: detach and attach"
 _ADVICE = f"vastskyctl volume detach {NAME}"
 # Copies and scrubs last long enough to meet the faults.
 POLICY = Policy(sync_rate_min_kib_s=1024, sync_rate_max_kib_s=1024, write_back_on_fast_disks=True)
@@ -312,14 +312,22 @@ class TransientStorm:
         return failed
 
     async def _follow_advice(self) -> None:
-        """Applies the one documented remedy: md stops an array whose last needed leg returns an
-        error that dm-multipath passes on."""
+        """Applies the documented remedies. md stops an array whose last needed leg returns an
+        error that dm-multipath passes on, and distrusts a degraded one whose journal has failed."""
         is_direct = self.setup.hosts != "apart" or self.setup.transport is Transport.NVME
-        if is_direct and REATTACHED not in self.notes and _ADVICE in await self._problems():
-            self.notes.append(REATTACHED)
-            self._log(REATTACHED)
-            await self.cluster.detach(NAME)
-            await self.cluster.attach(NAME, HEAD)
+        note = f"remedy: attach {self.setup.layout} again"
+        if not is_direct or note in self.notes or _ADVICE not in await self._problems():
+            return
+        self.notes.append(note)
+        self._log(note)
+        cluster, attach = self.cluster, requests.AttachVolume(volume=NAME, head=NodeId(HEAD))
+        await cluster.detach(NAME)
+        job = await cluster.job(await cluster.start_job(attach))
+        self._log(f"{job.message}; {job.hint}")
+        if "its journal had failed" in job.message:
+            self.notes.append("remedy: attach with --force")
+            await cluster.until("it is detached", 60, lambda: not cluster.owner(NAME))
+            await cluster.attach(NAME, HEAD, force=True)
 
     async def _problems(self) -> str:
         return "; ".join(map(str, (await self.cluster.status()).problems))

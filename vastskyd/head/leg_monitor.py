@@ -160,7 +160,8 @@ class LegMonitor:
         """Updates the history from the current observation, and returns the resulting decisions.
         `lost_caches` are the connections whose unflushed writes may be lost, and `silent` hosts
         answer on no network."""
-        alone, last = _legs(desired, _is_only_copy), _last_of_their_set(desired, observed)
+        broken = {extent for extent, watched in self.restless.items() if watched.broken}
+        alone, last = _legs(desired, _is_only_copy), _last_of_their_set(desired, observed, broken)
         unassembled = _legs(desired, partial(_is_unassembled, observed))
         self._with_parity = _legs(desired, _has_parity)
         self._in_maintenance = _legs(desired, lambda _, __, leg: leg.in_maintenance) - alone - last
@@ -409,35 +410,25 @@ def _follow_refusals(
         watched.refused_s = None
 
 
-def _last_of_their_set(desired: HeadDesiredState, observed: ObservedDevices) -> frozenset[ExtentId]:
-    """Returns the in-sync legs without which a segment cannot continue."""
+def _last_of_their_set(
+    desired: HeadDesiredState, observed: ObservedDevices, broken: Container[ExtentId]
+) -> frozenset[ExtentId]:
+    """Returns the in-sync legs without which a segment cannot continue. If no replica works, the
+    manager drops none, so that applies to all for which I/O still waits."""
     found = []
     for spec in desired.volumes:
         for segment in spec.active_segments():
             in_sync = [leg.extent for leg in segment.legs if leg.state is LegState.IN_SYNC]
-            if segment.parity is None:
-                is_stuck = len(in_sync) == 1 or _has_no_working_leg(spec, segment, observed)
-                found += in_sync if is_stuck and LAYOUTS[spec.layout_of(segment)].redundant else []
-                continue
-            legs = [seen for each in in_sync if (seen := observed.leg(each, spec.epoch))]
-            working = {leg.name.extent for leg in legs if observed.works(leg)}
-            found += [
-                leg.name.extent
-                for leg in legs
-                if len(working - {leg.name.extent}) < segment.parity.data_legs
-            ]
+            legs = {each: seen for each in in_sync if (seen := observed.leg(each, spec.epoch))}
+            working = {e for e, leg in legs.items() if observed.works(leg) and e not in broken}
+            if segment.parity is not None:
+                found += [e for e in legs if len(working - {e}) < segment.parity.data_legs]
+            elif len(in_sync) == 1:
+                found += in_sync if LAYOUTS[spec.layout_of(segment)].redundant else []
+            elif legs and not _is_unassembled(observed, spec, segment, segment.legs[0]):
+                held = [e for e, leg in legs.items() if leg.queues_io]
+                found += held if working.isdisjoint(held) else []
     return frozenset(found)
-
-
-def _has_no_working_leg(spec: VolumeSpec, segment: SegmentSpec, observed: ObservedDevices) -> bool:
-    """The manager then drops no leg, so each must be retried until one answers."""
-    for leg in segment.legs:
-        if _is_unassembled(observed, spec, segment, leg):
-            return False
-        seen = observed.leg(leg.extent, spec.epoch)
-        if leg.state is LegState.IN_SYNC and seen and seen.queues_io and observed.works(seen):
-            return False
-    return True
 
 
 def _dispensable(
