@@ -17,6 +17,7 @@ from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
 from tests.rewriting import fixture_modules
+from tests.stages import running_in, stage_of
 from tests.tiers import mark_further_cases
 from tools.slow_tests import SLOW_TESTS
 
@@ -126,6 +127,12 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> FileSch
 
 
 # --- nothing is skipped in silence ----------------------------------------------------------
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
+    with running_in(stage_of({marker.name for marker in item.iter_markers()})):
+        return (yield)
 
 
 @pytest.hookimpl(wrapper=True)

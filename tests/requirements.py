@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.stages import check_packages
+
 CAP_IPC_LOCK = 14
 CAP_SYS_ADMIN = 21
 
@@ -14,7 +16,9 @@ _SYSTEM_PATH = "/usr/sbin:/sbin"
 
 
 def require_program(name: str, package: str) -> str:
-    """Returns the path of a program, or skips the test and names the Debian package to install."""
+    """Returns the path of a program, or skips the test and names the Debian package to install.
+    Fails the test if its stage does not install that package."""
+    check_packages(*package.split())
     found = shutil.which(name) or shutil.which(name, path=_SYSTEM_PATH)
     if found is None:
         pytest.skip(f"{name} is missing: apt install {package}")

@@ -6,6 +6,7 @@ import pytest
 
 from tests.backups.volume import Volume, cheapen_key, children, restic
 from tests.requirements import CAP_SYS_ADMIN, require_capability, require_program
+from tests.stages import check_packages
 from tools import backup_programs
 
 
@@ -13,6 +14,7 @@ from tools import backup_programs
 def program_environment(tmp_path_factory):
     require_capability(CAP_SYS_ADMIN, "mount FUSE file systems")
     require_program("mmdebstrap", "mmdebstrap")
+    check_packages("python3-pyfuse3")
     if not any(backup_programs.DEBIAN_MODULES.glob("pyfuse3*")):
         pytest.skip("pyfuse3 is missing: apt install python3-pyfuse3")
     return backup_programs.environment(tmp_path_factory.mktemp("programs"))

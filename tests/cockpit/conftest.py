@@ -9,6 +9,7 @@ import pytest
 
 from tests.cockpit.browser import Browser, browser
 from tests.requirements import require_program
+from tests.stages import check_packages
 from tools.ui.stage import PAGE, Stage, find_cockpit, stage
 from vastskyd.dbus.backend import Cluster
 from vastskyd.model.errors import NotFoundError
@@ -41,6 +42,7 @@ class Shown:
 def cockpit_installed() -> None:
     require_program("dbus-daemon", "dbus-daemon")
     require_program("msgfmt", "gettext")
+    check_packages("cockpit-ws", "cockpit-bridge", "cockpit-system")
     try:
         find_cockpit()
     except NotFoundError as error:

@@ -21,6 +21,7 @@ from tests.dbus.password_dialogue import dialogues_of_nobody
 from tests.dbus.private_bus import private_bus
 from tests.dbus.somebody_else import NOBODY, call_as_nobody, needs_root, reachable_directory
 from tests.requirements import CAP_SYS_ADMIN, require_capability, require_program
+from tests.stages import check_packages
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.cli import polkit_agent
 from vastskyd.cli.polkit_agent import PROGRAM as PKTTYAGENT
@@ -53,6 +54,7 @@ polkit.addRule(function(action, subject) {
 
 @pytest.fixture
 def bus_with_polkit() -> Iterator[str]:
+    check_packages("polkitd")
     program = next((each for each in POLKITD if os.access(each, os.X_OK)), None)
     if program is None:
         pytest.skip("polkitd is missing: apt install polkitd")

@@ -177,7 +177,7 @@ def test_refused_volume_is_not_created(driver: Driver) -> None:
 
 @pytest.mark.parametrize("kind", ["ext4", pytest.param("xfs", marks=pytest.mark.long)])
 def test_only_an_incomplete_file_system_is_formatted_again(tmp_path: Path, kind: str) -> None:
-    require_program(f"mkfs.{kind}", "xfsprogs e2fsprogs")
+    require_program(f"mkfs.{kind}", "xfsprogs" if kind == "xfs" else "e2fsprogs")
 
     def format_and_identify() -> bytes:
         asyncio.run(Devices(tmp_path).format("v", kind))

@@ -4,6 +4,7 @@ from datetime import UTC, datetime, time
 
 import pytest
 
+from tests.stages import check_packages
 from vastskyd.manager.features.backups.times import (
     DAY_S,
     HOUR_S,
@@ -22,6 +23,7 @@ def utc(text: str) -> float:
 
 
 def times(every_s: float, at: str, zone: str, now: str) -> list[float]:
+    check_packages("tzdata")
     found = find_zone(zone)
     if found is None:
         pytest.skip("the time zone database is not installed")

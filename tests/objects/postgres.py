@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.free_port import free_port
+from tests.stages import check_packages
 from tests.waiting import block_until, has_exited
 
 # The server is not a child of the tests, and stops when its input closes, even if they are killed.
@@ -22,6 +23,7 @@ SUPERVISOR = '"$@" & read -r _; kill -QUIT $!; wait'
 
 def find_programs() -> Path:
     """VASTSKY_TEST_POSTGRESQL selects the directory of another version."""
+    check_packages("postgresql")
     if chosen := os.environ.get("VASTSKY_TEST_POSTGRESQL"):
         return Path(chosen)
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"))

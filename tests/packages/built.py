@@ -35,7 +35,7 @@ def tool(*command: str | Path, may_fail: bool = False) -> str:
     """What it prints. It is there, or the test has failed."""
     name = str(command[0])
     if shutil.which(name) is None:
-        pytest.fail(f"{name} is not installed: ./run test installs it", pytrace=False)
+        pytest.fail(f"{name} is not installed: ./run test --smoke installs it", pytrace=False)
     done = subprocess.run(
         command,
         stdin=subprocess.DEVNULL,

@@ -1,4 +1,5 @@
-"""Mutants that show that each invariant of the simulation (tests/sim/invariants.py) can fail."""
+"""Mutants that show that each invariant of the simulation (tests/sim/invariants.py) can fail,
+and so can the check of a stage's packages."""
 
 from tools.mutants.mutant import mutant
 
@@ -10,6 +11,13 @@ def _cell(name: str) -> str:
 
 
 MUTANTS = (
+    mutant(
+        "stage-installs-programs",
+        "a test may require a program that its stage does not install",
+        "tests/requirements.py",
+        ("check_packages(*package.split())", "pass"),
+        "tests/test_stages.py",
+    ),
     mutant(
         "invariant-clients-are-cut-first",
         "a fenced head fails I/O while the clients of a mounted volume can reach it",

@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tests.requirements import CAP_SYS_ADMIN, require_capability, require_program
+from tests.stages import check_program
 from tests.waiting import HANG_LIMIT_S
 
 
@@ -22,6 +23,7 @@ class Namespace:
         self, *words: str, check: bool = True, limit_s: float = HANG_LIMIT_S
     ) -> subprocess.CompletedProcess[str]:
         """Standard error is part of the result's `stdout`."""
+        check_program(words[0])
         done = subprocess.run(
             [*self._enter, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, timeout=limit_s, check=False,
@@ -40,6 +42,7 @@ class Namespace:
     def start(self, *words: str) -> subprocess.Popen[str]:
         """Starts a program that ends with the namespace. It gets its own process group, because
         smbd signals the whole group when it exits."""
+        check_program(words[0])
         process = subprocess.Popen(
             [*self._enter, *words], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, bufsize=1, start_new_session=True,
@@ -51,6 +54,7 @@ class Namespace:
 def namespace() -> Iterator[Namespace]:
     require_capability(CAP_SYS_ADMIN, "create namespaces")
     require_program("ip", "iproute2")
+    require_program("pgrep", "procps")
     unshare = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc"]
     # When its first process ends, the kernel kills all others in a PID namespace.
     first = ["sh", "-ec", "ip link set lo up; echo ready; exec cat"]
