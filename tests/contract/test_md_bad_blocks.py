@@ -318,6 +318,15 @@ async def test_a_resync_spares_an_old_copy_only_of_a_logged_block(
     assert (await md.read_leg(target, FAR, len(BLOCK)) == old) is is_logged
 
 
+async def test_each_assembly_is_identified(stack: Stack) -> None:
+    await start(stack, 1, 2)
+    first = (await stack.shown()).assembly
+    await add(stack)
+    assert (await stack.whole()).assembly == first
+    await again(stack, 0, 1)
+    assert (await stack.shown()).assembly != first
+
+
 async def user_of(stack: Stack) -> str:
     uuid, table = (
         VolumeDeviceName(stack.name(0).volume, 1).dm_uuid(),

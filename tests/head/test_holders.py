@@ -15,6 +15,7 @@ from vastskyd.ports.md import LOST_MARKER
 
 BLOCKS = range(4)
 GARBAGE = -1
+QUEUEING = frozenset(("b", "n3"))
 
 
 @dataclass
@@ -29,7 +30,7 @@ class Array:
     """An entry that a write has cleared returns before the next observation only by a crash."""
 
     def __init__(self, rng: random.Random) -> None:
-        self.rng, self.epoch, self.versions = rng, 1, itertools.count(1)
+        self.rng, self.assembly, self.versions = rng, 1, itertools.count(1)
         self.legs = {name: Leg() for name in "abc"[: rng.randint(1, 3)]}
         self.members = dict(self.legs)
         self.current = [0] * len(BLOCKS)
@@ -42,10 +43,10 @@ class Array:
 
     def write(self, block: int) -> None:
         version, has_failed = next(self.versions), False
-        for leg in self.members.values():
+        for name, leg in self.members.items():
             if leg.write_error and block in leg.log:
                 continue
-            if self.rng.random() < 0.4:
+            if name not in QUEUEING and self.rng.random() < 0.5:
                 leg.write_error = has_failed = True
                 leg.log.add(block)
             else:
@@ -74,7 +75,7 @@ class Array:
         self.store()
 
     def crash(self) -> None:
-        self.epoch += 1
+        self.assembly += 1
         for leg in self.members.values():
             leg.log, leg.write_error = set(leg.stored), False
 
@@ -98,15 +99,17 @@ class Array:
         if is_cut := self.rng.random() < 0.1:
             logs = {name: log[:1] for name, log in logs.items()}
         reliable = frozenset(name for name, leg in members.items() if not leg.write_error)
-        found = Logs(self.epoch, logs, reliable, self.syncing, frozenset(members), is_cut)
-        return replace(found, sync_source=next(iter(members)))
+        found = Logs(1, logs, reliable, self.syncing, frozenset(members), is_cut)
+        return replace(
+            found, sync_source=next(iter(members)), assembly=str(self.assembly), queueing=QUEUEING
+        )
 
 
 @pytest.mark.parametrize("seeds", [400, pytest.param(3000, marks=pytest.mark.long)])
 def test_each_holding_has_a_leg_with_the_current_data(seeds: int) -> None:
     for seed in range(seeds):
         array = Array(random.Random(seed))
-        known = complete(0, 1, array.legs, syncing=False)
+        known = complete(0, "1", array.legs, syncing=False)
         for step in range(12):
             array.run(known)
             known = advance(known, array.observe())
@@ -123,7 +126,7 @@ def holders(known: SegmentHolders, block: int) -> list[tuple[str, ...]]:
 def seen(legs: str, logging: str, refusing: str = "", epoch: int = 1, **more: object) -> Logs:
     logs = {leg: ((0, 1),) if leg in logging else () for leg in legs}
     found = Logs(epoch, logs, frozenset(legs) - {*refusing}, False, frozenset(legs))
-    return replace(found, **more)
+    return replace(found, assembly=str(epoch), **more)
 
 
 MOVED = [seen("a", ""), seen("ac", "ac"), seen("acd", "acd"), seen("cd", "cd")]
@@ -135,15 +138,23 @@ CASES = {
     "a resync fails": ([seen("ab", "ab", syncing=True, sync_source="b")], ["b"]),
     "a rebuild fails": (MOVED[:2], ["a"]),
     "and the head crashes": ([*MOVED[:2], seen("ac", "ac", epoch=2)], ["ac"]),
+    "with the other leg": (
+        [MOVED[0], seen("ac", "ac", queueing={"a"}), seen("a", "a", epoch=2)],
+        ["a"],
+    ),
+    "a move and a restart": ([*MOVED, seen("cd", "cd", is_first=True)], ["acd"]),
     "all legs move": ([*MOVED, seen("de", "de")], ["a"]),
-    "a move and a detach": ([*MOVED, seen("cd", "cd", epoch=2, was_clean=True)], ["a"]),
+    "a move and a detach": (
+        [*MOVED, seen("cd", "cd", detaching=True), seen("cd", "cd", epoch=2, was_clean=True)],
+        ["a"],
+    ),
     "a move and a crash": ([*MOVED, seen("cd", "cd", epoch=2)], ["acd"]),
 }
 
 
 @pytest.mark.parametrize("case", CASES)
 def test_holders_are_not_forgotten_needlessly(case: str) -> None:
-    known, (observations, expected) = complete(0, 1, "ab", syncing=False), CASES[case]
+    known, (observations, expected) = complete(0, "1", "ab", syncing=False), CASES[case]
     for each in observations:
         known = advance(known, each)
     assert list(map("".join, holders(known, 0))) == expected
@@ -154,10 +165,10 @@ def test_entries_without_a_record_have_no_holder() -> None:
 
 
 def test_copies_must_be_readable_and_equal_unless_they_have_a_marker() -> None:
-    x, y, marker = b"x" * 512, b"y" * 512, LOST_MARKER.ljust(512)
-    first = ExtentData(parts=((0, x + x + marker + marker + x + y),), end=3072)
-    second = ExtentData(parts=((0, x + y + y + marker), (2560, y)), end=3072)
-    assert agreed([first, second]).parts == ((0, x), (1024, y), (2560, y))
+    x, y, marker = b"x" * 4096, b"y" * 4096, LOST_MARKER.ljust(512) * 8
+    first = ExtentData(parts=((0, x + x + marker + marker + x + y),), end=6 * 4096)
+    second = ExtentData(parts=((0, x + x[1:] + b"y" + y + marker), (5 * 4096, y)), end=6 * 4096)
+    assert agreed([first, second]).parts == ((0, x), (2 * 4096, y), (5 * 4096, y))
 
 
 @pytest.mark.parametrize(("was_slow", "most"), [(False, 330), (True, 7)])

@@ -84,11 +84,14 @@ async def fail_reads_of_a_rebuild(cluster: SimCluster, **fields: object) -> Repl
 @simulated(head_with_a_disk)
 async def test_read_errors_of_a_whole_disk_in_a_rebuild(cluster: SimCluster, thin: bool) -> None:
     own = await fail_reads_of_a_rebuild(cluster, thin=thin)
-    await asyncio.sleep(3)
+    await cluster.until(
+        "md has given up the rest", 60, lambda: array(cluster).sync_action == "idle"
+    )
     own.media.fails_reads = False
     await returns(cluster)
     await cluster.until("it is rebuilt", 90, cluster.redundant)
     assert "no difference" in (await cluster.do(requests.ScrubVolume(volume="v"))).message
+    assert not any(member.bad for member in array(cluster).members)
     assert "data-recovered" in await cluster.events()
     assert not cluster.state().disks[own.disk.id].bad_sectors
 
@@ -293,3 +296,53 @@ async def test_a_rewrite_never_undoes_a_write(
     assert await asyncio.wait_for(writes[0], 30)
     await asyncio.sleep(20)
     await returns(cluster)
+
+
+@simulated(apart)
+async def test_a_reboot_does_not_undo_an_overwrite_that_the_holder_missed(
+    cluster: SimCluster,
+) -> None:
+    legs, world = await replicas(cluster), cluster.world
+    await cluster.detach()
+    await cluster.attach("v", "h2")
+    for leg in legs:
+        leg.damage(BAD)
+    assert await unreadable(cluster, "h2") == {BAD}
+    await is_lost(cluster)
+    away = min(legs, key=lambda leg: leg.extent.id)  # the holder that is asked first
+    world.power_cut(away.disk.node)
+    for number in (0, 1, BAD):
+        await asyncio.sleep(1)
+        assert await cluster.checker.write("h2", "v", number)
+    world.power_cut("h2")
+    away.media.unreadable.clear()
+    for host in (away.disk.node, "h2"):
+        cluster.power_on(host)
+    await asyncio.sleep(60)
+    await returns(cluster, "h2")
+
+
+@simulated(one_host)
+async def test_a_failed_write_that_was_never_reported_costs_nothing(cluster: SimCluster) -> None:
+    legs = await replicas(cluster)
+    cluster.world.kill_daemon("h1", 60)
+    for leg in legs:
+        leg.media.full = True
+    assert not await cluster.checker.write("h1", "v", BAD)
+    cluster.world.power_cut("h1")
+    for leg in legs:
+        leg.media.full = False
+    cluster.power_on("h1")
+    await asyncio.sleep(30)
+    await returns(cluster)
+
+
+@simulated(apart)
+async def test_an_administrators_suspension_is_left_alone(cluster: SimCluster) -> None:
+    await replicas(cluster)
+    await rewrites.suspend_users(array(cluster))
+    write = cluster.spawn(cluster.checker.write("h1", "v", 0))
+    await asyncio.wait([write], timeout=20)
+    assert not write.done()
+    await rewrites.resume_users(array(cluster))
+    assert await write

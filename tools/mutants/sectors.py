@@ -19,7 +19,7 @@ MUTANTS = (
         "sectors-holder-after-crash",
         "an entry that a crash has brought back hides an overwrite",
         "vastskyd/head/planning/holders.py",
-        ("now.was_clean and now.epoch == before.epoch + 1", "True"),
+        ("was_watched or was_detached", "True"),
         _HOLDERS,
     ),
     mutant(

@@ -19,14 +19,22 @@ from vastskyd.head.planning.actions import DeviceAction
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.holders import VolumeHolders, advance, logs_of
 from vastskyd.head.planning.observed import ObservedDevices
-from vastskyd.head.planning.recovery import BadBlocks, Group, Piece, Schedule, agreed, ranges_of
+from vastskyd.head.planning.recovery import (
+    ZEROS,
+    BadBlocks,
+    Group,
+    Piece,
+    Schedule,
+    agreed,
+    ranges_of,
+)
 from vastskyd.head.planning.refused_writes import is_current
 from vastskyd.model.device_names import MaskName
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.protocol.peer_requests import READ_MAX_BYTES, ExtentData
 from vastskyd.model.ranges import Range, intersection, merged, total_bytes, without_ranges
-from vastskyd.model.state.desired_state import VolumeSpec
+from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
 from vastskyd.model.state.reported_state import VolumeStatus
 from vastskyd.model.units import MIB
 from vastskyd.ports.host import Clock, Kernel
@@ -134,6 +142,8 @@ class _Attempt:
         return without_ranges(wanted, ranges)
 
     async def _read_group(self, group: Group, start: int, end: int) -> ExtentData:
+        if group == ZEROS:
+            return ExtentData(parts=((start, bytes(end - start)),), end=end)
         if group == _SALVAGED and self._fetch:
             return agreed([await self._fetch(start, end)])
         return agreed([await self._read(extent, start, end) for extent in group])
@@ -183,7 +193,7 @@ class _Attempt:
         array = next((each for each in arrays if each.device == device), None)
         if array is None or blocks.holders is None:
             return replace(blocks, array=None, holders=None)
-        now = logs_of(blocks.volume.epoch, blocks.segment, array, blocks.observed)
+        now = logs_of(blocks.volume, blocks.segment, array, blocks.observed)
         blocks = replace(blocks, array=array, holders=advance(blocks.holders, now))
         if not blocks.may_write:
             raise BusyError("its array has changed")
@@ -192,7 +202,8 @@ class _Attempt:
     async def _read_again(self, blocks: BadBlocks) -> tuple[Part, ...]:
         """Reads what is still logged. It may have been overwritten and lost again meanwhile."""
         group, ranges = self._readable.popitem()
-        valid = intersection(blocks.rewritable, blocks.held_by(group)) if group else blocks.lost
+        valid = intersection(blocks.rewritable, blocks.held.get(group, ()))
+        valid = blocks.lost if group == _SALVAGED else valid
         ranges, parts, began_s = intersection(ranges, valid), list[Part](), self._now()
         try:
             async with asyncio.timeout(_PAUSE_MAX_S):
@@ -253,10 +264,12 @@ class BlockRecovery:
         """Returns the legs whose sectors have stayed bad although their disks work."""
         return {leg for each in self._segments.get(volume, {}).values() for leg in each.confirmed}
 
-    def resume_abandoned(self, observed: ObservedDevices) -> None:
+    def resume_abandoned(self, desired: HeadDesiredState, observed: ObservedDevices) -> None:
         """Resumes the devices of a rewrite that has timed out, or whose vastskyd was killed."""
-        for volume, array in observed.suspended_above.items():
-            if volume not in self._suspending:
+        for spec in (each for each in desired.volumes if each.id in observed.suspended_above):
+            array = observed.suspended_above[spec.id]
+            is_ours = spec.holders or spec.id in observed.with_bad_blocks
+            if is_ours and spec.id not in self._suspending:
                 self._start(f"users of {array}", partial(self.md.resume_users, array))
 
     def look(self, spec: VolumeSpec, observed: ObservedDevices) -> None:

@@ -280,7 +280,7 @@ class HeadRole:
         stalled = self._stalls.look(desired, observed, self._monitor.leg_timeout_s, searched)
         stalls, now_s = self._stalls.backlogs.stalls, self._clock.monotonic_s()
         seen = self._monitor.look(observed, desired, now_s, lost, stalls, self._connections.silent)
-        self._recovery.resume_abandoned(observed)
+        self._recovery.resume_abandoned(desired, observed)
         self.pauses.look(desired, observed, seen.failures, now_s)
         for device in (*stalled, *seen.cut):
             self._cut(Disconnect(device))

@@ -72,6 +72,8 @@ class MdArray(msgspec.Struct, frozen=True):
     resync, and targets if `may_skip`. Empty during the resync, and while no log has entries."""
     corrected: Mapping[str, int] = {}
     """How many blocks of such an array's members md has rewritten after a read, not in a check."""
+    assembly: str = ""
+    """A value that differs each time that a raid1 array is assembled."""
     write_errors: frozenset[str] = frozenset()
     """The members that md counts as in sync, but that may miss writes to their logged blocks. They
     can be FAULTY in `members`. This and the following are set only while a log has entries."""

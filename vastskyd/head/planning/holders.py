@@ -7,14 +7,13 @@ that write.
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import reduce
 
-from vastskyd.head.planning.lost_blocks import gaps
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.head.planning.refused_writes import is_current
 from vastskyd.model.cluster.holders import Holding, SegmentHolders
-from vastskyd.model.cluster.records import Layout, LegState
+from vastskyd.model.cluster.records import Layout, LegState, Transport
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range, intersection, merged, without_ranges
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
@@ -31,11 +30,11 @@ _Group = frozenset[ExtentId]
 
 @dataclass(frozen=True)
 class Logs:
-    """An observation of an array. The first four members are as in SegmentHolders.
+    """An observation of an array. Members that SegmentHolders has are described there.
 
     The manager has `accepted` some legs as complete. If `is_cut`, each log may continue beyond its
     last entry. `was_clean`: the array is not writable yet, and md had stored all changes of its
-    logs. A resync would read `sync_source`.
+    logs. A resync would read `sync_source`. `is_first`: this vastskyd has not seen it before.
     """
 
     epoch: int
@@ -46,13 +45,19 @@ class Logs:
     is_cut: bool = False
     was_clean: bool = False
     sync_source: ExtentId | None = None
+    assembly: str = ""
+    queueing: frozenset[ExtentId] = frozenset()
+    detaching: bool = False
+    is_first: bool = False
 
     def perhaps_logged(self, extent: ExtentId) -> Ranges:
         log = self.logs[extent]
         return (*log[:-1], (log[-1][0], _END)) if log and self.is_cut else log
 
 
-def logs_of(epoch: int, segment: SegmentSpec, array: MdArray, observed: ObservedDevices) -> Logs:
+def logs_of(
+    volume: VolumeSpec, segment: SegmentSpec, array: MdArray, observed: ObservedDevices
+) -> Logs:
     writers = {
         name: leg.name.extent
         for leg in observed.members(array)
@@ -60,7 +65,10 @@ def logs_of(epoch: int, segment: SegmentSpec, array: MdArray, observed: Observed
         if array.members[name] is MemberState.IN_SYNC or name in array.write_errors
     }
     return Logs(
-        epoch=epoch,
+        epoch=volume.epoch,
+        assembly=array.assembly,
+        queueing=frozenset(leg for leg in writers.values() if _queues_errors(leg, observed)),
+        detaching=not volume.attached,
         logs={extent: array.bad_blocks.get(name, ()) for name, extent in writers.items()},
         reliable=frozenset(writers[name] for name in writers if name not in array.write_errors),
         syncing=_is_syncing(array),
@@ -68,6 +76,23 @@ def logs_of(epoch: int, segment: SegmentSpec, array: MdArray, observed: Observed
         is_cut=not array.logs_bad_blocks,
         was_clean=array.read_only and not array.needs_resync,
         sync_source=writers.get(array.sync_source),
+    )
+
+
+def _queues_errors(extent: ExtentId, observed: ObservedDevices) -> bool:
+    leg = observed.legs[extent]
+    is_remote = observed.works(leg) and not observed.is_local(leg)
+    return is_remote and observed.transport(leg) is not Transport.NVME
+
+
+def _has_bad_blocks(array: MdArray, observed: ObservedDevices) -> bool:
+    """Ignores a leg that is being dropped, in whose log md records each failed write."""
+    out = observed.members_without_io(array)
+    return any(
+        leg.masked or name in array.bad_blocks
+        for leg in observed.members(array)
+        for name in [kernel_name(leg.device)]
+        if array.members[name] is MemberState.IN_SYNC and name not in out
     )
 
 
@@ -79,12 +104,14 @@ def _accepted(segment: SegmentSpec) -> list[ExtentId]:
     return [leg.extent for leg in segment.legs if leg.state in (LegState.IN_SYNC, LegState.JOINING)]
 
 
-def complete(index: int, epoch: int, legs: Iterable[ExtentId], *, syncing: bool) -> SegmentHolders:
+def complete(
+    index: int, assembly: str, legs: Iterable[ExtentId], *, syncing: bool
+) -> SegmentHolders:
     """Returns the holders of a segment whose legs have empty logs."""
     legs = tuple(sorted(legs))
     return SegmentHolders(
         index=index,
-        epoch=epoch,
+        assembly=assembly,
         holdings=tuple(Holding(extents=(leg,), ranges=_ALL) for leg in legs),
         logs=tuple((leg, ()) for leg in legs),
         reliable=legs,
@@ -105,9 +132,12 @@ def advance(before: SegmentHolders, now: Logs) -> SegmentHolders:
     return SegmentHolders(
         index=before.index,
         epoch=now.epoch,
+        assembly=now.assembly,
         holdings=tuple(_minimal(found))[:HOLDINGS_MAX],
         logs=tuple(sorted(now.logs.items())),
         reliable=tuple(sorted(now.reliable)),
+        queueing=tuple(sorted(now.reliable & now.queueing)),
+        detaching=now.detaching,
         syncing=now.syncing,
     )
 
@@ -116,18 +146,13 @@ def _after_writes(
     holding: Holding, before: SegmentHolders, now: Logs
 ) -> list[tuple[_Group, Ranges]]:
     """Adds the legs that may have taken a write which the holders have missed."""
-    group, earlier = frozenset(holding.extents), dict(before.logs)
-    is_same_run = before.epoch == now.epoch  # md does not store its flag for write errors
-    reliable = now.reliable.intersection(before.reliable if is_same_run else ())
+    group = frozenset(holding.extents)
+    is_same_run = before.assembly == now.assembly  # md does not store its flag for write errors
+    reliable = now.reliable.intersection(before.reliable if is_same_run else before.queueing)
     parts = [(group, holding.ranges)]
     if group <= reliable:
         return parts
-    # A write clears an entry, but a crash can bring it back.
-    trusts_logs = is_same_run or (now.was_clean and now.epoch == before.epoch + 1)
-    unwritten = {
-        leg: intersection(earlier.get(leg, ()), now.logs.get(leg, ())) if trusts_logs else ()
-        for leg in sorted({*earlier, *now.logs})
-    }
+    unwritten = _unwritten(before, now)
     unwritten_anywhere = merged(each for leg in reliable for each in unwritten[leg])
     for leg in (leg for leg in unwritten if leg not in group):
         kept = (*unwritten[leg], *unwritten_anywhere)
@@ -135,6 +160,21 @@ def _after_writes(
         wider = [(legs | {leg}, without_ranges(ranges, kept)) for legs, ranges in parts]
         parts = [(legs, ranges) for legs, ranges in (*same, *wider) if ranges]
     return parts
+
+
+def _unwritten(before: SegmentHolders, now: Logs) -> dict[ExtentId, Ranges]:
+    """Returns the ranges in which each leg has taken no write, which would have cleared its entry.
+    A crash or another error can bring an entry back."""
+    earlier = dict(before.logs)
+    was_detached = before.detaching and now.was_clean and now.epoch == before.epoch + 1
+    was_watched = before.assembly == now.assembly and not now.is_first
+    has_failed = {*before.reliable} - now.reliable
+    return {
+        leg: intersection(earlier.get(leg, ()), now.logs.get(leg, ()))
+        if (was_watched or was_detached) and leg not in has_failed
+        else ()
+        for leg in sorted({*earlier, *now.logs})
+    }
 
 
 def _overwritten_by_resync(before: SegmentHolders, now: Logs) -> tuple[Ranges, _Group]:
@@ -146,7 +186,7 @@ def _overwritten_by_resync(before: SegmentHolders, now: Logs) -> tuple[Ranges, _
     lost = reduce(intersection, map(now.perhaps_logged, now.logs), _ALL)
     lost_before = reduce(intersection, earlier.values(), _ALL)
     new = without_ranges(lost, lost_before)
-    is_steady = before.epoch == now.epoch and {*earlier} == {*now.logs} == now.reliable
+    is_steady = before.assembly == now.assembly and {*earlier} == {*now.logs} == now.reliable
     source = now.sync_source if is_steady else None
     if source is None or intersection(new, earlier[source]):
         return new, frozenset((*earlier, *now.logs))
@@ -169,7 +209,7 @@ class VolumeHolders:
         unknown = (SegmentHolders(index=each.index) for each in spec.segments)
         recorded = unknown if spec.holders is None else spec.holders
         self.segments = {each.index: each for each in recorded}
-        self._not_syncing: set[int] = set()
+        self._syncing: dict[int, bool] = {}
 
     def follow(self, spec: VolumeSpec, observed: ObservedDevices) -> None:
         has_bad_blocks = spec.id in observed.with_bad_blocks
@@ -180,23 +220,26 @@ class VolumeHolders:
             if spec.layout_of(segment) is not Layout.RAID1:
                 self.segments.pop(index, None)
             elif (array := observed.array(spec.id, segment)) and array.running:
-                if has_bad_blocks and any(gaps(spec, segment, observed).values()):
-                    now = logs_of(spec.epoch, segment, array, observed)
-                    self.segments[index] = advance(self._before(spec, segment, array), now)
+                # The record also shows a restarted vastskyd that a suspension is its own.
+                is_rewritten = index in self.segments and spec.id in observed.suspended_above
+                if is_rewritten or (has_bad_blocks and _has_bad_blocks(array, observed)):
+                    now = logs_of(spec, segment, array, observed)
+                    now = replace(now, is_first=index not in self._syncing)
+                    self.segments[index] = advance(self._before(segment, array), now)
                 else:
                     self.segments.pop(index, None)
-                if _is_syncing(array):
-                    self._not_syncing.discard(index)
-                else:
-                    self._not_syncing.add(index)
+                self._syncing[index] = _is_syncing(array)
 
-    def _before(self, spec: VolumeSpec, segment: SegmentSpec, array: MdArray) -> SegmentHolders:
-        if (index := segment.index) in self.segments:
+    def _before(self, segment: SegmentSpec, array: MdArray) -> SegmentHolders:
+        index, legs = segment.index, _accepted(segment)
+        if index in self.segments:
             return self.segments[index]
-        if array.read_only:  # the previous head has not reported these entries
+        if not array.read_only:
+            return complete(index, array.assembly, legs, syncing=self._syncing.get(index, True))
+        # The previous head has not reported these entries. A forced attach may have left any leg.
+        if segment.in_doubt or len(legs) == 1:
             return SegmentHolders(index=index)
-        syncing = index not in self._not_syncing
-        return complete(index, spec.epoch, _accepted(segment), syncing=syncing)
+        return complete(index, "earlier", legs, syncing=True)
 
     def report(self) -> Iterator[SegmentHolders]:
         count = 0

@@ -4,21 +4,26 @@ All ranges are in bytes of a leg.
 """
 
 import math
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, reduce
 from typing import NamedTuple
 
+from vastskyd.head.planning.block_compare import BLOCK_BYTES
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.peer_requests import READ_MAX_BYTES, ExtentData
 from vastskyd.model.ranges import Range, intersection, merged, without_ranges
+from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
-from vastskyd.model.units import SECTOR_BYTES, align_down
+from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down
 from vastskyd.ports.md import LOST_MARKER, MdArray, MemberState, Part
 
 Group = tuple[ExtentId, ...]
+ZEROS: Group = (ExtentId("zeros"),)
+"""Supplies the guards, which need no disk."""
 
 
 class _Backoff(NamedTuple):
@@ -118,15 +123,20 @@ class BadBlocks:
         """The ranges to write again. Beside a rebuild, only lost ones are urgent."""
         return merged(sum(self.logs.values(), ())) if self._is_whole else self.lost
 
-    def held_by(self, group: Group) -> tuple[Range, ...]:
-        holdings = self.holders.holdings if self.holders else ()
-        return next((each.ranges for each in holdings if each.extents == group), ())
+    @cached_property
+    def held(self) -> Mapping[Group, tuple[Range, ...]]:
+        if self.holders is None:
+            return {}
+        first = MD_DATA_OFFSET_BYTES
+        last = first + GUARD_BYTES + self.segment.length_bytes
+        guards = ((first, first + GUARD_BYTES), (last, last + GUARD_BYTES))
+        return {ZEROS: guards, **{each.extents: each.ranges for each in self.holders.holdings}}
 
     def piece_from(self, at: int) -> Piece | None:
         start = next((max(at, first) for first, end in self.ranges if end > at), None)
         if start is None:
             return None
-        held = {h.extents: h.ranges for h in self.holders.holdings} if self.holders else {}
+        held = self.held
         lists = (*self.logs.values(), *self.masks.values(), *held.values())
         edges = (edge for ranges in lists for each in ranges for edge in each if edge > start)
         end = min(align_down(start, READ_MAX_BYTES) + READ_MAX_BYTES, *edges)
@@ -160,7 +170,7 @@ def ranges_of(parts: Iterable[Part]) -> tuple[Range, ...]:
 
 
 def agreed(copies: Sequence[ExtentData]) -> ExtentData:
-    """Returns the sectors that are readable in all copies, and equal in those without a marker."""
+    """Returns the blocks that are readable in all copies, and equal in those without a marker."""
     parts: list[Part] = []
     for start, end in reduce(intersection, (ranges_of(each.parts) for each in copies)):
         parts += _equal_runs(start, {_content(each, start, end) for each in copies})
@@ -176,13 +186,18 @@ def _equal_runs(start: int, contents: set[bytes]) -> Iterator[Part]:
     if len(contents) == 1 and LOST_MARKER not in first:
         yield start, first
         return
-    run = bytearray()
-    for at in range(0, len(first), SECTOR_BYTES):
-        unmarked = (each for each in contents if not each.startswith(LOST_MARKER, at))
-        if len(sectors := {each[at : at + SECTOR_BYTES] for each in unmarked}) == 1:
-            run += sectors.pop()
-        elif run:
-            yield start + at - len(run), bytes(run)
-            run.clear()
-    if run:
-        yield start + len(first) - len(run), bytes(run)
+    runs, run = defaultdict[int, bytearray](bytearray), start
+    for at in range(-(start % BLOCK_BYTES), len(first), BLOCK_BYTES):  # some disks write no less
+        offsets = range(max(0, at), min(len(first), at + BLOCK_BYTES), SECTOR_BYTES)
+        sectors = [_unmarked(contents, each) for each in offsets]
+        if all(len(each) == 1 for each in sectors):
+            runs[run] += b"".join(each.pop() for each in sectors)
+        else:
+            run = start + offsets.stop
+    yield from ((at, bytes(content)) for at, content in runs.items())
+
+
+def _unmarked(contents: set[bytes], at: int) -> set[bytes]:
+    return {
+        each[at : at + SECTOR_BYTES] for each in contents if not each.startswith(LOST_MARKER, at)
+    }

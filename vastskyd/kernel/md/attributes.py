@@ -7,7 +7,7 @@ Unlike these attributes, /proc/mdstat and `mdadm -D` can hang while a leg queues
 import errno
 import os
 from collections.abc import Iterable
-from functools import lru_cache
+from functools import cache, lru_cache
 from pathlib import Path
 
 import msgspec
@@ -96,12 +96,26 @@ def array(kernel_name: str) -> MdArray | None:
         return _with_parity(found, kernel_name, journal)
     return msgspec.structs.replace(
         _with_logs(found, kernel_name),
+        assembly=_assembly(md),
         refuses_writes=state == "broken",
         writes_held=_held_sectors(kernel_name) != (0, 0),
         slow_bitmap=not bitmap.is_coarse(directory(kernel_name)),
         write_mostly=frozenset(name for name in ours if "write_mostly" in flags(kernel_name, name)),
         quick=frozenset() if _writes_behind(kernel_name) else quick(ours, os.uname().release),
     )
+
+
+def _assembly(md: str) -> str:
+    """md_run creates the attribute, and sysfs reuses no inode number (fs/kernfs/dir.c)."""
+    try:
+        return f"{_boot_id()} {os.stat(f'{md}/sync_action').st_ino}"
+    except OSError:
+        return ""
+
+
+@cache
+def _boot_id() -> str:
+    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
 
 
 def _with_logs(found: MdArray, array: str) -> MdArray:

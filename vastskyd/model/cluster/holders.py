@@ -21,11 +21,16 @@ class SegmentHolders(SparseRecord):
 
     index: int
     epoch: int = 0
+    assembly: str = ""
+    """Identifies this run of the array. A head that reboots keeps its epoch."""
     holdings: tuple[Holding, ...] = ()
     logs: tuple[tuple[ExtentId, tuple[Range, ...]], ...] = ()
     """The log of each leg for which md would acknowledge a write."""
     reliable: tuple[ExtentId, ...] = ()
     """The legs among them that receive every write."""
+    queueing: tuple[ExtentId, ...] = ()
+    """The reliable legs whose write errors dm-multipath holds, so that md never logs one."""
+    detaching: bool = False
     syncing: bool = False
     """md may be copying between these legs."""
 

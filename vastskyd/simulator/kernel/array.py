@@ -44,6 +44,7 @@ class FakeArray(Block):
     ) -> None:
         super().__init__(kernel, name, size_bytes)
         self.uuid = uuid
+        self.assembly = f"{kernel.boot_id} {kernel.changes}"
         self.copies = copies
         self.grain_count = grains(size_bytes)
         self.leg_bytes = size_bytes

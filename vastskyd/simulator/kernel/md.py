@@ -570,6 +570,7 @@ def _describe(array: FakeArray) -> MdArray:
         refuses_writes=journal is None and array.broken and array.clean,
         bad_blocks={m.block.name: bad_ranges(m) for m in array.members if m.bad},
         protected=frozenset(m.block.name for m in flagged if not m.refused),
+        assembly=array.assembly if journal is None else "",
         write_errors=frozenset(m.block.name for m in flagged if m.state is MemberState.IN_SYNC),
         needs_resync=has_entries and bool(array.need_resync),
         sync_source=source.block.name if source else "",
