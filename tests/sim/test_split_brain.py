@@ -78,6 +78,9 @@ async def test_administrator_chooses_a_history(cluster, choice):
     await diverge(cluster, without="n3")
     cluster.world.heal()
     other = await second_volume(cluster)
+    unhealthy = (await cluster.ask(requests.ListVolumes(unwell=True))).volumes
+    assert [each.name for each in unhealthy if "split brain" in each.message] == ["v", other]
+    assert (await cluster.status()).count_healthy() == 0
     await cluster.detach()
     choices = {
         "delete": requests.DeleteVolume(volume=other),

@@ -16,6 +16,7 @@ from tools.mutants import (
     histories,
     images,
     invariants,
+    last_copies,
     libvirt,
     maintenance,
     managers,
@@ -70,4 +71,5 @@ MUTANTS = (
     *stores.MUTANTS,
     *parity.MUTANTS,
     *sectors.MUTANTS,
+    *last_copies.MUTANTS,
 )

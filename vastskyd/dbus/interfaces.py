@@ -579,6 +579,7 @@ VOLUME = Interface(
         Property("Segments", "segments"),
         Property("Scrubbed", "scrubbed"),
         Property("LostRanges", "lost_ranges"),
+        Property("Errors", "errors"),
         Property("SectorBytes", "sector_bytes"),
         Property("Created", "created"),
         Property("Transport", "transport"),

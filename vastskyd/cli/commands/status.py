@@ -129,7 +129,7 @@ def _unusable(view: views.ClusterStatus) -> str:
 
 def _volumes(view: views.ClusterStatus) -> str:
     single = f"; {view.volumes_single} with a single copy" if view.volumes_single else ""
-    return f"{view.volumes_redundant} of {view.volumes} healthy{single}"
+    return f"{view.count_healthy()} of {view.volumes} healthy{single}"
 
 
 def _tolerance(view: views.ClusterStatus) -> str:

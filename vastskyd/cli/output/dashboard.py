@@ -156,7 +156,7 @@ def _header(status: views.ClusterStatus, note: str, columns: int, *, most: int) 
 def _summary(status: views.ClusterStatus, columns: int) -> str:
     """Returns the line with health and counts, shortened on a narrow screen."""
     free, capacity = format_size(status.free_bytes), format_size(status.capacity_bytes)
-    volumes = f"volumes {status.volumes_redundant}/{status.volumes}"
+    volumes = f"volumes {status.count_healthy()}/{status.volumes}"
     nodes = f"nodes {status.nodes_online}/{status.nodes}"
     disks = f"disks {status.disks_online}/{status.disks}"
     named = (click.style(_text(status.name), bold=True), paint(status.health))
@@ -178,7 +178,9 @@ _HEALTHS = ("unavailable", "stalled", "unknown", "degraded", "rebuilding")
 
 def _volumes(volumes: Iterable[views.VolumeView], loads: Loads) -> Section:
     ordered = loads.sort(volumes)
-    ordered.sort(key=lambda v: (_rank(v.health, _HEALTHS, "redundant"), not v.message))
+    ordered.sort(
+        key=lambda v: (_rank(v.health, _HEALTHS, "redundant"), not v.errors, not v.message)
+    )
     rows = tuple(
         (
             _text(volume.name), health(volume), format_size(volume.size_bytes),
@@ -193,7 +195,7 @@ def _volumes(volumes: Iterable[views.VolumeView], loads: Loads) -> Section:
         Column("LAYOUT", spare=5), Column("MAY FAIL", spare=4), Column("HEAD", spare=1),
         Column("STATE", spare=2), *load_columns(spare=1), Column("MESSAGE", least=40),
     )  # fmt: skip
-    unhealthy = sum(volume.health != "redundant" for volume in ordered)
+    unhealthy = sum(not volume.is_healthy() for volume in ordered)
     return Section(columns, rows, unhealthy, "unhealthy")
 
 

@@ -36,7 +36,7 @@ def health(view: views.VolumeView) -> str:
     because "redundant" would be misleading."""
     if view.health == "redundant" and view.copies == 1:
         return "single-copy"
-    return paint(view.health)
+    return view.health if view.errors and view.health == "redundant" else paint(view.health)
 
 
 def state_cell(view: views.VolumeView) -> str:
@@ -114,6 +114,7 @@ def show_volume(view: views.VolumeView) -> None:
         ("Space used", _space_used(view)),
         ("Reclaimable", format_size(view.reclaimable_bytes) if view.reclaimable_bytes else ""),
         ("Message", view.message),
+        *(("Advice", each.hint) for each in view.errors),
     )
     _show_segments(view)
     if view.snapshots:
@@ -243,7 +244,10 @@ def _scrubbed(result: ScrubResult | None) -> str:
 
 
 def _leg_rows(segment: views.SegmentView) -> list[tuple[str, ...]]:
-    kept = [(each.node, each.disk_path, "kept", "until the rebuild ends") for each in segment.kept]
+    kept = [
+        (each.node, each.disk_path, "kept", "until the segment is complete")
+        for each in segment.kept
+    ]
     return [*map(_leg_row, segment.legs), *kept]
 
 

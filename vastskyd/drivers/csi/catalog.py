@@ -63,6 +63,11 @@ def condition(state: str, normal: str, details: str) -> dict[str, Any]:
     return {"volume_condition": {"abnormal": state != normal, "message": message}}
 
 
+def volume_condition(volume: views.VolumeView) -> dict[str, Any]:
+    state = "faulty" if volume.errors and volume.health == "redundant" else volume.health
+    return condition(state, "redundant", volume.message)
+
+
 class Catalog:
     def __init__(self, host: Host) -> None:
         self._host = host

@@ -208,7 +208,7 @@ class Controller:
 
     async def get_volume(self, request: Message) -> Fields:
         volume = await self._catalog.volume(request.volume_id)
-        status = catalog.condition(volume.health, "redundant", volume.message)
+        status = catalog.volume_condition(volume)
         return {"volume": await self._volume_fields(volume), "status": status}
 
     async def expand(self, request: Message) -> Fields:

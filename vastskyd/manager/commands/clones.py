@@ -11,6 +11,7 @@ from vastskyd.manager.commands.settings import check_guest_sectors, check_volume
 from vastskyd.manager.commands.snapshots import check_space, check_steps, ensure_pool, get_snapshot
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes
 from vastskyd.manager.rules.pools.clones import with_clone, with_clone_segments
+from vastskyd.manager.rules.pools.unreadable_clones import check_source
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.encryption import check_formatted
@@ -71,6 +72,7 @@ def add_clone(context: PlanningContext, request: CloneVolume, *, compacts: bool 
     check_online_hosts(context)
     check_copied(context, source, "be cloned")
     check_formatted(source, "be cloned")
+    check_source(context, source, "" if snapshot is None else snapshot.name)
     heads = [node.id for node in context.records.nodes.values() if Role.HEAD in node.roles]
     heads = heads if source.attachment is None else [source.attachment.head]
     if not any(context.node_status[head].has(Capability.ALIGNMENT) for head in heads):

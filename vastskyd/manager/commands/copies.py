@@ -14,13 +14,14 @@ from vastskyd.manager.rules.legs.copy_changes import (
 )
 from vastskyd.manager.rules.legs.layout_changes import begin_change, new_legs_fit
 from vastskyd.manager.rules.legs.migration import in_maintenance, worst_leg
+from vastskyd.manager.rules.legs.redundancy import remove_leg
 from vastskyd.manager.rules.legs.scrub import check_decided
 from vastskyd.manager.rules.legs.widening import widest
 from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.kept_legs import kept_extents
+from vastskyd.manager.state.kept_legs import has_lost_data, kept_extents
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.space.geometry import check_options, full_copies, legs_for
 from vastskyd.manager.state.space.leg_placement import host_shortage
@@ -125,6 +126,10 @@ def _change(
     _place(context, changed, more_copies=copies > volume.copies and not has_parity)
     if copies < volume.copies and not has_parity:
         _warn_of_maintenance(context, changed)
+        if volume.lost_ranges:
+            context.warnings.append(
+                f"volume {volume.name} has lost blocks, so its removed legs keep their space"
+            )
     return start_change(context, volume, context.records.volumes[volume.id])
 
 
@@ -252,8 +257,23 @@ def _no_space(context: PlanningContext, volume: Volume, segment: Segment) -> NoS
 
 def discard_kept_legs(context: PlanningContext, request: DiscardKeptLegs) -> None:
     volume = context.records.volume(request.volume)
+    _remove_abandoned_legs(context, volume)
     if kept := kept_extents(context.records, volume.id):
         for extent in kept:
             context.release_extent(extent.id)
-        message = f"volume {volume.name}: its replaced legs are wiped before the rebuild has ended"
+        when = (
+            "although it has lost blocks" if volume.lost_ranges else "before the rebuild has ended"
+        )
+        message = f"volume {volume.name}: its replaced legs are wiped {when}"
         context.event(Severity.WARNING, "legs-discarded", volume.id, message)
+
+
+def _remove_abandoned_legs(context: PlanningContext, volume: Volume) -> None:
+    """Removes the stale legs that prevent the removal of a host that was declared lost. Without
+    space for a rebuild, they would never become kept legs."""
+    for segment in volume.segments:
+        if segment.parity or segment.in_doubt or not has_lost_data(context, volume, segment.index):
+            continue
+        for extent in segment.in_state(LegState.BEHIND, LegState.FAILED):
+            if (node := context.node_of(extent)) and context.records.nodes[node].lost:
+                remove_leg(context, volume, segment.index, extent)

@@ -128,6 +128,8 @@ class Dependents:
         for volume in (old, new):
             if isinstance(volume, Volume):
                 self._add_storage_hosts(volume, is_due=_of_volume(old) != _of_volume(new))
+        if isinstance(old, Volume) and not (isinstance(new, Volume) and new.name == old.name):
+            self._add_extents(self._records.indexes.kept.get(old.id, ()))  # disks list its name
         if new is None and isinstance(old, Volume):
             extents = self._records.extents
             in_work = self._records.indexes.in_work

@@ -552,7 +552,8 @@ def _is_suspect(on: _Attached, segment: Segment, node: NodeId) -> bool:
 def manager_disk_info(context: PlanningContext, disk: Disk, names: VolumeNames) -> ManagerDiskInfo:
     if disk.id not in names:
         volumes = context.records.volumes
-        ids = {e.volume for e in context.records.extents_on(disk.id) if e.state is not _RELEASED}
+        extents = context.records.extents_on(disk.id)
+        ids = {each.volume for each in extents if each.state is not _RELEASED or each.kept_at}
         names[disk.id] = tuple(sorted(volumes[each].name for each in ids if each in volumes))
     return ManagerDiskInfo(
         state=disk.state,

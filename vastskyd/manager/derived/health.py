@@ -9,7 +9,7 @@ from vastskyd.manager.rules.hosts.disk_health import disk_warnings
 from vastskyd.manager.rules.legs.hung_disks import blocking_legs, can_leave_head
 from vastskyd.manager.rules.legs.redundancy import is_lost
 from vastskyd.manager.rules.legs.scrub import undecided
-from vastskyd.manager.state.absences import absent_nodes, describe_absences
+from vastskyd.manager.state.absences import absent_nodes, awaits_start, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs
@@ -22,6 +22,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.manager.state.lost_legs import lost_legs_hint, unseen_disks_advice
 from vastskyd.manager.state.pools import pool_report
+from vastskyd.manager.state.services import has_arrived
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.leg_placement import replacement_shortage
 from vastskyd.manager.state.space.pool_growth import stall_note
@@ -51,6 +52,11 @@ CRITICAL = {Health.UNAVAILABLE, Health.STALLED, Health.UNKNOWN}
 # A volume is "in use" after a detach that was refused for this reason.
 _WORKING = (VolumeCondition.ACTIVE, VolumeCondition.IN_USE)
 GOOD = (LegState.IN_SYNC, LegState.JOINING)
+_MOVE_STEPS = {
+    AttachmentState.FENCING: "its previous attachment is being fenced",
+    AttachmentState.ATTACHING: "it is being assembled",
+    AttachmentState.ATTACHED: "its services have not started",
+}
 
 
 def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
@@ -101,8 +107,19 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
         why = f"it {action} volume {source.name}"
     elif worst is Health.DEGRADED and (advice := _blocked_attach(context, volume)):
         worst, why = Health.UNAVAILABLE, f"{why}; {advice}"
+    if worst not in CRITICAL and (move := _unfinished_move(context, volume)):
+        worst, why = Health.UNAVAILABLE, f"{move}; {why}" if why else move
     repair = detached_repair.repair_note(context, volume)
     return worst, "; ".join(filter(None, (why, repair)))
+
+
+def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
+    """Returns the step that a failover, or an overdue planned move, has yet to complete."""
+    on = volume.attachment
+    if on is None or not on.due_s or on.due_s > context.wall_s or awaits_start(context, volume):
+        return ""
+    step = None if has_arrived(context, volume) else _MOVE_STEPS.get(on.state)
+    return f"it is not served on {on.head} yet: {step}" if step else ""
 
 
 def _blocked_attach(context: PlanningContext, volume: Volume) -> str:
@@ -217,7 +234,7 @@ def _rebuild_obstacle(context: PlanningContext, volume: Volume, segment: Segment
         return f"{shortage} for a rebuild"
     other = "disk of another node" if context.failure_domain is FailureDomain.HOST else "other disk"
     note = sector_sizes.sector_size_note(context, volume)
-    if has_kept_legs(context, volume.id):
+    if has_kept_legs(context, volume.id) and not volume.lost_ranges:
         note += f"; enrol a disk, or wipe its kept legs with {discard_command(volume.name)}"
     return f"no {other} has space for a rebuild{note}"
 

@@ -13,10 +13,11 @@ from vastskyd.manager.rules.attachment.attach import is_interrupted
 from vastskyd.manager.rules.attachment.states import awaited_source, fenced_legs
 from vastskyd.manager.rules.hosts.maintenance import awaited_return
 from vastskyd.manager.rules.hosts.switch_off import legs_of, obstacles
-from vastskyd.manager.rules.legs.bad_sectors import LOST_HINT, lost_note
 from vastskyd.manager.rules.legs.balance import moves_of
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_space
+from vastskyd.manager.rules.legs.migration import read_obstacle
 from vastskyd.manager.rules.legs.scrub import scrub_progress
+from vastskyd.manager.rules.pools.unreadable_clones import copy_error
 from vastskyd.manager.state.absences import stopped_nodes, waiting_for_disks, waiting_for_nodes
 from vastskyd.manager.state.clones import is_pending, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name
@@ -229,12 +230,13 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
     running = [each.extent for each in found if each.condition is LegCondition.RECOVERING]
     if obstacle := waiting_for_disks(context, running or extents) or head_obstacle(context, volume):
         return obstacle
+    unreadable = any(each.change for each in volume.segments) and read_obstacle(context, volume)
+    if unreadable and not (running and volume.lost_ranges):  # which are then in another segment
+        return unreadable
     if disks := {disk_name(disk) for disk in map(context.records.disk_of, running) if disk}:
         many = len(disks) > _DISKS_NAMED_MAX
         where = _hosts(context, running) if many else ", ".join(sorted(disks))
         return Copying(f"copying to {where}")
-    if volume.lost_ranges and any(segment.change for segment in volume.segments):
-        return Obstacle(f"{lost_note(volume)}; {LOST_HINT}")
     if preparing := preparation_note(context, extents):
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):
@@ -242,6 +244,11 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
     if slow := [disk for disk in map(context.records.disk_of, extents) if disk and disk.slow]:
         return Obstacle(f"waiting for {disk_name(slow[0])}, which is slow")
     return waiting_for_head(context, volume, f"start copying; {_rebuild_limit(context)}")
+
+
+def _unreadable_source(context: PlanningContext, clone: Volume) -> str:
+    error = copy_error(context, clone)
+    return "" if error is None else Obstacle(f"{error.message}; {error.hint}")
 
 
 def _rebuild_limit(context: PlanningContext) -> str:
@@ -257,7 +264,8 @@ def create_progress(context: PlanningContext, job: Job, volume: Volume) -> Progr
 
 def grow_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:
     if volume.queued_bytes and (source := source_of(context, volume)) is not None:
-        return 0, Waiting(f"waiting until volume {volume.name} has been copied from {source.name}")
+        copying = Waiting(f"waiting until volume {volume.name} has been copied from {source.name}")
+        return 0, _unreadable_source(context, volume) or copying
     if not is_growing(volume):
         return job.total_bytes, waiting_for_head(context, volume, "extend the device")
     done_bytes, message = _preparation(context, new_extents(volume, volume.growing))
@@ -313,6 +321,8 @@ def copy_progress(context: PlanningContext, job: Job, volume: Volume) -> Progres
     if source is not None and is_pending(context, volume):
         return done_bytes, _waiting_for_source(context, job, volume, source)
     if source is not None and (obstacle := head_obstacle(context, source)):
+        return done_bytes, obstacle
+    if obstacle := _unreadable_source(context, volume):
         return done_bytes, obstacle
     legs = [leg for each in volume.active_segments() for leg in each.all_legs()]
     if filling := [leg.extent for leg in legs if leg.state is LegState.REBUILDING]:

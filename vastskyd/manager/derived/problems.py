@@ -22,30 +22,29 @@ from vastskyd.manager.derived.protection import (
 )
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
+from vastskyd.manager.derived.volume_errors import volume_errors
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
 from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.hosts.nodes import STANDBY_HINT
-from vastskyd.manager.rules.legs.bad_sectors import LOST_HINT, damage_notes, lost_note
+from vastskyd.manager.rules.legs.bad_sectors import damage_notes
 from vastskyd.manager.rules.legs.hung_disks import hung_s
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
-from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state import alignment
 from vastskyd.manager.state.absences import has_rebooted, stopped_nodes
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
-from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs
+from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs, last_copy_note
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus, route_faults
-from vastskyd.manager.state.services import mount_problem, service_report
+from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.manager.state.space.racks import in_too_few_racks
 from vastskyd.manager.state.space.shortage import join_names, list_names
-from vastskyd.manager.state.split_brains import split_brain, split_brain_hint
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.keys import load_hint
@@ -351,7 +350,8 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
         found = problem(f"disk-{disk.state}", Severity.ERROR, f" is {disk.state}: {disk.reason}")
         is_gone = disk.state is DiskState.UNSEEN and context.node_status[disk.node].online
         hint = f"connect it; or, if it is lost permanently: `vastskyctl disk retire {disk.id}`"
-        yield msgspec.structs.replace(found, hint=hint) if is_gone else found
+        hint = str(last_copy_note(context, disk)) or (hint if is_gone else "")
+        yield msgspec.structs.replace(found, hint=hint)
         return
     if disk.state is DiskState.FAILING:
         why = (
@@ -399,24 +399,13 @@ def volume_problems(
         yield problem("transport-unsafe", Severity.WARNING, message)
     for each in space_warnings(context, volume):
         yield problem("volume-lacks-room", Severity.WARNING, each)
-    if volume.attachment is not None and (failure := mount_problem(context, volume)):
-        message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
-        yield problem("service-failed", Severity.ERROR, message)
     if (report := service_report(context, volume)) and report.is_nearly_full:
         grow = f"enlarge it with `vastskyctl volume grow {volume.name} SIZE`"
         message = f"the file system of volume {volume.name} is over 90% full; {grow}"
         yield problem("service-lacks-space", Severity.WARNING, message)
-    if split := split_brain(context.records, volume):
-        found = problem("split-brain", Severity.ERROR, split)
-        yield msgspec.structs.replace(found, hint=split_brain_hint(context.records, volume))
-    if volume.lost_ranges:
-        found = problem("data-lost", Severity.ERROR, lost_note(volume))
-        yield msgspec.structs.replace(found, hint=LOST_HINT)
+    yield from (each for each in volume_errors(context, volume) if each.subject == volume.id)
     for each in damage_notes(context, volume):
         yield problem("leg-damaged", Severity.WARNING, each)
-    if said_of_copies := undecided(volume):
-        message = f"volume {volume.name}: {said_of_copies}"
-        yield problem("copies-differ", Severity.ERROR, message)
     if health is not Health.REDUNDANT:
         severity = Severity.INFO if health is Health.REBUILDING else Severity.WARNING
         message = f"volume {volume.name} is {health}" + (f": {why}" if why else "")

@@ -30,6 +30,7 @@ from vastskyd.manager.derived.problems import as_sentence, find_problems, rebuil
 from vastskyd.manager.derived.protection import blocking_manager, manager_notes
 from vastskyd.manager.derived.space import space_of, total
 from vastskyd.manager.derived.versions import version_notes, version_of
+from vastskyd.manager.derived.volume_errors import faulty_volumes
 from vastskyd.manager.derived.volume_views import count_attached
 from vastskyd.manager.rules.hosts.disks import flush_notes
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenance_notes
@@ -109,7 +110,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         disks=len(state.disks),
         disks_online=disks.online + disks.failing + disks.draining,
         volumes=len(state.volumes),
-        volumes_redundant=volumes.redundant + volumes.single,
+        volumes_redundant=volumes.redundant + volumes.single + volumes.faulty,
         capacity_bytes=space.capacity_bytes,
         free_bytes=space.free_bytes,
         jobs_running=sum(job.state is JobState.RUNNING for job in state.jobs.values()),
@@ -163,8 +164,9 @@ def _count_disks(context: PlanningContext) -> DiskStates:
 
 def _count_healths(context: PlanningContext, found: Healths) -> VolumeHealths:
     records = context.records
-    unhealthy = {key: each for key, (each, _) in found.items() if each is not Health.REDUNDANT}
-    counts = Counter(each.value for each in unhealthy.values())
+    unhealthy = {v: each.value for v, (each, _) in found.items() if each is not Health.REDUNDANT}
+    unhealthy |= dict.fromkeys(faulty_volumes(context, found), "faulty")
+    counts = Counter(unhealthy.values())
     counts[Health.UNKNOWN] += context.pending.omitted_count
     healthy = len(records.volumes) - counts.total()
     single = records.indexes.single - sum(records.volumes[key].copies == 1 for key in unhealthy)

@@ -5,9 +5,10 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 
 from vastskyd.manager.derived.fault_tolerance import needed_legs, tolerated_failures
-from vastskyd.manager.derived.health import Health, healths, volume_health
+from vastskyd.manager.derived.health import Health, healths
 from vastskyd.manager.derived.placement_views import local_copy_note
 from vastskyd.manager.derived.uses import user_views
+from vastskyd.manager.derived.volume_errors import assess, faulty_volumes
 from vastskyd.manager.rules.legs.copy_changes import change_note
 from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.caches import (
@@ -199,9 +200,10 @@ def _sorted_page(
     return heapq.nsmallest(count, (each for each in tokens if each[0] > after))
 
 
+_FAULTY = "faulty"
 _WORST_FIRST = (
-    Health.UNAVAILABLE, Health.STALLED, Health.UNKNOWN, Health.DEGRADED, Health.REBUILDING,
-    Health.REDUNDANT,
+    Health.UNAVAILABLE, Health.STALLED, Health.UNKNOWN, _FAULTY, Health.DEGRADED,
+    Health.REBUILDING, Health.REDUNDANT,
 )  # fmt: skip
 
 
@@ -211,7 +213,9 @@ def _sort_key(context: PlanningContext, order: VolumeOrder) -> Callable[[Volume]
         case VolumeOrder.NAME:
             return lambda _: ""
         case VolumeOrder.HEALTH:
-            ranks = {v: _WORST_FIRST.index(health) for v, (health, _) in healths(context).items()}
+            found = healths(context)
+            ranks = {v: _WORST_FIRST.index(health) for v, (health, _) in found.items()}
+            ranks |= dict.fromkeys(faulty_volumes(context, found), _WORST_FIRST.index(_FAULTY))
             return lambda volume: str(ranks.get(volume.id, len(_WORST_FIRST) - 1))
         case VolumeOrder.SIZE:
             return lambda volume: f"{volume.usable_bytes:020}"
@@ -245,8 +249,9 @@ def count_volumes(context: PlanningContext, request: CountVolumes) -> VolumeCoun
 
 
 def _unwell(context: PlanningContext) -> set[VolumeId]:
-    found = healths(context).items()
-    return {volume for volume, (health, _) in found if health is not Health.REDUNDANT}
+    found = healths(context)
+    lacking = {volume for volume, (health, _) in found.items() if health is not Health.REDUNDANT}
+    return lacking | faulty_volumes(context, found)
 
 
 def _attached(context: PlanningContext, head: str = "") -> set[VolumeId]:
@@ -279,7 +284,7 @@ def count_attached(context: PlanningContext) -> Counter[NodeId]:
 
 
 def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> VolumeView:
-    health, why = volume_health(context, volume)
+    health, why, errors = assess(context, volume)
     statuses = leg_statuses(context, volume)
     pool = pool_report(context, volume)
     attachment = None if volume.restoring else volume.user_attachment()
@@ -291,6 +296,7 @@ def _volume_view(context: PlanningContext, volume: Volume, *, brief: bool) -> Vo
         size_bytes=volume.usable_bytes,
         state=volume.state,
         health=health.value,
+        errors=errors,
         head="" if attachment is None else attachment.head,
         attachment=None if attachment is None else attachment.state,
         device="" if nowhere else volume_device(volume.name),

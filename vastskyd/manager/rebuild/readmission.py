@@ -30,7 +30,7 @@ from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.kept_legs import recovered_kept_at
+from vastskyd.manager.state.kept_legs import keep_last_copies, recovered_kept_at
 from vastskyd.manager.state.lost_legs import is_waiting
 from vastskyd.manager.state.split_brains import split_brain
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
@@ -316,10 +316,12 @@ class _Readmission:
     def _take(self, rebuilt: Volume, old: Volume | None) -> None:
         context, records = self._context, self._records
         legs = {leg.extent for leg in _legs(rebuilt)}
-        for leg in _legs(old) if old else ():
-            extent = records.extents.get(leg.extent)
-            if extent and extent.volume == rebuilt.id and extent.id not in legs:
-                context.release_extent(extent.id)
+        for segment in old.stored_segments() if old else ():
+            for leg in segment.all_legs():
+                extent = records.extents.get(leg.extent)
+                if extent and extent.volume == rebuilt.id and extent.id not in legs:
+                    context.release_extent(extent.id)
+                    keep_last_copies(context, rebuilt, segment, [leg])
         for extent in filter(None, map(self._rebuilt.extents.get, sorted(legs))):
             self._put_extent(extent)
         is_taken = records.volume_named(rebuilt.name) is not None

@@ -12,7 +12,7 @@ from vastskyd.manager.rules.attachment.caches import follow_caches, restart_afte
 from vastskyd.manager.rules.attachment.dead_heads import REQUEST_WAIT_S, fence_blocking_heads
 from vastskyd.manager.rules.attachment.detached_repair import repair_detached
 from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
-from vastskyd.manager.rules.attachment.services import record_file_systems
+from vastskyd.manager.rules.attachment.services import record_arrivals, record_file_systems
 from vastskyd.manager.rules.attachment.states import follow_attachments
 from vastskyd.manager.rules.attachment.unreadable_sources import suspend_failed_rebuilds
 from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, follow_uses
@@ -26,7 +26,7 @@ from vastskyd.manager.rules.legs.bad_sectors import follow_bad_sectors
 from vastskyd.manager.rules.legs.balance import balance, follow_classes
 from vastskyd.manager.rules.legs.copy_changes import change_copies
 from vastskyd.manager.rules.legs.layout_changes import change_layouts, follow_layout_changes
-from vastskyd.manager.rules.legs.migration import migrate_legs
+from vastskyd.manager.rules.legs.migration import migrate_legs, note_read_errors
 from vastskyd.manager.rules.legs.moves import follow_marks
 from vastskyd.manager.rules.legs.redundancy import follow_head, replace_lost_legs
 from vastskyd.manager.rules.legs.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
@@ -37,6 +37,7 @@ from vastskyd.manager.rules.pools.clones import follow_clones
 from vastskyd.manager.rules.pools.growth import grow_volumes
 from vastskyd.manager.rules.pools.snapshot_schedule import make_due_snapshots
 from vastskyd.manager.rules.pools.thin_pools import follow_pools
+from vastskyd.manager.rules.pools.unreadable_clones import follow_unreadable_clones
 from vastskyd.manager.rules.stalls import watch_work
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.manager.state.extension import Phase
@@ -173,7 +174,7 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         begin_hand_overs,
         follow_shared_attach_jobs,
     ),
-    Phase.SERVICES: (record_file_systems,),
+    Phase.SERVICES: (record_file_systems, record_arrivals),
     Phase.LEGS: (
         follow_marks,
         replace_lost_legs,
@@ -186,6 +187,8 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         change_transports,
         follow_classes,
         balance,
+        note_read_errors,
+        follow_unreadable_clones,
         repair_detached,
     ),
     Phase.SCRUBS: (follow_scrubs, start_due_scrubs),

@@ -168,7 +168,7 @@ class RestJudge:
 
     def _is_in_use(self, volume: Volume, attachment: Attachment) -> bool:
         """Returns whether the volume's head uses all of its legs, as far as is known."""
-        if attachment.state is not _ATTACHED or attachment.mending:
+        if attachment.state is not _ATTACHED or attachment.mending or attachment.due_s:
             return False
         if not all(segment.initialised for segment in volume.active_segments()):
             return False

@@ -7,11 +7,16 @@ Its extent is released, but is left out of its host's desired state. Hosts of ev
 neither export nor wipe it, and its metadata ages like that of an offline disk.
 """
 
+from collections.abc import Iterable, Iterator
+
 from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import extent_status, reachable, volume_status
-from vastskyd.model.cluster.disks import Extent
-from vastskyd.model.cluster.records import LegState, Segment, Volume
+from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.waits import Lack, Obstacle
+from vastskyd.model.cluster.disks import SERVING, Disk, Extent
+from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
+from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
 from vastskyd.model.state.reported_state import ExtentCondition, VolumeCondition
@@ -33,14 +38,22 @@ def _lacks_legs(volume: Volume | None, index: int) -> bool:
     return segment.initialised and len(segment.in_sync()) < volume.copies_of(segment)
 
 
-def _has_lost_data(context: PlanningContext, volume: Volume | None, index: int) -> bool:
-    """A rebuild skips unreadable blocks, of which a kept leg may have the last copy."""
-    if volume is None or index >= len(volume.segments) or not volume.lacks_blocks:
+def has_lost_data(context: PlanningContext, volume: Volume | None, index: int) -> bool:
+    """Returns whether the segment may have lost blocks. Any of its legs or kept legs may then have
+    their last copy. Only a complete report of the volume's head can rule that out."""
+    if volume is None or index >= len(volume.segments):
+        return False
+    if not (volume.lacks_blocks or volume.lost_ranges):
         return False
     status = volume_status(context, volume)
     if status is None or status.condition is not VolumeCondition.ACTIVE:
         return True  # a rebuilt database does not know the segments
-    return status.lost != () and any(s.has_gaps for s in status.segments if s.index == index)
+    with_gaps = {each.index for each in status.segments if each.has_gaps}  # only of running arrays
+    return status.lost != () and (index in with_gaps or not with_gaps)
+
+
+def _keep(context: PlanningContext, segment: Segment, extent: Extent) -> None:
+    context.records.update(extent, kept_at=segment.revision + 1)
 
 
 def release_leg(context: PlanningContext, volume: Volume, segment: Segment, old: ExtentId) -> None:
@@ -51,8 +64,18 @@ def release_leg(context: PlanningContext, volume: Volume, segment: Segment, old:
         return
     has_data = not any(leg.is_new for leg in segment.legs if leg.extent == old)
     index = segment.index
-    if has_data and (_lacks_legs(volume, index) or _has_lost_data(context, volume, index)):
-        context.records.update(extent, kept_at=segment.revision + 1)
+    if has_data and (_lacks_legs(volume, index) or has_lost_data(context, volume, index)):
+        _keep(context, segment, extent)
+
+
+def keep_last_copies(
+    context: PlanningContext, volume: Volume, segment: Segment, released: Iterable[Leg]
+) -> None:
+    """Keeps the legs that were just released, if the segment has lost blocks."""
+    for leg in released if has_lost_data(context, volume, segment.index) else ():
+        extent = context.records.extents.get(leg.extent)
+        if extent and extent.disk in context.records.disks and not leg.is_new:
+            _keep(context, segment, extent)
 
 
 def recovered_kept_at(records: ClusterState, record: ExtentRecord) -> int:
@@ -67,7 +90,7 @@ def recovered_kept_at(records: ClusterState, record: ExtentRecord) -> int:
 def release_oldest(context: PlanningContext, volume: Volume, segment: Segment) -> None:
     """Gives up one kept leg for a new one that is in sync. The next rebuild may need its space."""
     for extent in kept_extents(context.records, volume.id):
-        if extent.segment == segment.index and not _has_lost_data(context, volume, segment.index):
+        if extent.segment == segment.index and not has_lost_data(context, volume, segment.index):
             context.release_extent(extent.id)
             return
 
@@ -84,7 +107,7 @@ def release_kept_legs(context: PlanningContext) -> None:
             status = extent_status(context, extent.id)
             is_wiped = status is not None and status.condition in _WIPED
             owner = records.volumes.get(volume)
-            is_needed = _lacks_legs(owner, extent.segment) or _has_lost_data(
+            is_needed = _lacks_legs(owner, extent.segment) or has_lost_data(
                 context, owner, extent.segment
             )
             if is_wiped or not is_needed:
@@ -94,6 +117,54 @@ def release_kept_legs(context: PlanningContext) -> None:
 def has_kept_legs(context: PlanningContext, volume: VolumeId) -> bool:
     """Returns whether the volume has kept legs on disks that are in service."""
     return any(reachable(context, each) for each in context.records.indexes.kept.get(volume, ()))
+
+
+def kept_on(records: ClusterState, disk: Disk) -> Iterator[tuple[Volume, Extent]]:
+    for extent in records.extents_on(disk.id) if records.indexes.kept else ():
+        if extent.kept_at and (volume := records.volumes.get(extent.volume)):
+            yield volume, extent
+
+
+def last_copy_disks(context: PlanningContext, volume: Volume) -> list[Disk]:
+    """Returns the disks of the kept legs that may have the volume's lost blocks."""
+    kept = kept_extents(context.records, volume.id)
+    disks = {each.disk for each in kept if has_lost_data(context, volume, each.segment)}
+    return [*filter(None, map(context.records.disks.get, sorted(disks)))]
+
+
+def last_copy_error(context: PlanningContext, disk: Disk) -> BusyError | None:
+    """Returns why the disk must be neither wiped nor forgotten, even if no leg is left on it."""
+    kept = kept_on(context.records, disk)
+    names = sorted({v.name for v, extent in kept if has_lost_data(context, v, extent.segment)})
+    if not names:
+        return None
+    is_there = disk.state in SERVING and context.node_status[disk.node].online
+    return BusyError(
+        f"{disk_name(disk)} keeps a replaced leg of {join_names(names)}, which may have the last"
+        " copy of a lost block",
+        hint=f"{'' if is_there else 'bring the disk online, and '}copy the block with"
+        f" {salvage_command(names[0])}; or give it up with {discard_command(names[0])}",
+    )
+
+
+def last_copy_note(context: PlanningContext, disk: Disk) -> str:
+    error = last_copy_error(context, disk)
+    return "" if error is None else Lack(f"{error.message}; {error.hint}")
+
+
+def kept_note(context: PlanningContext, disk: Disk) -> str:
+    """Says why the disk's kept legs are needed; empty if it has none."""
+    names = sorted({volume.name for volume, _ in kept_on(context.records, disk)})
+    if not names:
+        return ""
+    return last_copy_note(context, disk) or Obstacle(
+        f"it keeps a replaced leg of {join_names(names)} until the new one is in sync; to wipe it"
+        f" now: {discard_command(names[0])}"
+    )
+
+
+def salvage_command(name: str) -> str:
+    return f"`vastskyctl volume salvage {name}`"
 
 
 def discard_command(name: str) -> str:

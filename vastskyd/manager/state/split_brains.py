@@ -3,6 +3,7 @@
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.cluster.histories import split_suffix
 from vastskyd.model.cluster.records import Volume
+from vastskyd.model.errors import ConflictError
 
 
 def split_brain(records: ClusterState, other: Volume) -> str:
@@ -20,6 +21,18 @@ def split_brain(records: ClusterState, other: Volume) -> str:
 def has_split_brain(records: ClusterState, volume: Volume) -> bool:
     others = records.indexes.splits.get(volume.id, ())
     return any(split_brain(records, records.volumes[each]) for each in others)
+
+
+def second_volumes(records: ClusterState, volume: Volume) -> list[Volume]:
+    """Returns the second volumes of the split brains of which the volume is either side."""
+    others = (records.volumes[each] for each in sorted(records.indexes.splits.get(volume.id, ())))
+    return [each for each in (volume, *others) if split_brain(records, each)]
+
+
+def check_one_history(records: ClusterState, volume: Volume) -> None:
+    """Refuses to give either side a new id, which would end the report of the split brain."""
+    for other in second_volumes(records, volume):
+        raise ConflictError(split_brain(records, other), hint=split_brain_hint(records, other))
 
 
 def split_brain_hint(records: ClusterState, other: Volume) -> str:

@@ -346,7 +346,7 @@ HEAD_HAS_VOLUME = (AttachmentState.ATTACHING, AttachmentState.ATTACHED, Attachme
 
 
 class Attachment(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2, "origin": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2, "origin": 5, "due_s": 6}
 
     head: NodeId
     epoch: int
@@ -368,6 +368,9 @@ class Attachment(SparseRecord):
     origin: NodeId | None = None
     """The head from which the volume has moved here. It only guides the choice of heads, so an
     older manager may drop it."""
+    due_s: PointInTime | None = None
+    """Until a volume that has left a head is served again: the time from which it is reported as
+    unavailable. An older manager may drop it."""
 
 
 class Kept(Enum):

@@ -16,9 +16,11 @@ from vastskyd.model.api import requests
 def discard_kept(name: str, options: RequestOptions, yes: bool) -> None:
     """Wipe the replaced legs that a volume still keeps.
 
-    A replaced leg is wiped automatically when its replacement is in sync. Until then it may have
-    the only readable copy of a block, so discard it only if you need its space or its disk.
-    `vastskyctl volume show NAME` lists it as `kept`.
+    A replaced leg is wiped automatically when its replacement is in sync, and its segment has no
+    lost blocks. Until then it may have the only readable copy of a block, so discard it only if you
+    need its space or its disk. `vastskyctl volume show NAME` lists it as `kept`.
+
+    A segment with lost blocks also gives up its stale legs on nodes that were declared failed.
 
     \b
     Example:
@@ -31,6 +33,8 @@ def discard_kept(name: str, options: RequestOptions, yes: bool) -> None:
     with connect() as client:
         if not confirmed:
             check_request(client, request)
-            click.confirm(f"Wipe the kept legs of volume {name}?", abort=True)
+            lost = ask_volume(client, name).lost_ranges
+            risk = ", which may have the last copy of its lost blocks" if lost else ""
+            click.confirm(f"Wipe the kept legs of volume {name}{risk}?", abort=True)
         text = f"volume {name} keeps no replaced legs"
         change_now(client, request, options, text, view=lambda: ask_volume(client, name))

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.rules.deletion import check_deletion
+from vastskyd.manager.rules.legs.bad_sectors import lost_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.new_ids import new_volume_id
@@ -42,6 +43,8 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
 def _losses(old: Volume, new: Volume) -> Iterator[str]:
     """Yields what the replacement lacks, with the commands that restore it."""
     name = old.name
+    if new.lost_ranges:
+        yield lost_note(replace(new, name=name))
     if full_copies(new.layout, new.copies) < full_copies(old.layout, old.copies):
         count = "--legs" if LAYOUTS[old.layout].parity_legs else "--copies"
         command = f"vastskyctl volume set {name} --layout {old.layout} {count} {old.copies}"

@@ -31,7 +31,7 @@ from vastskyd.manager.features.backups.state import (
     start_task,
 )
 from vastskyd.manager.features.backups.times import DAY_S, next_time_s
-from vastskyd.manager.rules.legs.bad_sectors import LOST_HINT, lost_note
+from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.manager.state.leg_status import volume_status
@@ -141,7 +141,8 @@ def record_result(context: PlanningContext, task: BackupTask, status: RunStatus)
         if (seen := volume_status(context, volume)) and seen.lost is None:
             return  # its head is locating the lost blocks
         if volume.lost_ranges:
-            message, hint = f"{status.message}; {lost_note(volume)}", status.hint or LOST_HINT
+            message = f"{status.message}; {lost_note(volume)}"
+            hint = status.hint or lost_hint(context, volume)
             status = msgspec.structs.replace(status, message=message, hint=hint)
     try:
         if task.work.operation in CHECKS and (lost := record_check(context, task, status)):

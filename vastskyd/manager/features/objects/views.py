@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 
-from vastskyd.manager.derived.health import Health, volume_health
+from vastskyd.manager.derived.health import Health
 from vastskyd.manager.derived.problems import reporter
+from vastskyd.manager.derived.volume_errors import assess
 from vastskyd.manager.derived.volume_views import count_legs
 from vastskyd.manager.features.objects.state import (
     Store,
@@ -96,7 +97,7 @@ def _part_view(
     context: PlanningContext, volume: Volume, own: StoreSet | None
 ) -> views.StorePartView:
     state, message = part_state(context, volume)
-    health, why = volume_health(context, volume)
+    health, why, errors = assess(context, volume)
     head = head_of(volume)
     node = None if head is None else context.records.nodes.get(head)
     report = current_report(context, volume) if own and own.draining else None
@@ -107,6 +108,7 @@ def _part_view(
         volume_id=volume.id,
         size_bytes=volume.usable_bytes,
         health=health.value,
+        errors=errors,
         copies=volume.copies,
         copies_in_sync=min(
             sum(reachable(context, leg) for leg in each.in_sync()) for each in volume.segments

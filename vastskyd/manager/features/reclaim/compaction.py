@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from vastskyd.manager.commands.clones import add_clone
 from vastskyd.manager.derived.job_progress import copy_progress, of_volume
 from vastskyd.manager.rules.deletion import defer_deletion, is_needed
+from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes
 from vastskyd.manager.rules.legs.layout_changes import is_recorded
 from vastskyd.manager.rules.pools.clones import abandon_clone
@@ -16,19 +17,21 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import JobType
 from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.indexes import GROWN_POOL
-from vastskyd.manager.state.leg_status import may_be_outdated, recorded_legs
+from vastskyd.manager.state.leg_status import may_be_outdated, recorded_legs, volume_status
 from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_data_bytes
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.split_brains import check_one_history
 from vastskyd.manager.state.support import all_managers, check_reported, hosts_without
 from vastskyd.manager.state.volumes import WAIT_HINT, check_detached
 from vastskyd.model.api.requests import CloneVolume, CompactVolume
 from vastskyd.model.api.views import VolumeView
 from vastskyd.model.cluster.backups import BackupPlan
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.lost_ranges import LostPlace
 from vastskyd.model.cluster.pools import Replacement
 from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.cluster.volume_settings import KEPT_BY_COMPACTION, values_of
-from vastskyd.model.errors import BusyError, CancelledError, ConflictError
+from vastskyd.model.errors import BusyError, CancelledError, ConflictError, DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import MIB, format_size
@@ -63,6 +66,9 @@ def _check_source(context: PlanningContext, source: Volume) -> None:
     if any(segment.undecided_bytes for segment in source.segments):
         hint = "resolve that first, as `vastskyctl status` explains: only one of them would remain"
         raise ConflictError(f"the legs of volume {name} differ", hint=hint)
+    if any(each.place is not LostPlace.POOL for each in source.lost_ranges):  # which may be unused
+        raise ConflictError(lost_note(source), hint=lost_hint(context, source))
+    check_one_history(context.records, source)
     check_detached(source)
     # A new attachment begins by writing the pool's record, with the clone, to the disks.
     if source.attachment or context.running_jobs(*JobKind, subject=source.id):
@@ -98,7 +104,12 @@ def replace_sources(context: PlanningContext) -> None:
         elif not context.running_jobs(JobKind.COMPACT, subject=clone.id):
             continue  # a database rebuild could not tell which of the two is current
         elif is_mapped(context, clone) and all(_is_stored(context, s) for s in clone.segments):
-            _succeed(context, source, replace(clone, name=name))
+            status = volume_status(context, source)
+            if status and status.lost and source.lost_ranges:
+                why = f"{lost_note(source)}, so it is not compacted"
+                abandon_clone(context, clone, DeviceError(why, hint=lost_hint(context, source)))
+            elif status and status.lost is not None:
+                _succeed(context, source, replace(clone, name=name))
 
 
 def _succeed(context: PlanningContext, source: Volume, clone: Volume) -> None:
@@ -180,7 +191,7 @@ JOB_TYPES = {JobKind.COMPACT: JobType(of_volume(copy_progress), _cancel, _follow
 def _reclaimable_bytes(context: PlanningContext, volume: Volume) -> int:
     """Estimates the space per copy that the volume would not take again soon."""
     is_refused = volume.origin or (volume.serving and volume.serving.store) or is_needed(volume)
-    if not volume.pool or is_refused or source_of(context, volume):
+    if not volume.pool or is_refused or volume.lost_ranges or source_of(context, volume):
         return 0
     have_bytes, report = allocated(volume.segments).data_bytes, pool_report(context, volume)
     needed_bytes = volume.size_bytes

@@ -2,7 +2,7 @@
 
 from msgspec.structs import asdict
 
-from vastskyd.manager.derived.health import volume_health
+from vastskyd.manager.derived.volume_errors import assess
 from vastskyd.manager.derived.volume_views import count_legs
 from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.state.absences import awaits_start
@@ -42,7 +42,7 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
     attachment = volume.user_attachment()
     head = "" if attachment is None else attachment.head
     report = service_report(context, volume) or ServiceReport()
-    health, why = volume_health(context, volume)
+    health, why, errors = assess(context, volume)
     state, message = service_state(context, volume), report.problem
     if volume.state is VolumeState.CREATING:
         state, message = ServiceState.STARTING, "its volume is being created"
@@ -56,6 +56,7 @@ def _view(context: PlanningContext, volume: Volume) -> ShareView:
         name=volume.name,
         size_bytes=volume.usable_bytes,
         health=health.value,
+        errors=errors,
         state=state,
         message=message or why,
         address=serving.address,

@@ -68,6 +68,8 @@ def begin_attachment(
     """
     epoch = volume.epoch + 1
     last = head_with_access(volume.attachment)
+    has_left = not mending and (last is not None or origin not in (None, head))
+    patience_s = 0.0 if last else context.policy.attach_timeout_s
     attachment = Attachment(
         head=head,
         epoch=epoch,
@@ -78,6 +80,7 @@ def begin_attachment(
         mending=mending,
         fences=last,
         origin=origin,
+        due_s=context.wall_s + patience_s if has_left else None,
     )
     volume = with_unclean_head(context, volume)
     if last is not None:

@@ -22,8 +22,10 @@ from vastskyd.manager.rules.attachment.attach import (
 from vastskyd.manager.rules.attachment.head_choice import by_load
 from vastskyd.manager.rules.legs.hung_disks import must_leave_head
 from vastskyd.manager.rules.legs.layout_changes import is_copied
+from vastskyd.manager.rules.legs.migration import READ_FAILED
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds, is_gone
 from vastskyd.manager.rules.legs.scrub import is_scrub_due
+from vastskyd.manager.rules.pools.unreadable_clones import CLONE_CONDITIONS, is_copy_suspended
 from vastskyd.manager.state.clones import has_readers, readers_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import (
@@ -80,7 +82,7 @@ def repair_detached(context: PlanningContext) -> None:
     """Starts, follows and ends repairs. Volumes with the fewest reachable legs come first."""
     known = {volume_id for volume_id, _ in context.condition_timers}
     for volume_id in [each for each in known if each not in context.records.volumes]:
-        context.clear_timers(volume_id, *_CONDITIONS)
+        context.clear_timers(volume_id, *_CONDITIONS, *CLONE_CONDITIONS, READ_FAILED)
     check = RepairCheck(context)
     for _, volume_id in sorted((_good_legs(context, v), v.id) for v in context.volumes()):
         volume = context.records.volumes[volume_id]
@@ -120,7 +122,7 @@ class RepairCheck:
         if has_readers(volume):
             return True
         return volume.state is VolumeState.AVAILABLE and any(
-            is_copied(segment)
+            (is_copied(segment) and not is_copy_suspended(self.context, volume))
             or _delays_change(volume, segment)
             or (
                 LAYOUTS[volume.layout_of(segment)].redundant

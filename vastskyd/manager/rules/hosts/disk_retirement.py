@@ -14,7 +14,12 @@ from vastskyd.manager.rules.legs.layout_changes import drop_change
 from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.extension import CANCELLED
-from vastskyd.manager.state.kept_legs import discard_command
+from vastskyd.manager.state.kept_legs import (
+    kept_note,
+    kept_on,
+    last_copy_error,
+    last_copy_note,
+)
 from vastskyd.manager.state.leg_status import leg_statuses
 from vastskyd.manager.state.lost_legs import deletion_command, deletion_hint, lost_with
 from vastskyd.manager.state.space.reserve import evacuation_shortage
@@ -65,6 +70,8 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
                 "shortage); retire the disk afterwards"
             ),
         )
+    if disk.state not in SERVING or context.is_dead(disk.node):
+        check_kept_legs(context, disk, BusyError)
     job = context.start_job(
         JobKind.RETIRE, disk.id, disk_name(disk), total_bytes=_bytes_on(context, disk)
     )
@@ -80,6 +87,17 @@ def check_sole_data(context: PlanningContext, disk: Disk) -> None:
         raise BusyError(
             f"{disk.node} is unreachable, and {disk_name(disk)} holds {sole_data(context, lost)}",
             hint=host_hint(context, disk.node, lost),
+        )
+
+
+def check_kept_legs(context: PlanningContext, disk: Disk, error: type[VastskyError]) -> None:
+    """Refuses to forget the last copy of a lost block, and warns of other kept legs."""
+    if found := last_copy_error(context, disk):
+        raise error(found.message, hint=found.hint)
+    if names := sorted({volume.name for volume, _ in kept_on(context.records, disk)}):
+        context.warnings.append(
+            f"do not erase {disk_name(disk)} before the rebuild of {join_names(names)} has ended:"
+            " its replaced leg is forgotten, and the other legs may have a bad sector"
         )
 
 
@@ -167,6 +185,8 @@ def _continue_retirement(context: PlanningContext, disk: Disk) -> None:
     if disk.state is DiskState.ONLINE:
         disk = context.records.update(disk, state=DiskState.DRAINING)
     move_single_copies(context, legs_on(context, disk))
+    if last_copy_error(context, disk):
+        return
     if legs_on(context, disk) or _is_being_wiped(context, disk):
         return
     dead = context.is_dead(disk.node)
@@ -250,9 +270,10 @@ def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:
             note = suspension_note(context, volume, segment)
             return Obstacle(f"waiting for volume {volume.name}, {note}")
     if context.node_status[disk.node].online:
-        return outlook(context, disk) if legs else _wipe_outlook(context, disk)
+        wiping = kept_note(context, disk) or "its former contents are being wiped"
+        return outlook(context, disk) if legs else wiping
     if not legs:
-        return Lack(
+        return last_copy_note(context, disk) or Lack(
             f"{disk.node} is unreachable; unless it returns, the disk is removed without being "
             "wiped"
         )
@@ -261,16 +282,6 @@ def _retirement_outlook(context: PlanningContext, disk: Disk) -> str:
     if volumes_without_space(context, disk):
         message = f"{disk.node} is unreachable, and {outlook(context, disk)}"
     return Lack(f"{message}; if it is permanently lost: `vastskyctl node remove {disk.node}`")
-
-
-def _wipe_outlook(context: PlanningContext, disk: Disk) -> str:
-    for extent in context.records.extents_on(disk.id):
-        if extent.kept_at and (volume := context.records.volumes.get(extent.volume)):
-            return Obstacle(
-                f"it keeps a replaced leg of {volume.name} until the new one is in sync; to wipe it"
-                f" now: {discard_command(volume.name)}"
-            )
-    return "its former contents are being wiped"
 
 
 def _bytes_on(context: PlanningContext, disk: Disk) -> int:

@@ -12,6 +12,7 @@ from vastskyd.manager.rules.attachment.attach import fence_dead_head
 from vastskyd.manager.rules.attachment.detached_repair import finish_detach
 from vastskyd.manager.rules.hosts.disk_retirement import (
     CURRENT,
+    check_kept_legs,
     check_lost_volumes,
     check_parity_legs,
     host_hint,
@@ -21,6 +22,7 @@ from vastskyd.manager.rules.hosts.disk_retirement import (
 )
 from vastskyd.manager.rules.legs.migration import legs_on
 from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
+from vastskyd.manager.state.kept_legs import discard_command, has_lost_data
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
 from vastskyd.manager.state.lost_legs import awaits_unseen_legs, lost_legs_hint
 from vastskyd.manager.state.services import lists_own_head
@@ -147,6 +149,8 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
     for disk in disks:
         check_lost_volumes(context, disk, ConflictError)
         check_parity_legs(context, disk, ConflictError)
+        check_kept_legs(context, disk, ConflictError)
+        _check_last_copies(context, disk)
     if trusted := sorted({name for disk in disks for name in _only_trusted_on(context, disk)}):
         raise ConflictError(
             f"{node} is unreachable and holds the only copy of {', '.join(trusted)} that is known"
@@ -166,6 +170,18 @@ def _check_lost(context: PlanningContext, node: NodeId, disks: list[Disk]) -> No
             hint=max(used.values())
             or f"try again in a moment; `vastskyctl volume show {min(used)}` shows its legs",
         )
+
+
+def _check_last_copies(context: PlanningContext, disk: Disk) -> None:
+    for volume, segment, leg in legs_on(context, disk):
+        if has_lost_data(context, volume, segment.index) and not leg.is_new:
+            attach = "" if volume.attachment else "attach the volume, and "
+            raise ConflictError(
+                f"{disk.node} is unreachable, and its leg of {volume.name} may have the last copy"
+                " of a lost block",
+                hint=f"wait for {disk.node}; or, to give the block up, {attach}run `vastskyctl node"
+                f" fail {disk.node}` and then {discard_command(volume.name)}",
+            )
 
 
 def _only_trusted_on(context: PlanningContext, disk: Disk) -> Iterator[str]:

@@ -28,6 +28,7 @@ from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.kept_legs import last_copy_note
 from vastskyd.manager.state.leg_status import leg_statuses, reachable
 from vastskyd.manager.state.space.geometry import count_domains
 from vastskyd.manager.state.space.reserve import evacuation_shortage
@@ -160,6 +161,8 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
             yield f"volume {volume.name} is moving to {on.then}"
     if plan.empty:
         yield from _remaining_data(context, node)
+    if plan.replacing:
+        yield from _last_copies(context, node)
     yield from _reconnecting_legs(context, node, plan)
     if plan.forced:
         return
@@ -178,6 +181,12 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
             f"waiting for manager {', '.join(down or missing)}, {why}:"
             f" without {node.id} the managers would have no majority"
         )
+
+
+def _last_copies(context: PlanningContext, node: Node) -> list[str]:
+    """Names the node's first disk that may keep the last copy of a lost block."""
+    notes = (last_copy_note(context, disk) for disk in context.records.disks_of(node.id))
+    return [note for note in notes if note][:1]
 
 
 def _arriving_elsewhere(
@@ -272,7 +281,7 @@ def move_single_copies(
     for volume_id, segment in [(v.id, s) for v, s, _ in legs if is_unmirrored(v, s)]:
         volume = context.records.volumes[volume_id]
         is_idle = not any(each.layout or each.change for each in volume.segments)
-        if is_idle and segment in volume.segments:
+        if is_idle and segment in volume.segments and not volume.lost_ranges:
             marked = to_copy(volume, segment)
             if not lacks_space_for_change(context, volume, marked):
                 context.put_segment(volume, marked)
@@ -402,6 +411,8 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     if lost := unavailable_without(context, node):
         yield f"While it is off, {list_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
     yield from _rebuild_cost(context, node)
+    if plan.empty:
+        yield from (f"Disk {note}" for note in _last_copies(context, node))
     cluster = context.records.the_cluster()
     if not cluster.managers and cluster.manager == node.id:
         cause = "It is the only manager"

@@ -5,7 +5,9 @@ from collections.abc import Iterable, Iterator
 from msgspec.structs import replace
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.kept_legs import last_copy_disks, salvage_command
 from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.keys import HEADER_BYTES
@@ -30,7 +32,6 @@ from vastskyd.model.state.reported_state import (
 from vastskyd.model.units import MIB
 
 BAD_SECTORS_MAX = 64
-LOST_HINT = "overwrite these blocks from a backup, or from a kept leg, which is wiped afterwards"
 _SHORT_LOG_RANGES, _SHORT_LOG_BYTES = 64, 16 * MIB
 _OUTSIDE = {IN_METADATA: LostPlace.METADATA, IN_POOL: LostPlace.POOL}
 
@@ -148,10 +149,29 @@ def lost_note(volume: Volume) -> str:
     return f"volume {volume.name} has lost {first} to bad sectors{more}"
 
 
+def lost_hint(context: PlanningContext, volume: Volume, last_resort: str = "") -> str:
+    """Returns the remedies for lost blocks, those that preserve their data first."""
+    attach = "" if volume.user_attachment() else ", after an attach"
+    steps = [
+        "the blocks return automatically if their disk can read them again"
+        f" (`vastskyctl volume scrub {volume.name}` retries at once{attach})"
+    ]
+    if disks := sorted(map(disk_name, last_copy_disks(context, volume))):
+        command = salvage_command(volume.name)
+        steps.append(f"{command} copies them from the kept leg on {join_names(disks)}")
+    if not last_resort and all(each.snapshot for each in volume.lost_ranges):
+        last_resort = "delete the snapshots that have lost them"
+    return "; ".join((*steps, f"as a last resort, {last_resort or 'overwrite them from a backup'}"))
+
+
+def lost_advice(context: PlanningContext, volume: Volume) -> str:
+    return f"{lost_note(volume)}; {lost_hint(context, volume)}"
+
+
 def check_readable(context: PlanningContext, volume: Volume, layout: Layout, copies: int) -> None:
     """Refuses to convert lost blocks, and to drop a leg while another lacks blocks."""
     if volume.lost_ranges and all(volume.layout_of(s) is not layout for s in volume.segments):
-        raise ConflictError(lost_note(volume), hint=LOST_HINT)
+        raise ConflictError(lost_note(volume), hint=lost_hint(context, volume))
     if copies < volume.copies and (notes := list(damage_notes(context, volume))):
         raise ConflictError(notes[0], hint="wait for the move, or enrol a disk for it")
 

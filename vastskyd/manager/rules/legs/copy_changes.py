@@ -165,7 +165,7 @@ def wait_for_space(context: PlanningContext, volume: Volume) -> str:
 def _outcome(context: PlanningContext, volume: Volume) -> str:
     has = f"volume {volume.name} has {described(volume)}"
     wiped = any(
-        extent.volume == volume.id and extent.state is ExtentState.RELEASED
+        extent.volume == volume.id and extent.state is ExtentState.RELEASED and not extent.kept_at
         for extent in context.records.extents.values()
     )
     return (

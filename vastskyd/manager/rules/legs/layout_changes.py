@@ -17,6 +17,7 @@ from vastskyd.manager.rules.legs.redundancy import end_rebuilds, is_gone, note_d
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
+from vastskyd.manager.state.kept_legs import keep_last_copies
 from vastskyd.manager.state.leg_status import needs_migration, recorded_legs, volume_status
 from vastskyd.manager.state.space.geometry import with_own_layout
 from vastskyd.manager.state.space.leg_placement import class_choices, place_matching_leg
@@ -180,6 +181,8 @@ def _end(context: PlanningContext, volume_id: VolumeId, index: int, change: Layo
     if state_of(change) is LegState.BEHIND:
         if is_recorded(context, segment):
             drop_change(context, volume, segment)
+            if change.layout is volume.layout_of(segment) and change.parity is None:
+                keep_last_copies(context, volume, segment, change.legs)
     elif (
         change.layout is not volume.layout
         or len(change.legs) != volume.copies

@@ -8,14 +8,18 @@ An array with parity cannot take an additional leg, so its whole segment is copi
 """
 
 from collections.abc import Hashable, Iterable, Iterator, Sequence
+from itertools import islice
 
+from vastskyd.manager.rules.legs.bad_sectors import lost_advice
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
-from vastskyd.manager.rules.legs.layout_changes import begin_moves, new_legs_fit
+from vastskyd.manager.rules.legs.layout_changes import begin_moves, is_copied, new_legs_fit
 from vastskyd.manager.rules.legs.redundancy import add_leg, remove_leg
 from vastskyd.manager.state.absences import waiting_for_disks, waiting_for_nodes
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
+from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.kept_legs import kept_note
 from vastskyd.manager.state.leg_status import (
     active_legs,
     is_attached,
@@ -38,10 +42,12 @@ from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.waits import Obstacle, joined
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.layouts import LAYOUTS, leg_length
+from vastskyd.model.cluster.layouts import LAYOUTS, SINGLE_COPY, leg_length
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import FailureDomain, Leg, LegState, Segment, Volume
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
+
+READ_FAILED = "read-failed"
 
 
 def migrate_legs(context: PlanningContext) -> None:
@@ -166,7 +172,7 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
     """Describes what happens to the legs on a disk that is failing or being retired."""
     legs = legs_on(context, disk)
     if not legs:
-        return "no volume uses it any more"
+        return kept_note(context, disk) or "no volume uses it any more"
     copied = [(v, s, leg) for v, s, leg in legs if _is_moved(context, v, s, disk)]
     alone = [v for v, s, _ in legs if not _is_moved(context, v, s, disk)]
     stuck = volumes_without_space(context, disk)
@@ -199,7 +205,7 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
 def move_obstacles(
     context: PlanningContext, legs: Sequence[tuple[Volume, Segment, Leg]]
 ) -> Iterator[str]:
-    """Yields the unavailable hosts or disks that the moves of these legs wait for."""
+    """Yields the hosts, disks or lost blocks that the moves of these legs wait for."""
     heads = (volume.attachment.head for volume, _, _ in legs if volume.attachment)
     needed = (
         leg.extent
@@ -210,6 +216,32 @@ def move_obstacles(
     )
     if obstacle := waiting_for_nodes(context, heads) or waiting_for_disks(context, needed):
         yield obstacle
+    copied = {v.id: v for v, s, _ in legs if not LAYOUTS[v.layout_of(s)].mirrored}
+    yield from islice(filter(None, (read_obstacle(context, v) for v in copied.values())), 1)
+
+
+def read_obstacle(context: PlanningContext, volume: Volume) -> str:
+    """Returns why a layout change cannot read the volume. A single copy reports no lost ranges
+    while it is being copied."""
+    if volume.lost_ranges:
+        return Obstacle(lost_advice(context, volume))
+    if (volume.id, READ_FAILED) in context.condition_timers:
+        return Obstacle(
+            f"the only copy of {volume.name} has had a read error, and is read again; if its disk"
+            " does not recover, copy it to a new volume with ddrescue"
+        )
+    return ""
+
+
+def note_read_errors(context: PlanningContext) -> None:
+    """Remembers a single copy's error until its segment is copied. Heads report it only briefly."""
+    for volume in context.volumes():
+        single = (s for s in volume.segments if is_copied(s) and volume.layout_of(s) is SINGLE_COPY)
+        legs = {leg.extent for s in single for leg in s.legs if not is_on_source(context, leg)}
+        if not legs:
+            context.clear_timers(volume.id, READ_FAILED)
+        elif any(s.broken and s.extent in legs for s in leg_statuses(context, volume).values()):
+            context.condition_lasted_s(volume.id, READ_FAILED)
 
 
 def volumes_without_space(context: PlanningContext, *disks: Disk) -> list[Volume]:

@@ -15,6 +15,7 @@ from vastskyd.manager.rules.legs.redundancy import add_leg, is_gone, remove_leg
 from vastskyd.manager.state.absences import absent_nodes, describe_absences, is_down
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.kept_legs import has_lost_data
 from vastskyd.manager.state.leg_status import is_attached, needs_migration
 from vastskyd.manager.state.space.leg_placement import can_hold
 from vastskyd.manager.state.space.marks import (
@@ -91,6 +92,8 @@ def why_unmovable(context: PlanningContext, volume: Volume, segment: Segment) ->
         return "a single copy cannot be moved"
     if segment.undecided_bytes:  # a move could drop the only correct copy
         return "the last scrub found differences that it could not repair"
+    if volume.lost_ranges and has_lost_data(context, volume, segment.index):
+        return "it has lost blocks, so a moved leg would keep its space"
     if segment.in_doubt and not segment.initialised:
         return "it has not been attached since the database was rebuilt"
     attempts = context.balancing.attempts

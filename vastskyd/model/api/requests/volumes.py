@@ -51,7 +51,7 @@ class ListVolumes(Paged):
     head: str = ""
     """List only volumes attached to this node."""
     unwell: bool = False
-    """List only volumes that are degraded or unavailable."""
+    """List only volumes that are not redundant, or have errors such as lost blocks."""
     attached: bool = False
     """List only attached volumes."""
     detached: bool = False

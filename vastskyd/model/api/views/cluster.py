@@ -84,6 +84,8 @@ class DiskStates(Record):
 class VolumeHealths(Record):
     """The number of volumes by health. Each volume is counted once."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"faulty": 6}
+
     redundant: int = 0
     """Healthy, with two or more copies or with parity."""
     single: int = 0
@@ -98,6 +100,8 @@ class VolumeHealths(Record):
     """Cannot be used."""
     unknown: int = 0
     """The manager has no current report."""
+    faulty: int = 0
+    """All legs are in sync, but the volume has `errors`, such as lost blocks."""
 
 
 class ClusterStatus(Record):
@@ -206,6 +210,9 @@ class ClusterStatus(Record):
     managers_down: tuple[NodeId, ...] = ()
     """The managers that do not count towards their majority, because they are unreachable or their
     etcd member has failed."""
+
+    def count_healthy(self) -> int:
+        return self.volumes_redundant - (self.volume_healths.faulty if self.volume_healths else 0)
 
 
 class JobList(Record):

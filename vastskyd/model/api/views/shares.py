@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
+from vastskyd.model.api.views.cluster import Problem
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Record
@@ -66,6 +67,7 @@ class ShareView(Record):
         "free_bytes": 3,
         "time_machine": 5,
         "domain": 5,
+        "errors": 6,
     }
 
     id: VolumeId
@@ -108,6 +110,8 @@ class ShareView(Record):
     """Whether Macs can use the share for Time Machine."""
     domain: ShareDomain | None = None
     """The domain whose users can log in, if any."""
+    errors: tuple[Problem, ...] = ()
+    """The errors of the volume, as in VolumeView."""
 
 
 class ShareList(Record):

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import ClassVar
 
+from vastskyd.model.api.views.cluster import Problem
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, Record
@@ -22,6 +23,8 @@ class StoreState(StrEnum):
 
 class StorePartView(Record):
     """The index or a set of an object store."""
+
+    ADDED: ClassVar[Mapping[str, int]] = {"errors": 6}
 
     id: int
     """The set's id; 0 for the index."""
@@ -55,6 +58,8 @@ class StorePartView(Record):
     """The set's share of new files."""
     draining: bool
     """Whether the set is being removed."""
+    errors: tuple[Problem, ...] = ()
+    """The errors of the volume, as in VolumeView."""
 
 
 class StoreKeyView(Record):

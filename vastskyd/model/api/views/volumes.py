@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.api.views.backups import BackupStatus, OriginView, RetainedBackupsView
+from vastskyd.model.api.views.cluster import Problem
 from vastskyd.model.cluster.lost_ranges import LostRange
 from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy
 from vastskyd.model.cluster.records import (
@@ -240,6 +241,7 @@ class VolumeView(Record):
         "policies": 4,
         "stopped": 5,
         "lost_ranges": 5,
+        "errors": 6,
     }
 
     id: VolumeId
@@ -268,7 +270,7 @@ class VolumeView(Record):
     device: str
     """The volume's device on its head, such as `/dev/vastsky/data`; empty while detached."""
     message: str
-    """Why the volume is not redundant. For a detached volume also the head that repairs it."""
+    """Why the volume is unhealthy. For a detached volume also the head that repairs it."""
     segments: tuple[SegmentView, ...]
     """The volume's segments, in order."""
     scrubbed: ScrubResult | None = None
@@ -357,6 +359,12 @@ class VolumeView(Record):
     """The settings that come from policies, unless they were changed since."""
     stopped: bool = False
     """Whether it is offline until the stopped cluster starts. `attachment` is then `fencing`."""
+    errors: tuple[Problem, ...] = ()
+    """The errors that `health` does not express, such as lost blocks or a split brain. A volume is
+    healthy if it is `redundant` and has none."""
+
+    def is_healthy(self) -> bool:
+        return self.health == "redundant" and not self.errors
 
     def can_be_backed_up(self) -> bool:
         return not (self.origin or self.deleting)
@@ -430,7 +438,7 @@ class VolumeCounts(Record):
     all: int
     """The number of matching volumes."""
     unwell: int
-    """The number of those volumes that are degraded or unusable."""
+    """The number of those volumes that are not redundant, or have errors."""
     attached: int
     """The number that are attached to a head."""
     detached: int

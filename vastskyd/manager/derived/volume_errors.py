@@ -1,0 +1,63 @@
+"""Finds the errors of a volume that its health does not express. All its views show them."""
+
+from collections.abc import Iterator
+from itertools import islice
+
+from vastskyd.manager.derived.health import Health, Healths, volume_health
+from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
+from vastskyd.manager.rules.legs.scrub import undecided
+from vastskyd.manager.rules.pools.unreadable_clones import copy_error
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.services import mount_problem
+from vastskyd.manager.state.split_brains import second_volumes, split_brain, split_brain_hint
+from vastskyd.model.api.views import Problem, SubjectType
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.ids import VolumeId
+
+_SHOWN_MAX = 8
+
+
+def _error(volume: Volume, kind: str, message: str, hint: str = "") -> Problem:
+    return Problem(
+        kind=kind,
+        severity=Severity.ERROR,
+        message=message,
+        hint=hint,
+        subject_type=SubjectType.VOLUME,
+        subject=volume.id,
+        about=volume.name,
+    )
+
+
+def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
+    """Yields the errors. Both sides have that of a split brain, whose subject is the second."""
+    records = context.records
+    if volume.attachment is not None and (failure := mount_problem(context, volume)):
+        message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
+        yield _error(volume, "service-failed", message)
+    for other in second_volumes(records, volume):
+        hint = split_brain_hint(records, other)
+        yield _error(other, "split-brain", split_brain(records, other), hint)
+    if volume.lost_ranges:
+        yield _error(volume, "data-lost", lost_note(volume), lost_hint(context, volume))
+    if error := copy_error(context, volume):
+        yield _error(volume, "data-lost", error.message, error.hint)
+    if difference := undecided(volume):
+        yield _error(volume, "copies-differ", f"volume {volume.name}: {difference}")
+
+
+def assess(context: PlanningContext, volume: Volume) -> tuple[Health, str, tuple[Problem, ...]]:
+    """Returns the volume's health, a message that includes its errors, and those errors."""
+    health, why = volume_health(context, volume)
+    errors = tuple(islice(volume_errors(context, volume), _SHOWN_MAX))
+    messages = [each.message.removeprefix(f"volume {volume.name}: ") for each in errors]
+    return health, "; ".join(filter(None, (why, *(m for m in messages if m not in why)))), errors
+
+
+def faulty_volumes(context: PlanningContext, healths: Healths) -> set[VolumeId]:
+    """Returns the volumes that are redundant, but have an error."""
+    volumes = context.records.volumes
+    found = {each for each, (health, _) in healths.items() if health is Health.REDUNDANT}
+    at_rest = (each for each in context.records.indexes.splits if each not in healths)
+    found.update(each for each in at_rest if each in volumes)
+    return {each for each in found if any(volume_errors(context, volumes[each]))}
