@@ -10,7 +10,7 @@ import { affectsAll, dryRun, execute, executeAll } from "./jobs.js";
 import { copiesField } from "./layouts.js";
 import { notifySuccess } from "./notifications.js";
 import * as snapshots from "./snapshot_dialogs.js";
-import { defaultHead, headOptions, listHeads, scrubIntro, volumeRequest } from "./volume_dialogs.js";
+import { defaultHead, errorNotes, headOptions, listHeads, scrubIntro, volumeRequest } from "./volume_dialogs.js";
 
 const _ = cockpit.gettext;
 const ngettext = cockpit.ngettext;
@@ -92,7 +92,7 @@ export const BULK_ACTIONS = [
             const phrase = countText(volumes.length);
             return {
                 values: { confirmation: "" },
-                intro: () => h("p", null, _("Their data and snapshots are deleted permanently.")),
+                intro: () => [errorNotes(volumes), h("p", null, _("Their data and snapshots are deleted permanently."))],
                 fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), `"${phrase}"`) }],
                 valid: ({ confirmation }) => confirmation.trim() === phrase,
                 request: (_values, volume) => volumeRequest(volume, "Delete"),

@@ -13,6 +13,7 @@ export const HEALTHS = {
     rebuilding: [_("Rebuilding"), "busy"],
     degraded: [_("Degraded"), "warning"],
     unhealthy: [_("Unhealthy"), "warning"],
+    faulty: [_("Has errors"), "bad"],
     stalled: [_("Writes blocked"), "bad"],
     unavailable: [_("Unavailable"), "bad"],
     unknown: [_("Unknown"), "unsure"],
@@ -65,12 +66,15 @@ const SEVERITIES = { info: [_("Info"), "plain"], warning: [_("Warning"), "warnin
 
 const lookUp = (table, key) => Object.hasOwn(table, key) ? table[key] : [key, "unsure"];
 
+const healthOf = ({ health, errors }) => health === "redundant" && errors?.length ? "faulty" : health;
+
 export function volumeHealth(volume) {
     if (volume.state === "creating")
         return [_("Creating"), "busy"];
-    if (volume.health === "redundant" && volume.labels?.includes("vastsky/incomplete-import"))
+    const health = healthOf(volume);
+    if (health === "redundant" && volume.labels?.includes("vastsky/incomplete-import"))
         return [_("Import incomplete"), "warning"];
-    return lookUp(HEALTHS, volume.health === "redundant" && volume.copies === 1 ? "single" : volume.health);
+    return lookUp(HEALTHS, health === "redundant" && volume.copies === 1 ? "single" : health);
 }
 
 export const diskState = disk => lookUp(DISK_STATES, disk.state);
@@ -79,7 +83,7 @@ export const serviceState = service => lookUp(SERVICE_STATES, service.state);
 
 /** While clients are served, the state is that of the least healthy volume. */
 function servedState({ state }, volumes) {
-    const worst = Object.keys(HEALTHS).findLast(health => volumes.some(each => each.health === health));
+    const worst = Object.keys(HEALTHS).findLast(health => volumes.some(each => healthOf(each) === health));
     return state === "serving" && worst && worst !== "redundant" ? HEALTHS[worst] : lookUp(STORE_STATES, state);
 }
 

@@ -1,7 +1,7 @@
 // Dialogs that create or change one volume.
 
 import * as api from "./api.js";
-import { icon } from "./components.js";
+import { icon, message } from "./components.js";
 import { ApiError, ROOT, objectPath } from "./dbus.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
@@ -194,6 +194,10 @@ export async function failOver(volume) {
     });
 }
 
+/** States the volumes' errors. One may hold the only data of one side of a split brain. */
+export const errorNotes = volumes => [...new Set(volumes.flatMap(each => each.errors ?? []).map(each => each.message))]
+    .map(text => h("p", { key: text }, icon("bad"), " ", message(text)));
+
 export function remove(volume) {
     const snapshots = volume.snapshots.length;
     const request = () => volumeRequest(volume, "Delete");
@@ -202,11 +206,11 @@ export function remove(volume) {
         button: _("Delete"),
         dangerous: true,
         values: { confirmation: "" },
-        intro: () => h("p", null, snapshots
+        intro: () => [errorNotes([volume]), h("p", null, snapshots
             ? format(ngettext(
                 "The volume's data and $0 snapshot are deleted permanently.",
                 "The volume's data and $0 snapshots are deleted permanently.", snapshots), number(snapshots))
-            : _("The volume's data is deleted permanently.")),
+            : _("The volume's data is deleted permanently."))],
         fields: () => [{ name: "confirmation", label: format(_("Type $0 to confirm"), volume.name) }],
         valid: ({ confirmation }) => confirmation === volume.name,
         request,

@@ -45,9 +45,10 @@ export function view({ volume, jobs, events }) {
     else
         stopSampling();
     if (volume.origin)
-        return [summaryCard(volume), standbysCard([volume]), jobsCard(jobs), legsCard(volume), eventsCard(events)];
+        return [summaryCard(volume), lostCard(volume), standbysCard([volume]), jobsCard(jobs), legsCard(volume), eventsCard(events)];
     return [
         summaryCard(volume),
+        lostCard(volume),
         jobsCard(jobs),
         volume.device && performanceCard(volume),
         legsCard(volume),
@@ -80,7 +81,8 @@ function summaryCard(volume) {
     const isHealthy = kind === "good" || kind === "plain";
     return card(format(_("Volume $0"), volume.name), { key: "volume", actions: actions(volume) },
         (!isHealthy || volume.message) &&
-            banner(isHealthy ? "plain" : kind, health, volume.message && h("p", null, volumeMessage(volume))),
+            banner(isHealthy ? "plain" : kind, health, volume.message && h("p", null, volumeMessage(volume)),
+                volume.errors?.map(({ hint }, index) => hint && h("p", { key: index }, message(hint)))),
         properties(
             [_("Health"), badge([health, kind])],
             [_("Fault tolerance"), toleranceText(volume)],
@@ -98,6 +100,18 @@ function summaryCard(volume) {
         volume.device && volume.head === store.host?.node && !volume.service && !volume.for_guest && mountHelp(),
         actions(volume) && !volume.deleting && more(_("More actions"), h("div", { class: "actions" }, otherActions(volume))));
 }
+
+const LOST_PLACES = {
+    volume: _("Volume"), "encryption-header": _("Encryption header"), "pool-data": _("Pool data"), "pool-metadata": _("Pool metadata"),
+};
+const LOST_COLUMNS = [
+    { title: _("Area"), cell: ({ place, snapshot }) => snapshot ? format(_("Snapshot $0"), snapshot) : LOST_PLACES[place] ?? place },
+    { title: _("Offset in bytes"), numeric: true, cell: range => String(range.offset_bytes) },
+    { title: _("Size"), numeric: true, cell: range => size(range.length_bytes) },
+];
+
+const lostCard = ({ lost_ranges: rows }) => rows?.length > 0 && card(_("Lost ranges"), { key: "lost" },
+    sortedTable({ label: _("Lost ranges"), columns: LOST_COLUMNS, rows, key: each => `${each.place} ${each.snapshot} ${each.offset_bytes}` }));
 
 const POLICY_SETTINGS = { snapshots: _("Snapshots"), backups: _("Backups"), standby: _("Standby hosts"), protected: _("Protection") };
 
@@ -233,7 +247,14 @@ function legsCard(volume) {
         volume.auto_legs && h("p", { class: "note" }, _("A leg is added when a storage host is added.")),
         volume.cache === "write-back" && h("p", { class: "note" },
             _("Write-back caching: only flushed writes are durable."), volume.cache_note && ` (${volume.cache_note})`),
-        volume.segments.length > 0 && legsTable(_("Legs"), volume.segments));
+        volume.segments.length > 0 && legsTable(_("Legs"), volume.segments),
+        keptNote(volume));
+}
+
+function keptNote({ segments }) {
+    const disks = new Set(segments.flatMap(each => each.kept ?? []).map(leg => `${leg.node}:${leg.disk_path}`));
+    return disks.size > 0 && h("p", null, _("Replaced copies are kept on these disks, and may have blocks that the others lack:"), " ",
+        commaList([...disks].map(name => link(["disks", name], {}, name))));
 }
 
 function snapshotsCard(volume) {

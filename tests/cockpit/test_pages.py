@@ -10,8 +10,10 @@ from tests.cockpit.scripted_cluster import MOUNTED, ScriptedCluster, many
 from tests.dbus.fake_cluster import job
 from vastskyd.dbus.interface_types import Interface
 from vastskyd.model.api.requests import DetachVolume, ListVolumes
+from vastskyd.model.api.views import KeptLegView, Problem
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.lost_ranges import LostPlace, LostRange
 from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.record import Record
@@ -423,3 +425,17 @@ def test_accessibility_rules_of_shares_stores_and_backups(show: Show) -> None:
             _check_rules(page, name)
             page.press("Escape")
             page.wait("it is closed", "return document.querySelector('dialog') === null")
+
+
+def test_a_redundant_volume_shows_its_errors(show: Show) -> None:
+    cluster, replace = ScriptedCluster(), msgspec.structs.replace
+    error = Problem(kind="new", severity=Severity.ERROR, message="it is odd", hint="ask the owner")
+    lost = LostRange(place=LostPlace.VOLUME, snapshot="", offset_bytes=151552, length_bytes=4096)
+    kept = KeptLegView(node="s9", disk_path="/dev/old", offset_bytes=0, length_bytes=GIB)
+    volume = replace(cluster.volumes[0], health="redundant", head="", device="", attachment=None)
+    segments = (replace(volume.segments[0], kept=(kept,)),)
+    cluster.volumes = (replace(volume, errors=(error,), lost_ranges=(lost,), segments=segments),)
+    page = show(cluster).go(f"volumes/{volume.name}")
+    page.shows("Has errors", "the owner", "151552", "s9:/dev/old")
+    page.click("Delete")
+    page.find("dialog", "is odd")
