@@ -41,6 +41,7 @@ DEFAULT_SAMPLE = {
     "two-hosts-guest/with-snapshot/larger-clone": DONE,
     "two-hosts-encrypted/in-maintenance/larger-clone": REFUSED,
     "two-hosts/host-down/label": DONE,
+    "two-hosts/kept-leg/fewer-copies": DONE,
     "two-hosts/host-down/load": DONE,
     "two-hosts/host-down/import": DONE,
     "two-hosts/host-down/protect": DONE,
@@ -63,6 +64,8 @@ DEFAULT_SAMPLE = {
 }
 # The rest of the sample: slow setups, and further combinations.
 LONG_SAMPLE = {
+    "three-hosts-two-copies/lost-block/compact": REFUSED,
+    "three-hosts-two-copies/split-brain/compact": REFUSED,
     "two-hosts/healthy/snapshot-group": DONE,
     "two-hosts/mounted/compact": DONE,
     "two-hosts/mounted/replace-head": DONE,

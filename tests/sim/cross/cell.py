@@ -79,6 +79,7 @@ def run(cell: Cell, seed: int = 0) -> Outcome:
 
 async def _cross(scenario: Scenario, state: State, operation: Operation) -> Outcome:
     await scenario.start()
+    await state.prepare()
     await operation.prepare()
     await state.begin()
     first = await _attempt(operation, state.reason(operation))
@@ -96,7 +97,7 @@ async def _cross(scenario: Scenario, state: State, operation: Operation) -> Outc
         last = await _follow(operation, first.job, patience_s=3 * PATIENCE_S)
         _judge(last, operation.impossible())
     else:
-        await scenario.settle()
+        await scenario.settle("backup-failed")  # which lasts until the next backup
         last = await _attempt(operation)
     if last.result is Result.WAITS:
         await operation.give_up()

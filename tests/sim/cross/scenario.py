@@ -279,8 +279,8 @@ class Scenario:
 
     # --- verification ---------------------------------------------------------------------------
 
-    async def settle(self) -> None:
-        """Waits until no job runs and all volumes are redundant."""
+    async def settle(self, *ignored: str) -> None:
+        """Waits until no job runs, and only the `ignored` kinds of faults remain."""
 
         async def is_settled() -> bool:
             state = self.cluster.state()
@@ -288,7 +288,7 @@ class Scenario:
                 return False
             if any(extent.state is not ExtentState.READY for extent in state.extents.values()):
                 return False
-            return not faults(await self.cluster.status())
+            return all(each.kind in ignored for each in faults(await self.cluster.status()))
 
         try:
             await self.cluster.until("the cluster is healthy", SETTLE_S, is_settled)

@@ -4,16 +4,23 @@ import asyncio
 import contextlib
 import re
 
-from tests.sim import stores
+from tests.sim import moves, stores
 from tests.sim.cross import operations
 from tests.sim.cross.operations import Operation
 from tests.sim.cross.scenario import SETTLE_S, Scenario, Setup
+from tests.sim.fixtures.losses import copies_of, until_lost
+from tests.sim.health import faults
 from tests.sim.invariants import NOTICED_S
+from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.histories import split_suffix
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.keys import HEADER_BYTES
+from vastskyd.model.cluster.records import Layout
+from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.blocks import IoError
 
 
 class State:
@@ -35,6 +42,9 @@ class State:
         """Returns a pattern for what a refusal or a waiting job has to say. Empty if the state is
         no reason for either."""
         return ""
+
+    async def prepare(self) -> None:
+        """Does what has to precede the operation's preparation."""
 
     async def begin(self) -> None:
         pass
@@ -284,6 +294,119 @@ class PoolFull(State):
             await self.cluster.delete(name)
 
 
+# --- the volume has an error --------------------------------------------------------------------
+
+
+class LostBlock(State):
+    """No leg can read one block. When the disks recover, it must return with its contents."""
+
+    @classmethod
+    def applies(cls, setup: Setup) -> bool:
+        return setup.layout is Layout.RAID1 and not (
+            setup.is_large or setup.encrypted or setup.write_back
+        )
+
+    def reason(self, operation: Operation) -> str:
+        if isinstance(operation, operations.ReplaceHead):
+            return "last copy of a lost block"
+        if isinstance(operation, operations.ChangeClass):
+            return "has lost blocks"
+        copies = isinstance(
+            operation, operations.Clone | operations.Compact | operations.ChangeLayout
+        )
+        return (
+            "has lost .* to bad sectors" if copies or type(operation) is operations.BackUp else ""
+        )
+
+    async def prepare(self) -> None:
+        """Reserves the block, so that no program overwrites it."""
+        scenario = self.scenario
+        self._place = scenario.places.pop(-3)
+        await scenario.overwrite([self._place])
+        self._tag = scenario.checker.grains["v"].pop(self._place).acked
+
+    async def begin(self) -> None:
+        self._fault = contextlib.ExitStack()
+        self._fault.enter_context(self.scenario.faults.during())
+        self._copies = copies_of(self.cluster, self._tag)
+        await self._lose()
+        await until_lost(self.cluster)
+
+    async def _lose(self) -> None:
+        for media, grain in self._copies.values():
+            media.unreadable[grain] = None
+        assert not await self._is_readable()
+
+    async def _is_readable(self) -> bool:
+        head = self.world.hosts[await self.scenario.device_host()]
+        with contextlib.suppress(IoError, NotFoundError):
+            assert await head.read(self.scenario.name, self._place) == self._tag
+            return True
+        return False
+
+    async def end(self) -> None:
+        for extent, (media, grain) in self._copies.items():
+            assert extent in self.cluster.state().extents, "a possible last copy was released"
+            assert media.data.get(grain) == self._tag, "a possible last copy was overwritten"
+            media.unreadable.pop(grain, None)
+        assert not (await self.cluster.volume(self.scenario.name)).is_healthy()
+        await self.cluster.until("the block returns", SETTLE_S, self._is_readable)
+        self._fault.close()
+
+
+class KeptLeg(LostBlock):
+    """The rebuild after a disk was unplugged has met the bad sector. That disk is back."""
+
+    async def _lose(self) -> None:
+        cluster, state = self.cluster, self.cluster.state()
+        kept = max(self._copies, key=lambda each: state.disk_of(each).node == self.scenario.head)
+        host, unplugged = self.world.hosts[state.disk_of(kept).node], self._copies[kept][0]
+        await moves.add_disk(cluster, host.name)
+        for media, grain in self._copies.values():
+            media.unreadable[grain] = None
+        host.pull(unplugged.serial)
+        await until_lost(cluster)
+        await cluster.until("it is rebuilt", SETTLE_S, cluster.redundant)
+        host.insert(unplugged)
+        await cluster.until(
+            "the disk is back", 60, lambda: cluster.state().disk_of(kept).state == "online"
+        )
+        assert cluster.state().extents[kept].kept_at
+
+
+class SplitBrain(State):
+    """Another volume is recorded as the other side. A real split would also duplicate the volumes
+    that the operation has prepared."""
+
+    @classmethod
+    def applies(cls, setup: Setup) -> bool:
+        return setup.managers == 1
+
+    def reason(self, operation: Operation) -> str:
+        return "split brain" if isinstance(operation, operations.Compact) else ""
+
+    async def begin(self) -> None:
+        cluster = self.cluster
+        await cluster.create("second", 8 * MIB, 2)
+        self.world.kill_daemon("n1")
+        records = Transaction(cluster.state())
+        second = records.volume("second")
+        self._name = f"v{split_suffix(second.id)}"
+        records.update(second, name=self._name, split_from=records.volume("v").id)
+        cluster.records.commit(records.puts(), records.deletes())
+        await cluster.until("it is the only fault", 120, self._is_only_fault)
+
+    async def _is_only_fault(self) -> bool:
+        status = await self.cluster.status()
+        kinds = [each.kind for each in faults(status)]
+        return status.nodes_online == status.nodes and kinds == ["split-brain"]
+
+    async def end(self) -> None:
+        for name in (self.scenario.name, self._name):
+            assert "split brain" in (await self.cluster.volume(name)).message
+        await self.cluster.delete(self._name)
+
+
 # --- another operation is running -----------------------------------------------------------
 
 
@@ -414,6 +537,9 @@ STATES: dict[str, type[State]] = {
     "manager-just-restarted": ManagerJustRestarted,
     "leader-just-changed": LeaderJustChanged,
     "pool-full": PoolFull,
+    "lost-block": LostBlock,
+    "kept-leg": KeptLeg,
+    "split-brain": SplitBrain,
     "growing": Growing,
     "snapshotting": Snapshotting,
     "cloning": Cloning,
