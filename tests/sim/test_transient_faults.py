@@ -4,12 +4,14 @@ import asyncio
 
 import pytest
 
-from tests.sim import runs
+from tests.sim import liveness, runs
 from tests.sim.transient_storm import HEAD, NAME, Fault, Setup, TransientStorm
 from tests.tiers import long_except
+from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
-from vastskyd.model.cluster.records import Layout
+from vastskyd.model.cluster.records import Layout, Transport
+from vastskyd.simulator.kernel.parity import ParityArray
 
 
 @pytest.mark.parametrize("seed", long_except(range(1, 12), 1))
@@ -64,5 +66,49 @@ def test_a_write_outlasts_errors_of_all_legs(layout: Layout, legs: int, hosts: s
         assert await asyncio.wait_for(write, 90)
         await storm.verify()
         assert not storm.notes
+
+    runs.run(main())
+
+
+@pytest.mark.parametrize("is_target_lost", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_parity_starts_again_after_a_read_error_in_its_rebuild(
+    is_target_lost: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only the target's own superblock shows that it has not taken the failed leg's place."""
+
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID5, 3, transport=Transport.NVME))
+        cluster, (host, media) = storm.cluster, storm.disk_of(storm.extents()[0])
+        blocks = cluster.world.hosts[HEAD].kernel.blocks.values()
+        (array,) = (each for each in blocks if isinstance(each, ParityArray))
+        host.pull(media.serial)
+        await cluster.until("it is being rebuilt", 60, lambda: array.sync_done)
+        (host, target), (_, source), _ = map(storm.disk_of, storm.extents())
+        await asyncio.sleep(0.3)  # md has copied a row, and pauses
+        reads = (cluster.checker.read(HEAD, NAME, number) for number in range(8))
+        await asyncio.gather(storm.inject(0.1, Fault(source, "fails_reads")), *reads)
+        assert array.broken
+        await cluster.detach()
+        monkeypatch.setattr(CopyBudget, "take", lambda *_: False)
+        if is_target_lost:
+            host.pull(target.serial)
+            attach = requests.AttachVolume(volume=NAME, head=HEAD)
+            assert "--force" in (await cluster.job(await cluster.start_job(attach))).hint
+            await cluster.until("it is detached", 60, lambda: not cluster.owner(NAME))
+        await cluster.attach(force=is_target_lost)
+        await cluster.checker.read_all(HEAD, NAME)
+        liveness.waive("no rebuild is admitted")
+
+    runs.run(main())
+
+
+def test_a_full_disk_gets_one_new_leg_a_minute() -> None:
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID1, 2, spares=0))
+        cluster, (_, media) = storm.cluster, storm.disk_of(storm.extents()[0])
+        write = cluster.checker.write(HEAD, NAME, 7)
+        await asyncio.gather(storm.inject(10, Fault(media, "full")), write)
+        assert (await cluster.events()).count("leg-replaced") == 2
+        await cluster.until("it is redundant", 100, cluster.redundant)
 
     runs.run(main())

@@ -313,7 +313,7 @@ class TransientStorm:
 
     async def _follow_advice(self) -> None:
         """Applies the documented remedies. md stops an array whose last needed leg returns an
-        error that dm-multipath passes on, and distrusts a degraded one whose journal has failed."""
+        error that dm-multipath passes on, and a degraded parity array may then need `--force`."""
         is_direct = self.setup.hosts != "apart" or self.setup.transport is Transport.NVME
         note = f"remedy: attach {self.setup.layout} again"
         if not is_direct or note in self.notes or _ADVICE not in await self._problems():
@@ -324,8 +324,10 @@ class TransientStorm:
         await cluster.detach(NAME)
         job = await cluster.job(await cluster.start_job(attach))
         self._log(f"{job.message}; {job.hint}")
-        if "its journal had failed" in job.message:
-            self.notes.append("remedy: attach with --force")
+        if "with `--force`" in job.hint:
+            self.notes.append(
+                f"remedy: --force ({'journal' if 'journal' in job.message else 'leg'})"
+            )
             await cluster.until("it is detached", 60, lambda: not cluster.owner(NAME))
             await cluster.attach(NAME, HEAD, force=True)
 

@@ -176,6 +176,7 @@ class Md(Protocol):
         *,
         force: bool = False,
         any_journal: bool = False,
+        alone: bool = False,
     ) -> str:
         """Assembles a parity array and returns its path. This replays the journal, so the previous
         head must be fenced and `journal` writable. It waits as long as the replay makes progress.
@@ -192,6 +193,9 @@ class Md(Protocol):
 
         A journal that had failed is formatted too. `any_journal` allows that although legs are
         missing, and formats a stale one. Rows that were being written may then be wrong.
+
+        With `alone`, `force` assumes that no leg besides `legs` was completely rebuilt. If one was,
+        and has stood in for one of `legs`, the rows written since then are wrong.
 
         If the array was broken or its journal formatted, and it has all its legs, it recomputes its
         parity: once writable, it has a `paused` resync.

@@ -1,6 +1,7 @@
 """Defines the actions that start and sync parity arrays. Each is safe to repeat."""
 
 from contextlib import suppress
+from functools import partial
 
 from vastskyd.head.planning.actions import DeviceAction, former_members
 from vastskyd.model.cluster.parity import Parity, array_number
@@ -11,6 +12,11 @@ from vastskyd.model.segment_layout import leg_data_length
 from vastskyd.ports.host import Kernel
 from vastskyd.ports.md import ParityGeometry
 
+_TARGET_HINT = "bring back the leg that was being rebuilt, or retire its disk"
+_FORCE_HINT = (
+    "attach the volume with `--force`; if a lost leg had just been rebuilt, the stripes written"
+    " since may then be wrong"
+)
 _LEVELS = {1: 5, 2: 6}
 
 
@@ -71,11 +77,15 @@ class AssembleParity(StartParity, frozen=True):
     is restored from its newest legs. That waits for the hosts of `missing` legs of the set, which
     may be newer, and for legs with an unreadable superblock, unless the user has `forced` the
     attach. Only then is a journal accepted that may leave rows with wrong parity.
+
+    If the array has failed during a rebuild, only the target's superblock shows that it is
+    incomplete. A forced attach assumes so, if the head `has_all` legs that still exist.
     """
 
     others: tuple[str, ...]
     missing: tuple[NodeId, ...]
     forced: bool
+    has_all: bool
 
     async def run(self, kernel: Kernel) -> None:
         md, all_legs = kernel.md, (*self.legs, *self.others)
@@ -91,9 +101,16 @@ class AssembleParity(StartParity, frozen=True):
             )
         # In the absence of a newer leg, one that has long left the set could pass for the newest.
         legs = self.legs if lacks else all_legs
-        await md.assemble_parity(
-            self.uuid, self.name, legs, self.journal, force=True, any_journal=self.forced
-        )
+        restore = partial(md.assemble_parity, self.uuid, self.name, force=True)
+        try:
+            await restore(legs, self.journal, any_journal=self.forced)
+        except ConflictError as error:
+            if lacks or error.hint:
+                raise
+            if not (self.forced and self.has_all):
+                hint = _FORCE_HINT if self.has_all else _TARGET_HINT
+                raise ConflictError(error.message, hint=hint) from error
+            await restore(self.legs, self.journal, any_journal=True, alone=True)
 
     async def _lacks(self, kernel: Kernel) -> str:
         """Returns why md cannot compare all legs of the set; empty if it can."""

@@ -190,10 +190,10 @@ class LinuxMd(Repairs):
         *,
         force: bool = False,
         any_journal: bool = False,
+        alone: bool = False,
     ) -> str:
-        prepare = partial(
-            parity.prepare_members, uuid, name, legs, journal, force=force, any_journal=any_journal
-        )
+        options = {"force": force, "any_journal": any_journal, "alone": alone}
+        prepare = partial(parity.prepare_members, uuid, name, legs, journal, **options)
         return await self._make_parity(uuid, name, journal, prepare)
 
     async def _make_parity(

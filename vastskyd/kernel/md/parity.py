@@ -57,7 +57,14 @@ def format_members(
 
 
 def prepare_members(
-    uuid: str, name: str, legs: tuple[str, ...], journal: str, *, force: bool, any_journal: bool
+    uuid: str,
+    name: str,
+    legs: tuple[str, ...],
+    journal: str,
+    *,
+    force: bool,
+    any_journal: bool,
+    alone: bool = False,
 ) -> tuple[str, ...]:
     """Chooses the legs to start with, gives them and the journal the same state, and returns them.
 
@@ -74,7 +81,9 @@ def prepare_members(
     log = members.pop(journal, None)
     if log is None and any(blocks[journal]):
         raise ConflictError(f"the journal of array {name} is damaged, or belongs to another array")
-    start = parity_members.choose(name, members, log, force=force, any_journal=any_journal)
+    start = parity_members.choose(
+        name, members, log, force=force, any_journal=any_journal, alone=alone
+    )
     if not start.replays:
         shared = superblock.with_state(blocks[start.legs[0]], start.state)
         _format_journal(journal, shared, start.journal_number)

@@ -38,9 +38,10 @@ def choose(
     *,
     force: bool,
     any_journal: bool,
+    alone: bool = False,
 ) -> Start:
     """Chooses the members with which to start the array. `journal` is None if it is blank. Raises
-    ConflictError if the array cannot start."""
+    ConflictError if the array cannot start. The options are those of `Md.assemble_parity`."""
     complete = {leg: one for leg, one in legs.items() if one.is_complete}
     if not complete:
         raise ConflictError(f"array {name} has no leg with its data")
@@ -49,6 +50,8 @@ def choose(
         """Returns the record's members, except legs that are being rebuilt. Only such a leg's own
         superblock shows that, and it may have missed the last update."""
         later = (one for one in legs.values() if one.state.events + 1 >= record.state.events)
+        if alone:
+            return record.state.placed & {one.number for one in later if one.is_complete}
         return record.state.placed - {one.number for one in later if not one.is_complete}
 
     # Of two histories with equal events, only one can have reached the journal.

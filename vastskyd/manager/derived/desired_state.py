@@ -21,6 +21,7 @@ from vastskyd.manager.state.leg_status import (
     has_rebooted,
     may_have_suspects,
     reachable_spare_legs,
+    volume_status,
 )
 from vastskyd.manager.state.node_status import was_exported
 from vastskyd.manager.state.pools import holds_pool, pool_segments, previous_versions
@@ -46,6 +47,7 @@ from vastskyd.model.cluster.records import (
 )
 from vastskyd.model.cluster.volume_settings import settings_of
 from vastskyd.model.device_names import export_name
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import (
@@ -458,7 +460,7 @@ def _leg_spec(
     # If the head shuts down too, a clean detach may still spare the leg its resync.
     departing = is_departing(node.maintenance) and not is_departing(head.maintenance)
     ready = _is_ready(status, attachment, None if local else (head.id, transport))
-    ready = ready and ((is_admitted and not departing) or _is_needed(context, segment, leg))
+    ready = ready and ((is_admitted and not departing) or _is_needed(context, volume, segment, leg))
     if not node_status.seen and not local:
         ready = was_exported(attachment, leg)
     has_started = ready and segment.initialised and node_status.fresh
@@ -513,10 +515,14 @@ def _is_ready(
     )
 
 
-def _is_needed(context: PlanningContext, segment: Segment, leg: Leg) -> bool:
+def _is_needed(context: PlanningContext, volume: Volume, segment: Segment, leg: Leg) -> bool:
     """Returns whether the leg is complete, or a parity array can start only with further legs."""
     if (is_complete := leg.state in (_IN_SYNC, _JOINING)) or segment.parity is None:
         return is_complete
+    status = volume_status(context, volume)
+    refused = status.segments if status and status.error_code == ConflictError.code else ()
+    if any(each.index == segment.index and not each.created for each in refused):
+        return True
     # Heads get new states at a host's first report, not when it connects.
     return reachable_spare_legs(context, segment, reported_only=True) < 0
 

@@ -76,13 +76,16 @@ class FakeParityMd(FakeMd):
         *,
         force: bool = False,
         any_journal: bool = False,
+        alone: bool = False,
     ) -> str:
         async with self._door.step("md.assemble_parity"):
             if (running := self._by_uuid(uuid)) is not None:
                 return running.path
             blocks = [self._kernel.find(leg) for leg in legs]
             device = self._unused_journal(journal)
-            work = self._prepare(uuid, name, blocks, device, force=force, any_journal=any_journal)
+            work = self._prepare(
+                uuid, name, blocks, device, force=force, any_journal=any_journal, alone=alone
+            )
             what, key = f"write the superblocks of {name}", f"md:{uuid}"
             chosen, log = await self._kernel.call(what, work, CALL_TIMEOUT_S, exclusive_key=key)
             return await self._make(f"assemble {name}", self._assemble_parity(chosen, log, device))
@@ -96,6 +99,7 @@ class FakeParityMd(FakeMd):
         *,
         force: bool,
         any_journal: bool,
+        alone: bool,
     ) -> tuple[list[FoundLeg], JournalSuper]:
         """Follows prepare_members in kernel/md/parity.py; the real code chooses the legs."""
         found = {leg.block.name: leg for leg in await find_legs(uuid, blocks)}
@@ -104,7 +108,7 @@ class FakeParityMd(FakeMd):
             raise ConflictError(f"the journal of array {name} belongs to another array")
         members = {device: _as_member(leg.super) for device, leg in found.items()}
         witness = None if log is None else _as_member(log.array)
-        start = choose(name, members, witness, force=force, any_journal=any_journal)
+        start = choose(name, members, witness, force=force, any_journal=any_journal, alone=alone)
         shared = replace(found[start.legs[0]].super, member=JOURNAL_MEMBER)
         tail = self._kernel.rng.getrandbits(32) if log is None or not start.replays else log.tail
         if (levelled := JournalSuper(_with_state(shared, start.state), tail)) != log:

@@ -81,7 +81,10 @@ class ParityLayout(MdLayout):
         if spec.initialised:
             absent = set(segment.in_state(LegState.IN_SYNC, LegState.JOINING)) - connected.keys()
             missing = tuple(leg.node for leg in spec.legs if leg.extent in absent)
-            draft.actions.append(AssembleParity(*start, _devices(others), missing, spec.forced))
+            has_all = all(leg.condemned or leg.extent in connected for leg in spec.legs)
+            draft.actions.append(
+                AssembleParity(*start, _devices(others), missing, spec.forced, has_all)
+            )
         else:
             make = FindParity if spec.in_doubt else CreateParity
             draft.actions.append(make(*start, spec.length_bytes, draft.is_target))
