@@ -34,6 +34,7 @@ from tools.mutants import (
     sectors,
     shared,
     stores,
+    transient_faults,
     zeroing,
 )
 
@@ -71,5 +72,6 @@ MUTANTS = (
     *stores.MUTANTS,
     *parity.MUTANTS,
     *sectors.MUTANTS,
+    *transient_faults.MUTANTS,
     *last_copies.MUTANTS,
 )

@@ -1,0 +1,81 @@
+"""Mutants of the handling of slow errors, and of errors that end."""
+
+from tools.mutants.mutant import mutant
+
+_ERRORS = "tests/sim/test_slow_errors.py::test_"
+_FAULTS = "tests/sim/test_transient_faults.py::test_"
+_PASSES = "tests/sim/test_slow_passes.py::test_"
+_SEARCH = "tests/kernel/test_bad_sectors.py::test_"
+
+MUTANTS = (
+    mutant(
+        "transient-cut-during-search",
+        "two slow bad sectors block their reads for ever",
+        "vastskyd/head/stalls.py",
+        ("not _has_returned_error(path, observed)", "True"),
+        _ERRORS + "concurrent_reads_of_bad_sectors_end[2-7]",
+    ),
+    mutant(
+        "transient-head-timer",
+        "a head misses a timeout that expires during its pass",
+        "vastskyd/head/service.py",
+        ("next_s(self._began_s)", "next_s(now_s)"),
+        _PASSES + "a_head_drops_a_leg_in_time[10]",
+    ),
+    mutant(
+        "transient-manager-timer",
+        "the manager misses a timeout that expires during its pass",
+        "vastskyd/manager/service.py",
+        ("next_timeout_s(then) - took_s", "next_timeout_s(context)"),
+        _PASSES + "the_manager_ends_a_maintenance_in_time",
+    ),
+    mutant(
+        "transient-scrub-while-cached",
+        "a scrub meets a bad sector before write-back has ended",
+        "vastskyd/head/scrubber.py",
+        ("_is_leaving_write_back(segment, observed)", "False"),
+        _ERRORS + "a_scrub_suspends_write_back",
+    ),
+    mutant(
+        "transient-no-control-read",
+        "an outage counts as bad sectors",
+        "vastskyd/kernel/bad_sectors.py",
+        ("if self._disk_fails():", "if False:"),
+        _SEARCH + "an_outage_of_the_whole_disk_is_no_bad_sector",
+    ),
+    mutant(
+        "transient-no-confirmation",
+        "errors that have ended count as bad sectors",
+        "vastskyd/kernel/bad_sectors.py",
+        ("probe.confirm()", "pass"),
+        _SEARCH + "errors_of_an_area_that_end_during_the_search_do_not_count",
+    ),
+    mutant(
+        "transient-disk-stays-failed",
+        "temporary write errors cost the last copy",
+        "vastskyd/storage/disk_probes.py",
+        ('enrolled.failed = ""', "pass"),
+        _FAULTS + "failed_disks_return_if_they_are_needed[raid1-2-1]",
+    ),
+    mutant(
+        "transient-legs-not-retried",
+        "a volume stalls for good after errors of all its legs",
+        "vastskyd/head/leg_monitor.py",
+        ("working.isdisjoint(held)", "False"),
+        _FAULTS + "a_write_outlasts_errors_of_all_legs[raid1-2-apart]",
+    ),
+    mutant(
+        "transient-target-withheld",
+        "a parity array that has failed in a rebuild does not start",
+        "vastskyd/manager/derived/desired_state.py",
+        ("status.error_code == ConflictError.code", "False"),
+        _FAULTS + "parity_starts_again_after_a_read_error_in_its_rebuild[False]",
+    ),
+    mutant(
+        "transient-replacement-loop",
+        "a full disk gets one new leg after another",
+        "vastskyd/manager/rules/legs/redundancy.py",
+        ("_without_unstable(context, volume, segment, spaces)", "spaces"),
+        _FAULTS + "a_full_disk_gets_one_new_leg_a_minute",
+    ),
+)
