@@ -22,6 +22,7 @@ const CANCEL_EFFECTS = {
     rebalance: _("Data that has moved stays where it is."),
     relocate: _("Data that has moved stays where it is."),
     scrub: _("The volume is not affected."),
+    salvage: _("Blocks that were copied already stay in the volume."),
     backup: _("Earlier backups are not affected."),
     restore: _("A new volume is deleted. A standby volume keeps its last backup."),
     verify: _("The backups are not affected."),

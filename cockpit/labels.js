@@ -146,6 +146,7 @@ const JOBS = {
     detach: _("Detaching volume $0"),
     rebuild: _("Rebuilding volume $0"),
     scrub: _("Scrubbing volume $0"),
+    salvage: _("Salvaging lost blocks of volume $0"),
     change: _("Changing the redundancy of volume $0"),
     grow: _("Growing volume $0"),
     snapshot: _("Snapshot of volume $0"),

@@ -64,3 +64,12 @@ def test_status_counts_only_working_managers(
     shown = run("status").stdout
     assert "a (leader), b (down), c" in shown
     assert ("no other manager may fail" in shown) == is_at_risk
+
+
+def test_salvage_warns_before_it_asks(run: Run, cluster: FakeCluster, monkeypatch) -> None:
+    monkeypatch.setattr("vastskyd.cli.options.require_terminal", lambda: None)
+    cluster.wrong_answer = requests.JobStarted(job=job(name=""), warnings=("it may be stale",))
+    done = run("volume", "salvage", "data", typed="n\n")
+    assert done.output.index("it may be stale") < done.output.index("Overwrite the lost blocks")
+    sent = [each for each in cluster.asked if isinstance(each, requests.SalvageVolume)]
+    assert [each.dry_run for each in sent] == [True]

@@ -259,6 +259,7 @@ _KINDS: dict[type[Record], JobKind] = {
     requests.CreateSnapshot: JobKind.SNAPSHOT,
     requests.CreateSnapshotGroup: JobKind.SNAPSHOT,
     requests.CloneVolume: JobKind.CLONE,
+    requests.SalvageVolume: JobKind.SALVAGE,
     requests.CompactVolume: JobKind.COMPACT,
     requests.AddBackupTarget: JobKind.TARGET,
     requests.CreateBackup: JobKind.BACKUP,

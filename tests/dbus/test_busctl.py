@@ -83,7 +83,7 @@ async def test_introspection_lists_properties_and_methods(
         ".EndShareSessions",
         ".Failover", ".GetStatistics", ".Grow", ".ListChanges", ".ListShareSessions", ".Move",
         ".Promote",
-        ".RemoveShareUser", ".Rename", ".Replace", ".Rollback",
+        ".RemoveShareUser", ".Rename", ".Replace", ".Rollback", ".Salvage",
         ".Scrub", ".Serve", ".ServeMount", ".SetBackupSchedule", ".SetCache", ".SetClass",
         ".SetCopies", ".SetForGuest", ".SetLabels",
         ".SetLayout", ".SetLocalCopy", ".SetProtected", ".SetShare", ".SetSharePassword",

@@ -155,6 +155,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (VOLUME, "SetShared", "ba{sv}", [True, {}], "change-volume", DATA),
     (VOLUME, "SetStandby", "asa{sv}", [["m1"], {}], "change-volume", DATA),
     (VOLUME, "Replace", "sa{sv}", ["empty", {}], "change-volume", DATA),
+    (VOLUME, "Salvage", "a{sv}", [{}], "destroy-data", DATA),
     (VOLUME, "DiscardKeptLegs", "a{sv}", [{}], "destroy-data", DATA),
     (VOLUME, "Rename", "sa{sv}", ["new", {}], "change-volume", DATA),
     (VOLUME, "Grow", "ta{sv}", [1 << 30, {}], "change-volume", DATA),

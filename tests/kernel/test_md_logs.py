@@ -10,10 +10,11 @@ from tests.kernel.device_fixtures import CAPTURED
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.devicemapper import active_table
 from vastskyd.kernel.devicemapper.ioctl import Target
-from vastskyd.kernel.md import attributes, bad_blocks, superblock
+from vastskyd.kernel.md import attributes, bad_blocks, stored_log, superblock
 from vastskyd.model.device_names import LegName, MaskName
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.protocol.peer_requests import StoredLog
 from vastskyd.model.units import MIB
 
 LOG, LOST = 12288, 5 * MIB
@@ -62,6 +63,19 @@ def test_a_sector_stays_logged_if_the_legs_differ(
     monkeypatch.setattr(direct_io, "read", lambda of, at, n, **_: bytes(images[of][at : at + n]))
     bad_blocks.prepare(("leg", "other"))
     assert prepared(leg) == entry(LOST, 16)
+
+
+def test_a_former_target_is_recognized_on_its_disk(
+    leg: bytearray, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(direct_io, "try_read", lambda _, at, n: bytes(leg[at - MIB :][:n]))
+    assert stored_log.read("disk", MIB) == StoredLog(((LOST, LOST + 8192),), marked=False)
+    bad_blocks.write_markers("leg", ((LOST, LOST + 4096),))
+    leg[LOST : LOST + 4096] = bytes(4096)
+    prepared(leg)  # no marker remains
+    assert stored_log.read("disk", MIB) == StoredLog(((LOST + 4096, LOST + 8192),), marked=True)
+    monkeypatch.setattr(direct_io, "try_read", lambda *_: None)
+    assert stored_log.read("disk", MIB) == StoredLog(None, marked=True)
 
 
 def test_markers_spare_the_rest_of_a_block(leg: bytearray) -> None:

@@ -90,7 +90,7 @@ ALLOWED_IN = {
     "backing-up protected": """
         compact_volume serve_mount serve_volume share_volume stop_serving
     """,
-    "backing-up store attached-store standby updating deleted": "discard_kept_legs",
+    "backing-up store attached-store standby updating deleted": "discard_kept_legs salvage_volume",
     "standby replacement deleted": "delete_volume",
 }
 """For each set of states, the requests that exactly these allow."""
@@ -103,7 +103,7 @@ NEED_CONTENTS = """
 
 NEED_ALL_DISKS = """
     clone_volume compact_volume create_backup create_snapshot create_snapshot_group delete_snapshot
-    grow_volume roll_back_volume
+    grow_volume roll_back_volume salvage_volume
 """
 """The requests that a volume refuses while it waits for disks after a recovery."""
 

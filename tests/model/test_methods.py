@@ -23,7 +23,7 @@ METHODS_BY_ANSWER = {
     "JobList": "list_jobs show_job",
     "JobStarted": """
         add_backup_target add_share_user add_store_key add_store_set adopt_store attach_snapshot
-        attach_volume clone_volume compact_volume
+        attach_volume clone_volume compact_volume salvage_volume
         create_backup create_share create_snapshot create_snapshot_group create_store
         create_volume delete_backup delete_share delete_store delete_volume detach_snapshot
         detach_volume enrol_disk failover_volume grow_volume maintain_node move_volume rebalance

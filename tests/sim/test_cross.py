@@ -64,6 +64,7 @@ DEFAULT_SAMPLE = {
 }
 # The rest of the sample: slow setups, and further combinations.
 LONG_SAMPLE = {
+    "two-hosts/kept-leg/salvage": REFUSED,
     "three-hosts-two-copies/lost-block/compact": REFUSED,
     "three-hosts-two-copies/split-brain/compact": REFUSED,
     "two-hosts/healthy/snapshot-group": DONE,

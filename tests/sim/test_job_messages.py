@@ -80,6 +80,20 @@ async def compact(cluster: SimCluster) -> tuple[Job, str]:
     return await starting(requests.CompactVolume(volume="w"), "s2", attach=False)(cluster)
 
 
+async def salvage(cluster: SimCluster) -> tuple[Job, str]:
+    await cluster.create(size_bytes=16 * MIB)
+    await cluster.attach(head="h2")
+    leg = (await cluster.volume("v")).segments[0].legs[0]
+    cluster.world.power_cut(leg.node)
+    assert await cluster.checker.write("h2", "v", 0)
+    await asyncio.sleep(1)
+    cluster.world.freeze("h2")
+    cluster.power_on(leg.node)
+    await asyncio.sleep(5)
+    request = requests.SalvageVolume(volume="v", source=f"{leg.node}:{leg.disk_path}")
+    return await cluster.start_job(request), "h2"
+
+
 async def delete_share(cluster: SimCluster) -> tuple[Job, str]:
     await cluster.create(size_bytes=16 * MIB)
     await cluster.attach(head="h2")
@@ -147,6 +161,7 @@ STARTS: list[tuple[JobKind, Start]] = [
     (JobKind.GROW, starting(requests.GrowVolume(volume="v", size_bytes=32 * MIB), "h2")),
     (JobKind.SNAPSHOT, starting(requests.CreateSnapshot(volume="v", name="a"), "h2")),
     (JobKind.CLONE, starting(requests.CloneVolume(volume="v", name="w"), "h2")),
+    (JobKind.SALVAGE, salvage),
     (JobKind.COMPACT, compact),
     (JobKind.SHARE, starting(SHARE, "h2")),
     (JobKind.DELETE, delete_share),

@@ -553,6 +553,12 @@ VOLUME = Interface(
             Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),
         ),
         Method(
+            "Salvage", requests.SalvageVolume,
+            "Copies lost blocks from kept replicas. The warnings of a dry run name their disks, and"
+            " say since when they may be stale. The job fails if blocks remain lost.",
+            Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),
+        ),
+        Method(
             "DiscardKeptLegs", requests.DiscardKeptLegs,
             "Wipes the replaced legs that are kept until their replacements are in sync.",
             Action.DESTROY_DATA, raises=(BusyError, ConflictError, NotFoundError),

@@ -3,7 +3,17 @@
 from contextlib import suppress
 
 from vastskyd.model.errors import ConflictError, DeniedError, DeviceError, InvalidError
-from vastskyd.model.protocol.peer_requests import READ_TIMEOUT_S, ExtentData, ReadExtent
+from vastskyd.model.protocol.peer_requests import (
+    READ_TIMEOUT_S,
+    ExtentData,
+    ExtentRanges,
+    ReadExtent,
+    ReadLog,
+    RewriteExtent,
+    ScanExtent,
+    StoredLog,
+)
+from vastskyd.model.ranges import difference
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import ExtentSource, VolumeSpec
 from vastskyd.ports.host import Clock
@@ -31,7 +41,27 @@ class ExtentReader:
             and start < found.end <= end
             and all(start <= at <= found.end - len(content) for at, content in found.parts)
         ):
-            raise DeviceError(f"{source.node} has answered with data that was not requested")
+            raise _unrequested(source)
+        return found
+
+    async def scan(
+        self, volume: VolumeSpec, source: ExtentSource, start: int, end: int
+    ) -> ExtentRanges:
+        """Returns the unreadable ranges of a first part."""
+        request = ScanExtent(extent=source.extent, epoch=volume.epoch, start=start, end=end)
+        return _checked_ranges(source, await self._ask(source, request), start, end)
+
+    async def rewrite(
+        self, volume: VolumeSpec, leg: ExtentSource, start: int, content: bytes
+    ) -> ExtentRanges:
+        """Overwrites the unreadable sectors of a first part, and returns them."""
+        request = RewriteExtent(extent=leg.extent, epoch=volume.epoch, start=start, content=content)
+        return _checked_ranges(leg, await self._ask(leg, request), start, start + len(content))
+
+    async def read_log(self, volume: VolumeSpec, source: ExtentSource) -> StoredLog:
+        found = await self._ask(source, ReadLog(extent=source.extent, epoch=volume.epoch))
+        if not isinstance(found, StoredLog):
+            raise _unrequested(source)
         return found
 
     async def _ask(self, source: ExtentSource, request: Record) -> Record:
@@ -52,3 +82,13 @@ class ExtentReader:
                 hint="upgrade vastskyd there",
             ) from error
         return answer
+
+
+def _checked_ranges(source: ExtentSource, found: Record, start: int, end: int) -> ExtentRanges:
+    if not (isinstance(found, ExtentRanges) and start < found.end <= end):
+        raise _unrequested(source)
+    return ExtentRanges(ranges=difference((start, found.end), found.ranges, ()), end=found.end)
+
+
+def _unrequested(source: ExtentSource) -> DeviceError:
+    return DeviceError(f"{source.node} has answered with data that was not requested")

@@ -48,6 +48,7 @@ from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_device
 from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.resync_counters import ResyncCounters
+from vastskyd.head.salvages import Salvages
 from vastskyd.head.scrubber import Scrubber
 from vastskyd.head.snapshot_groups import SnapshotGroups
 from vastskyd.head.stalls import Stalls
@@ -140,6 +141,7 @@ class HeadRole:
         self._recovery = recovery = BlockRecovery(
             kernel.md, self._reader, clock, self._masks.lift, self._start, self._wake
         )
+        self._salvages = Salvages(self._reader, recovery.salvage, clock, self._wake)
         self._scrubber = Scrubber(kernel.md, kernel.pools, clock, recovery.retry_all, changed)
         self._lost = LostBlocks(
             kernel, clock, self._start, self._scrubber.run_alone, recovery.confirmed, self._wake
@@ -186,6 +188,7 @@ class HeadRole:
             self._connections.stop(), self._scrubber.stop(), self._server.stop(), self._lost.stop(),
             self._changes.stop(), self._uses.stop(), self._exports.stop(), self._masks.stop(),
             self._stalls.stop(), self._releases.stop(), self._recovery.stop(),
+            self._salvages.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -326,6 +329,7 @@ class HeadRole:
                 status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
                 status = self._masks.with_counts(self._recovery.with_holders(status), observed)
                 status = self._exports.with_revoked(spec, self._lost.look(spec, status, observed))
+                status = self._salvages.look(spec, status, observed)
                 self._statuses[spec.id] = self._server.with_report(spec, status)
         marked = self._observer.changes.marked
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
@@ -389,6 +393,7 @@ class HeadRole:
             self._waits.forget(old)
             self._lost.forget(old.id)
             self._recovery.forget(old.id)
+            self._salvages.forget(old.id)
             self._assemblies.turns.pop(old.id, None)
         gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
         self._connections.forget(gone)

@@ -61,7 +61,7 @@ _StorageRequest = (
     | peer_requests.DescribeDisk
     | peer_requests.ReadSuperblocks
     | peer_requests.FindBadSectors
-    | peer_requests.ReadExtent
+    | peer_requests.ExtentRequest
 )
 
 
@@ -462,8 +462,8 @@ class ClusterNode:
                 peer, request.extent, request.epoch, request.effort_s
             )
             return peer_requests.BadSectors(ranges=found)
-        if isinstance(request, peer_requests.ReadExtent):
-            return await self._storage.reads.read(peer, request)
+        if isinstance(request, peer_requests.ExtentRequest):
+            return await self._storage.reads.answer(peer, request)
         if peer not in self.managers.hosts:
             raise DeniedError(f"{peer} is not the manager")
         if isinstance(request, peer_requests.ReadSuperblocks):

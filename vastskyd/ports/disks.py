@@ -6,7 +6,9 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.model.cluster.smart import SmartReading
+from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.host_inventory import ArrayMember
+from vastskyd.model.protocol.peer_requests import ExtentRanges, StoredLog
 
 
 class BlockDevice(msgspec.Struct, frozen=True):
@@ -86,6 +88,18 @@ class Disks(Protocol):
 
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
         """Reads whole sectors with direct I/O. Returns None after an I/O error."""
+
+    async def read_log(self, path: str, offset_bytes: int) -> StoredLog:
+        """Reads md's bad block log of the extent at this offset."""
+
+    async def rewrite(
+        self, path: str, extent: ExtentId, start: int, content: bytes
+    ) -> ExtentRanges:
+        """Durably writes those sectors of `content` that a mapped extent cannot read, while its
+        device is suspended. Returns them, in bytes of the extent. It may stop early."""
+
+    async def resume_extent(self, path: str, extent: ExtentId) -> None:
+        """Resumes an extent's device, once no `rewrite` can write to it any more."""
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         """Writes a metadata slot durably. Like `read_slots` and `wipe`, it first waits for earlier

@@ -1,7 +1,9 @@
 """Implements ports.Disks for a host without the storage role, which has no disks."""
 
 from vastskyd.model.errors import NotFoundError
+from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.host_inventory import ArrayMember
+from vastskyd.model.protocol.peer_requests import ExtentRanges, StoredLog
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 
 
@@ -22,6 +24,17 @@ class NoDisks:
         raise _none(path)
 
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
+        raise _none(path)
+
+    async def read_log(self, path: str, offset_bytes: int) -> StoredLog:
+        raise _none(path)
+
+    async def rewrite(
+        self, path: str, extent: ExtentId, start: int, content: bytes
+    ) -> ExtentRanges:
+        raise _none(path)
+
+    async def resume_extent(self, path: str, extent: ExtentId) -> None:
         raise _none(path)
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:

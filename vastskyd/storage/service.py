@@ -221,6 +221,8 @@ class StorageRole:
         self._blocked = self._enrolled.hung()
         self._retry, self._removal_error = bool(self._blocked), ""
         self._wiper.keep(self._specs)
+        with self._retried("suspended extents"):
+            await self.reads.resume(before.devices)
         left = before
         if await self._remove_stale_exports(desired, before):
             left = await self._look()

@@ -12,9 +12,11 @@ import msgspec
 
 from vastskyd.kernel import device_users, direct_io, idle_zeroing, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
-from vastskyd.kernel.md import superblock
+from vastskyd.kernel.devicemapper import rewrites
+from vastskyd.kernel.md import stored_log, superblock
 from vastskyd.model.device_names import ISCSI_VENDOR, MASK_FILE, NQN_PREFIX
 from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError, VastskyError
+from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import (
     AREA_START_BYTES,
     SCRATCH_OFFSET_BYTES,
@@ -23,6 +25,7 @@ from vastskyd.model.ondisk.disk_metadata import (
     SLOT_OFFSETS_BYTES,
 )
 from vastskyd.model.protocol.host_inventory import ArrayMember
+from vastskyd.model.protocol.peer_requests import ExtentRanges, StoredLog
 from vastskyd.model.units import MIB, SECTOR_BYTES, format_size
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 from vastskyd.udev import parent_disk, removable_media, udev_names, write_cache
@@ -113,6 +116,23 @@ class LinuxDisks:
         act = partial(direct_io.try_read, path, offset_bytes, length_bytes)
         what = f"read data on {path}"
         return await self._calls.call(act, _BAD_SECTOR_TIMEOUT_S, what, exclusive_key=what)
+
+    async def read_log(self, path: str, offset_bytes: int) -> StoredLog:
+        act = partial(stored_log.read, path, offset_bytes)
+        what = f"read data on {path}"
+        return await self._calls.call(act, _BAD_SECTOR_TIMEOUT_S, what, exclusive_key=what)
+
+    async def rewrite(
+        self, path: str, extent: ExtentId, start: int, content: bytes
+    ) -> ExtentRanges:
+        act = partial(rewrites.rewrite, path, extent, start, content)
+        what = f"rewrite sectors on {path}"
+        return await self._calls.call(act, _BAD_SECTOR_TIMEOUT_S, what, exclusive_key=what)
+
+    async def resume_extent(self, path: str, extent: ExtentId) -> None:
+        act = partial(rewrites.resume, path, extent)
+        what = f"rewrite sectors on {path}"
+        await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         if len(content) > SLOT_BYTES:

@@ -45,11 +45,12 @@ def test_replaced_leg_keeps_the_only_good_copy(cluster):
     assert guest.run(read).stdout == before
 
     cluster.healthy("data")
-    guest.heal_sectors(source_disk)
-    (lost,) = cluster.volume("data").lost_ranges
+    assert cluster.volume("data").lost_ranges
     assert guest.run(read).stdout == before
-    into = f"dd of=/dev/vastsky/data bs=4096 seek={lost.offset_bytes // 4096} oflag=direct"
-    guest.run(read.replace("sha256sum", into))
+    salvaged = cluster.ctl("volume salvage data --yes", 90)
+    assert f"{old.disk_path}, which may be stale" in salvaged.stderr
+    assert "copied 4.0 KiB" in salvaged.stdout
+    guest.heal_sectors(source_disk)
     assert guest.run(written).stdout == contents
     eventually("the leg is wiped", lambda: guest.run(read).stdout != before, 60)
 

@@ -1,6 +1,5 @@
 """Follows the documented remedies for bad sectors."""
 
-import json
 import re
 
 import pytest
@@ -40,33 +39,10 @@ def offset_on(cluster, node):
     return next(leg.offset_bytes for leg in legs if leg.node == node)
 
 
-def copy_from_kept_replica(cluster):
-    """Follows the guide's first four steps, and returns the blocks."""
-    segments = json.loads(cluster.ctl("volume show data --json").stdout)["segments"]
-    (segment,) = (each for each in segments if each["kept"])
-    (kept,) = segment["kept"]
-    (leg,) = (each for each in segment["legs"] if each["state"] == "in-sync")
-    variables = (
-        f"KEPT={kept['offset_bytes'] // 4096} LENGTH={kept['length_bytes'] // 4096}"
-        f" START={leg['offset_bytes'] // 4096}"
-    )
-
-    def step(on, start, block=""):
-        command = re.sub("(KEPT_)?DISK", on["disk_path"], from_guide(start))
-        return cluster[on["node"]].run(f"cd /run; {variables} BLOCK={block}; {command}").stdout
-
-    blocks = step(leg, "badblocks -b 4096 DISK").split()
-    for block in blocks:
-        step(kept, "dd if=KEPT_DISK", block)
-        cluster[leg["node"]].put("/run/block", cluster[kept["node"]].get("/run/block"))
-        step(leg, "dd if=block", block)
-    return list(map(int, blocks))
-
-
 def test_block_of_a_kept_replica_completes_a_mirrors_rebuild(debs):
     with small_cluster(debs, {FIRST: 2, SECOND: 0}) as cluster:
         head, disks = cluster[FIRST], ScsiDisks(cluster[SECOND])
-        cluster.ctl("volume create shift 8M --copies 1")  # so that KEPT and START differ
+        cluster.ctl("volume create shift 8M --copies 1")  # so that the legs' offsets differ
         enrol(head, "d0")
         cluster.ctl("volume create data 8M --layout mirror --attach")
         head.run(FILL)
@@ -80,12 +56,20 @@ def test_block_of_a_kept_replica_completes_a_mirrors_rebuild(debs):
         stays("it is stuck", lambda: cluster.volume("data").health != "redundant", 15)
         show(head, "vastskyctl status; vastskyctl volume show data")
 
-        assert copy_from_kept_replica(cluster) == [disks.block]
+        said = show(head, "vastskyctl volume salvage data --yes", 90)
+        assert "lacks the writes since about" in said
+        # scsi_debug fails a sector even after a write.
+        assert "copied 4.0 KiB, which may be stale; still lost: 4.0 KiB" in said
         assert disks.remap()
         assert "suspended" not in show(head, "vastskyctl status")
         cluster.healthy("data", limit_s=20)
         write.result(30)
         head.run(COMPARE)
+
+        extents = "$(dmsetup ls | grep -o '^vastsky-extent-[0-9a-f]*')"
+        cluster[SECOND].run(f"dmsetup suspend {extents} && systemctl restart vastskyd", 60)
+        is_active = f"! dmsetup info {extents} | grep SUSPENDED"
+        eventually("an interrupted rewrite ends", lambda: cluster[SECOND].run(is_active), 30)
 
 
 def test_unreported_bad_sector_is_found_and_overwritten(debs):

@@ -814,6 +814,24 @@ class ChangeManagers(Operation):
         return job
 
 
+class Salvage(Operation):
+    """No state has a readable kept copy, so it has to say so, and leave all data as it is."""
+
+    def impossible(self) -> str:
+        volume = self.cluster.state_of(self.scenario.name)
+        reasons = {
+            "has parity": any(each.parity for each in volume.segments),
+            "nothing was copied; still lost": volume.lost_ranges,
+            "has no kept replica|is unavailable": volume.lost_ranges or self._was_degraded,
+        }
+        return "|".join(reason for reason, is_true in reasons.items() if is_true)
+
+    async def start(self) -> Job:
+        segments = self.cluster.state_of(self.scenario.name).segments
+        self._was_degraded = any(len(each.in_sync()) == 1 < len(each.legs) for each in segments)
+        return await self.cluster.start_job(requests.SalvageVolume(volume=self.scenario.name))
+
+
 OPERATIONS: dict[str, type[Operation]] = {
     "grow": Grow,
     "snapshot": Snapshot,
@@ -822,6 +840,7 @@ OPERATIONS: dict[str, type[Operation]] = {
     "clone": Clone,
     "larger-clone": LargerClone,
     "compact": Compact,
+    "salvage": Salvage,
     "label": Label,
     "load": MeasureLoad,
     "import": Import,

@@ -34,7 +34,14 @@ def sources_of(records: ClusterState, volume: Volume, segment: Segment) -> tuple
 
 def read_grants(records: ClusterState, node: NodeId) -> tuple[ReadGrant, ...]:
     return tuple(
-        ReadGrant(extent=extent.id, disk=disk.id, head=on.head, epoch=on.epoch)
+        ReadGrant(
+            extent=extent.id,
+            disk=disk.id,
+            head=on.head,
+            epoch=on.epoch,
+            may_rewrite=bool(volume.salvage)
+            and volume.segment(extent.segment).in_sync() == (extent.id,),
+        )
         for volume in (records.volumes[each] for each in sorted(records.indexes.needs_sources))
         if (on := volume.attachment) and on.state in HEAD_HAS_VOLUME
         for extent, disk in readable_extents(records, volume, *volume.active_segments())

@@ -55,7 +55,7 @@ def _concerns_remaining_data(request: r.ChangeRequest) -> bool:
     if isinstance(request, r.CloneVolume):
         return bool(request.snapshot)
     kinds = (r.DeleteSnapshot, r.DeleteVolume, r.DetachVolume, r.SetCopies, r.VerifyBackups)
-    return isinstance(request, (*kinds, r.DiscardKeptLegs))
+    return isinstance(request, (*kinds, r.DiscardKeptLegs, r.SalvageVolume))
 
 
 def _deleted(_context: PlanningContext, volume: Volume) -> ConflictError | None:
@@ -87,7 +87,10 @@ def _endangered(context: PlanningContext, request: r.ChangeRequest) -> Iterator[
 def _check_protection(context: PlanningContext, request: r.ChangeRequest) -> None:
     for volume in filter(_is_protected, _endangered(context, request)):
         error = protection_error(volume.name)
-        if isinstance(request, r.ReplaceVolume | r.RollBackVolume | r.ScrubVolume | r.ServeMount):
+        if isinstance(
+            request,
+            r.ReplaceVolume | r.RollBackVolume | r.SalvageVolume | r.ScrubVolume | r.ServeMount,
+        ):
             is_renamed = isinstance(request, r.ReplaceVolume)
             name = context.records.volume(request.volume).name if is_renamed else volume.name
             again = f"`vastskyctl volume set {name} --protect`"
@@ -116,7 +119,7 @@ RESTRICTIONS: Final = (
         _only(
             r.DeleteVolume, r.PromoteVolume, r.RenameVolume, r.SetCopies, r.SetLabels, r.SetLayout,
             r.SetVolumeClass, r.SetVolumeTransport, r.UpdateStandby, r.VerifyBackups,
-            r.DiscardKeptLegs,
+            r.DiscardKeptLegs, r.SalvageVolume,
         ),
     ),
     Restriction(backups.being_updated, _all_but(r.DeleteVolume), prevents_deletion=True),
@@ -140,7 +143,7 @@ RESTRICTIONS: Final = (
         waiting_error,
         _all_but(
             r.CloneVolume, r.CompactVolume, r.CreateBackup, r.CreateSnapshot, r.CreateSnapshotGroup,
-            r.DeleteSnapshot, r.GrowVolume, r.RollBackVolume,
+            r.DeleteSnapshot, r.GrowVolume, r.RollBackVolume, r.SalvageVolume,
         ),
     ),
 )  # fmt: skip

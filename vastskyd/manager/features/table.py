@@ -11,6 +11,7 @@ from vastskyd.manager.features.objects.queries import query_store
 from vastskyd.manager.features.policies import POLICIES
 from vastskyd.manager.features.reclaim.extension import RECLAIM
 from vastskyd.manager.features.restrictions import RESTRICTED
+from vastskyd.manager.features.salvage.extension import SALVAGE
 from vastskyd.manager.features.shares.extension import SHARES
 from vastskyd.manager.features.shares.sessions import query_sessions
 from vastskyd.manager.state.context import PlanningContext
@@ -18,7 +19,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.record import Record
 from vastskyd.ports.peers import Peers
 
-EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, POLICIES, RESTRICTED)
+EXTENSIONS: Final = (SHARES, OBJECTS, BACKUPS, RECLAIM, SALVAGE, POLICIES, RESTRICTED)
 
 JOB_TYPES: Final = dict(job_table.JOB_TYPES) | {
     kind: row for each in EXTENSIONS for kind, row in each.jobs.items()

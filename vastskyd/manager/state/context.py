@@ -382,6 +382,9 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         if (segment.legs, segment.initialised) != (before.legs, before.initialised):
             revision = max(segment.revision, before.revision + 1)
             segment = msgspec.structs.replace(segment, revision=revision)
+            left = (each for each in before.in_sync() if each not in segment.in_sync())
+            for extent in filter(None, map(self.records.extents.get, left)):
+                self.records.update(extent, left_s=self.wall_s)
         segments = tuple(segment if s.index == segment.index else s for s in old)
         return self.records.update(volume, **{field: segments})
 

@@ -89,7 +89,7 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
     ): RequestClass(_VOLUME, _never),
     (r.EndShareSessions, r.ListShareSessions): RequestClass(_VOLUME, _never),
     (r.DeleteShare, r.DeleteVolume, r.RollBackVolume): RequestClass(_VOLUME, _always),
-    (r.DiscardKeptLegs,): RequestClass(_VOLUME, _always),
+    (r.DiscardKeptLegs, r.SalvageVolume): RequestClass(_VOLUME, _always),
     (r.ScrubVolume,): RequestClass(_VOLUME, lambda request, _: bool(request.keep)),
     (r.ServeMount,): RequestClass(_VOLUME, _may_format),
     (r.SetLabels,): RequestClass(_VOLUME, _begins_import),

@@ -7,7 +7,7 @@ from typing import ClassVar
 from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.cluster.smart import SmartHistory
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
-from vastskyd.model.record import SparseRecord
+from vastskyd.model.record import PointInTime, SparseRecord
 
 
 class DiskState(StrEnum):
@@ -110,6 +110,7 @@ class Extent(SparseRecord):
         "damaged": 5,
         "bad_sectors": 5,
         "repaired": 5,
+        "left_s": 6,
     }
 
     id: ExtentId
@@ -128,6 +129,8 @@ class Extent(SparseRecord):
     bad_sectors: int = 0
     """This and `repaired` are the counts in its head's last report."""
     repaired: int = 0
+    left_s: PointInTime = 0.0
+    """When its leg last left the in-sync set; 0 if never or unknown."""
 
 
 BUSY_REQUESTS_S = 10

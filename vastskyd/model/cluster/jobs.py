@@ -19,6 +19,7 @@ class JobKind(StrEnum):
     DETACH = "detach"
     REBUILD = "rebuild"
     SCRUB = "scrub"
+    SALVAGE = "salvage"  # lost blocks are copied from another replica
     CHANGE = "change"  # of a volume's copies
     REBALANCE = "rebalance"
     RELOCATE = "relocate"  # a volume's legs move to disks of its class
@@ -87,6 +88,7 @@ KINDS: Final[Mapping[JobKind, KindRow]] = {
         refusal="a rebuild cannot be cancelled: it would start again while a leg is missing",
     ),
     JobKind.SCRUB: KindRow(_COPIES),
+    JobKind.SALVAGE: KindRow(_COPIES | Trait.UNMETERED),
     JobKind.CHANGE: KindRow(
         _COPIES | Trait.WAITS,
         "a change cannot be cancelled; to revert it, set the previous layout and number of copies"

@@ -13,7 +13,7 @@ from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
 from vastskyd.model.cluster.histories import ForcedAttach, History
 from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.keys import header_bytes
-from vastskyd.model.cluster.lost_ranges import LostRange
+from vastskyd.model.cluster.lost_ranges import LostRange, Salvage
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy
@@ -419,6 +419,7 @@ VOLUME_FIELDS: Final = {
     "lacks_blocks": VolumeField(5, Kept.NEVER, stored=True),
     "holders": VolumeField(6, Kept.NEVER),
     "scrub_order": VolumeField(0, Kept.NEVER),
+    "salvage": VolumeField(6, Kept.NEVER),
     "scrub_failed_s": VolumeField(0, Kept.COMPACTED),
     "unclean": VolumeField(0, Kept.NEVER),
     "sector_bytes": VolumeField(1, Kept.CLONED),
@@ -498,6 +499,7 @@ class Volume(SparseRecord):
     """As its head has last reported them."""
     scrub_order: int = 0
     """The number of the last request to scrub a segment."""
+    salvage: Salvage | None = None
     scrub_failed_s: PointInTime = 0.0
     """When a scrub last ended without a result."""
     unclean: bool = False
@@ -603,7 +605,7 @@ class Volume(SparseRecord):
     @property
     def needs_sources(self) -> bool:
         """Whether its head may read its legs and kept legs from their disks."""
-        return self.lacks_blocks
+        return self.lacks_blocks or self.salvage is not None
 
     @property
     def is_scheduled(self) -> bool:

@@ -150,6 +150,50 @@ class ExtentData(Record):
     """The disk has retried a sector for so long that its other requests have stalled."""
 
 
+class ScanExtent(Record):
+    """Like ReadExtent, but of any length. Answer, within seconds: the unreadable ExtentRanges."""
+
+    extent: ExtentId
+    epoch: int
+    start: int
+    end: int
+
+
+class RewriteExtent(Record):
+    """Head to storage host: write those sectors of `content` that the disk cannot read. Answer: the
+    ExtentRanges that were written."""
+
+    extent: ExtentId
+    epoch: int
+    start: int
+    content: bytes
+
+
+class ExtentRanges(Record):
+    """The request was carried out up to `end`."""
+
+    ranges: tuple[tuple[int, int], ...]
+    end: int
+
+
+class ReadLog(Record):
+    """Head to storage host: read a leg's bad block log from its disk. Answer: StoredLog."""
+
+    extent: ExtentId
+    epoch: int
+
+
+class StoredLog(Record):
+    """`ranges` is None if the log or md's superblock is unreadable. `marked`: a rebuild has left
+    blocks of this leg without data, or its list of markers is unreadable."""
+
+    ranges: tuple[tuple[int, int], ...] | None
+    marked: bool
+
+
+ExtentRequest = ReadExtent | ScanExtent | RewriteExtent | ReadLog
+
+
 class OpenUse(Record):
     """User to the head of a shared volume, before each connection: close the earlier ones, wait for
     their requests, and export the volume again. Answer: UseOpened. BusyError: the volume is not
@@ -378,6 +422,9 @@ _NODE_METHODS: Methods = {
     "check_progress": (CheckProgress, Progress),
     "find_bad_sectors": (FindBadSectors, BadSectors),
     "read_extent": (ReadExtent, ExtentData),
+    "scan_extent": (ScanExtent, ExtentRanges),
+    "rewrite_extent": (RewriteExtent, ExtentRanges),
+    "read_log": (ReadLog, StoredLog),
     "open_use": (OpenUse, UseOpened),
     "introduce": (Introduce, HostInventory),
     "describe_disk": (DescribeDisk, DiskDescribed),

@@ -125,6 +125,14 @@ class Capability(Enum):
         for_repair=False,
     )
     SHARE_SESSIONS = Row("listing or ending SMB sessions", "0.7.0", roles=(Role.HEAD,))
+    SALVAGE = Row(
+        "salvaging lost blocks",
+        "0.8.0",
+        Scope.ALL,
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: volume.salvage,
+        jobs=(JobKind.SALVAGE,),
+    )
     REPORTED = Row(
         "this kind of volume",
         roles=(Role.HEAD, Role.STORAGE),

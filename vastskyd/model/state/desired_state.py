@@ -13,6 +13,7 @@ from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.identity import ManagerHost
+from vastskyd.model.cluster.lost_ranges import SalvageOrder
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, GroupMember, Pool, PoolStep
@@ -214,6 +215,8 @@ class ReadGrant(SparseRecord):
     disk: DiskId
     head: NodeId
     epoch: int
+    may_rewrite: bool = False
+    """It may also overwrite unreadable sectors."""
 
 
 class StorageDesiredState(SparseRecord):
@@ -381,7 +384,7 @@ class SegmentSpec(SparseRecord):
     """Its legs may hold unflushed writes, or may have lost some: compare their bitmaps, and drop no
     leg without the manager."""
     sources: tuple[ExtentSource, ...] = ()
-    """While the volume lacks blocks: the legs in any state, and then the kept legs."""
+    """With `Volume.needs_sources`: the legs in any state, and then the kept legs."""
 
     def all_legs(self) -> tuple[LegSpec, ...]:
         return self.legs if self.change is None else (*self.legs, *self.change.legs)
@@ -455,6 +458,7 @@ class VolumeSpec(SparseRecord):
         "users": 2,
         "split": 5,
         "holders": 6,
+        "salvage": 6,
     }
 
     id: VolumeId
@@ -485,6 +489,7 @@ class VolumeSpec(SparseRecord):
     """It results from a split brain, so its legs may carry the UUIDs of another volume."""
     holders: tuple[SegmentHolders, ...] | None = None
     """As last reported. None if legs may lack blocks that no head has reported holders for."""
+    salvage: SalvageOrder | None = None
 
     def active_segments(self) -> tuple[SegmentSpec, ...]:
         """Returns the data segments, and then the journals."""

@@ -9,7 +9,7 @@ from typing import ClassVar
 
 from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.cluster.holders import SegmentHolders
-from vastskyd.model.cluster.lost_ranges import Located
+from vastskyd.model.cluster.lost_ranges import Located, SalvageStatus
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.cluster.smart import SmartReading
@@ -348,6 +348,7 @@ class VolumeStatus(SparseRecord):
         "passed": 5,
         "lost": 5,
         "holders": 6,
+        "salvage": 6,
     }
 
     id: VolumeId
@@ -374,6 +375,7 @@ class VolumeStatus(SparseRecord):
     """The ranges that no leg can read; None while they are being located."""
     holders: tuple[SegmentHolders, ...] = ()
     """One for each `raid1` segment whose legs may lack blocks."""
+    salvage: SalvageStatus | None = None
 
     @property
     def has_bad_sectors(self) -> bool:

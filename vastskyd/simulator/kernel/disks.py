@@ -21,7 +21,6 @@ from vastskyd.model.ranges import Range, merged
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.devicemapper import MASK_RANGES_MAX
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
-from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.array_members import LegSuper
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
@@ -35,7 +34,7 @@ from vastskyd.simulator.kernel.blocks import (
     grains,
     hole_before,
 )
-from vastskyd.simulator.kernel.direct_io import try_read
+from vastskyd.simulator.kernel.direct_io import DirectAccess
 from vastskyd.simulator.kernel.write_cache import WriteCache
 from vastskyd.simulator.loop import delay
 from vastskyd.simulator.queues import RateQueue
@@ -374,11 +373,7 @@ def _look(block: DiskBlock) -> tuple[bool, bool, str]:
     return (True, False, "vastsky member") if media.is_member() else (False, False, media.found)
 
 
-class FakeDisks:
-    def __init__(self, kernel: KernelState, door: Door) -> None:
-        self._kernel = kernel
-        self._door = door
-
+class FakeDisks(DirectAccess):
     async def list(self, *, reread: bool | tuple[str, ...] = False) -> tuple[BlockDevice, ...]:
         async with self._door.step("disks.list"):
             blocks = (b for b in self._kernel.blocks.values() if isinstance(b, DiskBlock))
@@ -481,11 +476,6 @@ class FakeDisks:
             if not isinstance(found, LegSuper):
                 return None
             return ArrayMember(number=found.member, working=tuple(dict(found.roles)))
-
-    async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
-        async with self._door.step("disks.try_read"):
-            work = try_read(self._usable(path), offset_bytes, length_bytes)
-            return await self._kernel.call("read", work, 45, exclusive_key=f"read {path}")
 
     async def write_slot(self, path: str, slot: int, content: bytes) -> None:
         async with self._door.step("disks.write_slot"):

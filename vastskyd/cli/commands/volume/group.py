@@ -84,6 +84,7 @@ volume.commands = LazyCommands(
         "leave": "volume.local_attach:leave",
         "serve": "volume.serve:serve",
         "grow": "volume.grow:grow",
+        "salvage": "volume.salvage:salvage",
         "discard-kept": "volume.discard_kept:discard_kept",
         "rename": "volume.rename:rename",
         "replace": "volume.rename:replace",

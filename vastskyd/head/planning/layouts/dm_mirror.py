@@ -104,7 +104,9 @@ class Mirror(SegmentLayout):
             table = _table(draft, segment, whole, _filled(mirror, observed))
             draft.actions.append(SetUpMirror(mirror.name, table))
         elif not mirror.status.filled:
-            for new in legs_to_rebuild(draft, segment, segment.array)[:1]:
+            waiting = legs_to_rebuild(draft, segment, segment.array)
+            # A leg whose failure still counts would be dropped again at once.
+            for new in [leg for leg in waiting if leg.name.extent not in draft.failures][:1]:
                 table = _table(draft, segment, whole, [new])
                 draft.actions.append(FillMirror(mirror.name, table, new.name.extent))
 

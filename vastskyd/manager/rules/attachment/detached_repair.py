@@ -116,10 +116,10 @@ class RepairCheck:
 
     def needs_repair(self, volume: Volume) -> bool:
         """Returns whether a head could improve the volume's redundancy now, or is needed for its
-        clones or a backup. An incomplete restore is left to its own rule."""
+        clones, a backup or a salvage. An incomplete restore is left to its own rule."""
         if volume.restoring:
             return False
-        if has_readers(volume):
+        if has_readers(volume) or volume.salvage:
             return True
         return volume.state is VolumeState.AVAILABLE and any(
             (is_copied(segment) and not is_copy_suspended(self.context, volume))
@@ -208,6 +208,7 @@ def repair_note(context: PlanningContext, volume: Volume) -> str:
         what = f"read by {readers_of(volume)}" if has_readers(volume) else "being repaired"
         what = "a leg is being moved" if has_marks(volume) else what
         what = "being scrubbed" if volume.scrub or is_scrub_due(context, volume) else what
+        what = "being salvaged" if volume.salvage else what
         return f"{what} on {on.head}"
     if on is None and RepairCheck(context).needs_repair(volume) and not any(ready_heads(context)):
         return "it will be repaired once a head is online"
@@ -252,7 +253,7 @@ def _start_if_needed(check: RepairCheck, volume: Volume) -> None:
 
 def _patience_s(context: PlanningContext, volume: Volume) -> float:
     asked_for = context.running_jobs(JobKind.CHANGE, *CLONE_JOBS, subject=volume.id)
-    is_awaited = asked_for or has_readers(volume) or has_marks(volume)
+    is_awaited = asked_for or has_readers(volume) or volume.salvage or has_marks(volume)
     return CHANGE_START_DELAY_S if is_awaited else START_DELAY_S
 
 
@@ -310,7 +311,7 @@ def _choose_head(
 def _follow_repair(check: RepairCheck, volume: Volume, attachment: Attachment) -> None:
     context = check.context
     scrubs = volume.scrub is not None or is_scrub_due(context, volume)
-    if has_readers(volume) or has_marks(volume) or scrubs:
+    if has_readers(volume) or has_marks(volume) or scrubs or volume.salvage:
         context.condition_lasted_s(volume.id, _CLONED)
     away = _is_unreachable(context, attachment.head)
     if attachment.state is AttachmentState.DETACHING:
@@ -343,6 +344,8 @@ def _is_stalled(context: PlanningContext, volume: Volume, attachment: Attachment
     """Returns whether the repair makes no progress although it does not wait for other rebuilds."""
     if attachment.state is not AttachmentState.ATTACHED:
         return True
+    if volume.salvage:
+        return False
     statuses = leg_statuses(context, volume)
     if any(status.condition is LegCondition.RECOVERING for status in statuses.values()):
         return False

@@ -35,6 +35,15 @@ class DiscardKeptLegs(ChangeRequest):
     volume: str
 
 
+class SalvageVolume(JobRequest):
+    """Copies a volume's lost blocks from its kept replicas."""
+
+    volume: str
+    source: str = ""
+    """Copy only from the replica on this disk, which may also be a current one. API: The disk's id,
+    or NODE:PATH."""
+
+
 class SetLocalCopy(ChangeRequest):
     """Sets whether a volume keeps a copy on its head."""
 

@@ -1,0 +1,50 @@
+"""Mutants of the salvage of lost blocks."""
+
+from tools.mutants.mutant import mutant
+
+_SIM = "tests/sim/test_salvage.py::test_"
+
+MUTANTS = (
+    mutant(
+        "salvage-garbage",
+        "a salvage copies what md has left on the target of a rebuild",
+        "vastskyd/head/planning/salvage.py",
+        ("(is_chosen and not log.marked)", "is_chosen"),
+        _SIM + "the_target_of_the_rebuild_is_no_source",
+    ),
+    mutant(
+        "salvage-doubtful",
+        "a salvage copies blocks that a kept leg logs, without being asked to",
+        "vastskyd/head/planning/salvage.py",
+        ("(is_chosen and not log.marked)", "not log.marked"),
+        _SIM + "a_loss_without_holders_is_copied_from_a_chosen_leg[True]",
+    ),
+    mutant(
+        "salvage-newer-write",
+        "a salvage overwrites a readable sector",
+        "vastskyd/kernel/devicemapper/rewrites.py",
+        ("if _is_bad(path, base + at, unit):", "if _is_bad(path, base + at, unit) or at:"),
+        "tests/kernel/test_rewrites.py::test_newer_sectors_stay",
+    ),
+    mutant(
+        "salvage-brief-error",
+        "a salvage overwrites a block whose error ends within seconds",
+        "vastskyd/head/salvages.py",
+        ("CONFIRM_S = 10.0", "CONFIRM_S = 0.0"),
+        _SIM + "a_stopped_rebuild_continues[mirror]",
+    ),
+    mutant(
+        "salvage-left-suspended",
+        "an extent stays suspended after vastskyd was killed in a rewrite",
+        "vastskyd/storage/service.py",
+        ("await self.reads.resume(before.devices)", "pass"),
+        _SIM + "a_restart_resumes_a_suspended_extent",
+    ),
+    mutant(
+        "salvage-any-reader",
+        "any host reads a kept leg",
+        "vastskyd/storage/extent_reads.py",
+        (" or (grant.head, grant.epoch) != (head, epoch)", ""),
+        "tests/sim/test_extent_reads.py::test_only_the_current_head_reads_legs_and_kept_legs",
+    ),
+)
