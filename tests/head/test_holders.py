@@ -8,7 +8,7 @@ import pytest
 
 from vastskyd.head.planning.holders import Logs, advance, complete
 from vastskyd.head.planning.recovery import Schedule, agreed
-from vastskyd.model.cluster.holders import SegmentHolders
+from vastskyd.model.cluster.lost_ranges import SegmentHolders
 from vastskyd.model.protocol.peer_requests import ExtentData
 from vastskyd.model.ranges import intersection, merged
 from vastskyd.ports.md import LOST_MARKER

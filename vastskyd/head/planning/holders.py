@@ -12,7 +12,7 @@ from functools import reduce
 
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.head.planning.refused_writes import is_current
-from vastskyd.model.cluster.holders import Holding, SegmentHolders
+from vastskyd.model.cluster.lost_ranges import Holding, SegmentHolders
 from vastskyd.model.cluster.records import Layout, LegState, Transport
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range, intersection, merged, without_ranges

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from vastskyd.head.planning.block_compare import BLOCK_BYTES
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
-from vastskyd.model.cluster.holders import SegmentHolders
+from vastskyd.model.cluster.lost_ranges import SegmentHolders
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.peer_requests import READ_MAX_BYTES, ExtentData
 from vastskyd.model.ranges import Range, intersection, merged, without_ranges

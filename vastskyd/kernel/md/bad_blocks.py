@@ -25,7 +25,7 @@ from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_
 from vastskyd.ports.md import LOST_MARKER, MemberState
 
 _LOG_AT = MD_DATA_OFFSET_BYTES - 2 * BLOCK_BYTES
-_MARKED_AT = MD_DATA_OFFSET_BYTES - BLOCK_BYTES
+MARKED_AT = MD_DATA_OFFSET_BYTES - BLOCK_BYTES
 # super_1_load in drivers/md/md.c, and BB_MAX_LEN
 _ENTRY = struct.Struct("<Q")
 _END = 2**64 - 1
@@ -171,27 +171,25 @@ def _marker(block: bytes) -> bytes:
 
 
 def _marked(leg: str, block: bytes) -> tuple[Range, ...]:
-    content = _read_or_empty(leg, _MARKED_AT)
+    content = _read_or_empty(leg, MARKED_AT)
     return (
-        _decoded(content[SECTOR_BYTES:][:SECTOR_BYTES])
-        if content.startswith(_marker(block))
-        else ()
+        decoded(content[SECTOR_BYTES:][:SECTOR_BYTES]) if content.startswith(_marker(block)) else ()
     )
 
 
 def _write_marked(leg: str, block: bytes, ranges: tuple[Range, ...]) -> None:
     content = _marker(block) + _encoded(ranges)[:SECTOR_BYTES]
-    direct_io.write(leg, _MARKED_AT, content.ljust(BLOCK_BYTES, b"\xff"))
+    direct_io.write(leg, MARKED_AT, content.ljust(BLOCK_BYTES, b"\xff"))
 
 
 def _logged(leg: str, block: bytes) -> tuple[Range, ...]:
     found = superblock.details(block)
     if found is None or found.log is None:
         return ()
-    return _decoded(_read(leg, superblock.OFFSET_BYTES + found.log.offset_bytes), found.log.shift)
+    return decoded(_read(leg, superblock.OFFSET_BYTES + found.log.offset_bytes), found.log.shift)
 
 
-def _decoded(content: bytes, shift: int = 0) -> tuple[Range, ...]:
+def decoded(content: bytes, shift: int = 0) -> tuple[Range, ...]:
     words = takewhile(lambda word: word != _END, (word for (word,) in _ENTRY.iter_unpack(content)))
     entries = (divmod(word, 1 << _LENGTH_BITS) for word in words)
     return attributes.data_ranges((first << shift, count << shift) for first, count in entries)

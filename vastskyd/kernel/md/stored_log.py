@@ -2,7 +2,7 @@
 
 from vastskyd.kernel import direct_io
 from vastskyd.kernel.md import superblock
-from vastskyd.kernel.md.bad_blocks import _MARKED_AT, _decoded
+from vastskyd.kernel.md.bad_blocks import MARKED_AT, decoded
 from vastskyd.model.protocol.peer_requests import StoredLog
 from vastskyd.ports.md import LOST_MARKER
 
@@ -14,7 +14,7 @@ def read(disk: str, leg_offset_bytes: int) -> StoredLog:
 
     # The list's header remains when the list is empty. Its UUID does not matter, because a later
     # full resync changes the leg's, but leaves the logged blocks as they are.
-    block, header = block_at(superblock.OFFSET_BYTES), block_at(_MARKED_AT)
+    block, header = block_at(superblock.OFFSET_BYTES), block_at(MARKED_AT)
     marked = not header or header.startswith(LOST_MARKER)
     found = superblock.details(block)
     if found is None or not superblock.is_intact(block):
@@ -22,4 +22,4 @@ def read(disk: str, leg_offset_bytes: int) -> StoredLog:
     if found.log is None:
         return StoredLog(ranges=(), marked=marked)
     content = block_at(superblock.OFFSET_BYTES + found.log.offset_bytes)
-    return StoredLog(ranges=_decoded(content, found.log.shift) if content else None, marked=marked)
+    return StoredLog(ranges=decoded(content, found.log.shift) if content else None, marked=marked)

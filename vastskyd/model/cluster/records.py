@@ -11,9 +11,8 @@ import msgspec
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
 from vastskyd.model.cluster.histories import ForcedAttach, History
-from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.keys import header_bytes
-from vastskyd.model.cluster.lost_ranges import LostRange, Salvage
+from vastskyd.model.cluster.lost_ranges import LostRange, Salvage, SegmentHolders
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy

@@ -11,9 +11,8 @@ import msgspec
 
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import History
-from vastskyd.model.cluster.holders import SegmentHolders
 from vastskyd.model.cluster.identity import ManagerHost
-from vastskyd.model.cluster.lost_ranges import SalvageOrder
+from vastskyd.model.cluster.lost_ranges import SalvageOrder, SegmentHolders
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, GroupMember, Pool, PoolStep

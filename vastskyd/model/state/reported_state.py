@@ -8,8 +8,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.cluster.flushes import FlushProfile
-from vastskyd.model.cluster.holders import SegmentHolders
-from vastskyd.model.cluster.lost_ranges import Located, SalvageStatus
+from vastskyd.model.cluster.lost_ranges import Located, SalvageStatus, SegmentHolders
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.cluster.smart import SmartReading
