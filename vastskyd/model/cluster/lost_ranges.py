@@ -3,6 +3,7 @@
 from enum import StrEnum
 
 from vastskyd.model.ids import ExtentId, JobId
+from vastskyd.model.ranges import Range
 from vastskyd.model.record import Duration, Record, SparseRecord
 from vastskyd.model.units import format_size
 
@@ -85,7 +86,11 @@ class Holding(SparseRecord):
 
 
 class SegmentHolders(SparseRecord):
-    """What a head knows about a `raid1` segment with bad blocks. Without `holdings`, nothing."""
+    """What a head knows about a `raid1` segment with bad blocks. Without `holdings`, nothing.
+
+    md logs a block alike on a leg that failed to read it, on one that missed a write, and on the
+    target of a rebuild. Only the first has the data. All ranges are in bytes of a leg.
+    """
 
     index: int
     epoch: int = 0

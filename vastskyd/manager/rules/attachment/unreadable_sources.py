@@ -53,7 +53,8 @@ def suspension_note(context: PlanningContext, volume: Volume, segment: Segment) 
     disks = ", ".join(map(disk_name, filter(None, map(context.records.disk_of, segment.in_sync()))))
     return (
         f"{segment_name(volume, segment)}: its rebuild is suspended, because the only copy, on"
-        f" {disks}, has an unreadable sector; copy the data to a new volume, or overwrite the"
+        f" {disks}, has an unreadable sector; if it stays so, try `vastskyctl volume salvage"
+        f" {volume.name}`, or overwrite the"
         " sector (or reattach a volume that a release before 0.7.0 has attached) and run"
         f" `vastskyctl volume set {volume.name} --layout {volume.layout}`"
     )
