@@ -134,7 +134,12 @@ class LinuxDeviceMapper:
         await self.change(name.dm_name(), "retry", act)
 
     async def ensure_mirror(self, name: MirrorName, table: MirrorTable) -> None:
-        await self.change(name.dm_name(), "set up", partial(mirrors.ensure, name, table))
+        # A reload of the mirror waits for I/O that the copies device holds. So it comes last, and
+        # must not keep a later call from changing the copies.
+        act = partial(mirrors.ensure_copies, name, table)
+        await self.change(name.copies_dm_name(), "set up", act)
+        if table.writable:
+            await self.change(name.dm_name(), "set up", partial(mirrors.set_up_mirror, name, table))
 
     async def mirror_status(self, name: MirrorName) -> MirrorStatus:
         return await self.ask(f"status of {name.dm_name()}", partial(mirrors.status, name))

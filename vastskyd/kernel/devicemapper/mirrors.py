@@ -38,8 +38,8 @@ class Mark(msgspec.Struct, frozen=True):
     logged: bool = False
 
 
-def ensure(name: MirrorName, table: MirrorTable) -> None:
-    """Implements DeviceMapper.ensure_mirror.
+def ensure_copies(name: MirrorName, table: MirrorTable) -> None:
+    """Implements the first half of DeviceMapper.ensure_mirror.
 
     It may be interrupted between any two steps, and is then called again.
     """
@@ -48,9 +48,6 @@ def ensure(name: MirrorName, table: MirrorTable) -> None:
         _start(name, table)
     elif copies.unlogged or set(copies.legs) != {sysfs.device_number(leg) for leg in table.legs}:
         _change(name, table)
-    # This comes last, because a reload of the mirror waits for I/O that the copies device holds.
-    if table.writable:
-        _set_up_mirror(name, table)
 
 
 def status(name: MirrorName) -> MirrorStatus:
@@ -176,7 +173,7 @@ def _load_copies(name: MirrorName, table: MirrorTable, sync: str, *, logged: boo
     active_table.swap(name.copies_dm_name(), targets, ioctl.INTERNAL)
 
 
-def _set_up_mirror(name: MirrorName, table: MirrorTable) -> None:
+def set_up_mirror(name: MirrorName, table: MirrorTable) -> None:
     """Creates the mirror over the copies device and the leg that is being rebuilt, if any."""
     if _mirror(name) is None:
         _raise_marks(table, logged=True)

@@ -172,9 +172,10 @@ def _answer(legs: Collection[ObservedLeg], observed: ObservedDevices) -> bool:
 
 
 def _holds_writes(mirror: ObservedMirror) -> bool:
-    """Returns whether writes are held because one of several in-sync legs has failed them."""
+    """Returns whether writes are held because one of several in-sync legs has failed them. A
+    rebuilt leg is among the copies for a moment before it counts as in sync."""
     legs = mirror.status.legs
-    return len(legs) > 1 and not mirror.status.failed.isdisjoint(legs)
+    return len(legs) > 1 and not (mirror.status.failed - {mirror.status.filled}).isdisjoint(legs)
 
 
 def _as_array(mirror: ObservedMirror, observed: ObservedDevices) -> MdArray:
