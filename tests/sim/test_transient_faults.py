@@ -11,6 +11,9 @@ from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.records import Layout, Transport
+from vastskyd.model.device_names import MirrorName
+from vastskyd.ports.devicemapper import MirrorTable
+from vastskyd.simulator.kernel.devicemapper.mirrors import FakeMirrorDm
 from vastskyd.simulator.kernel.parity import ParityArray
 
 
@@ -112,3 +115,31 @@ def test_a_full_disk_gets_one_new_leg_a_minute() -> None:
         await cluster.until("it is redundant", 100, cluster.redundant)
 
     runs.run(main())
+
+
+def test_a_mirror_leg_fails_as_its_rebuild_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.MIRROR, 2))
+        cluster, set_up, writes = storm.cluster, FakeMirrorDm._set_up_mirror, []
+
+        async def interrupted(dm: FakeMirrorDm, name: MirrorName, table: MirrorTable) -> None:
+            if len(table.legs) == 2 and not writes:
+                cluster.spawn(storm.inject(2, Fault(storm.disk_of(storm.extents()[0])[1], "full")))
+                writes.append(cluster.spawn(cluster.checker.write(HEAD, NAME, 7)))
+                await asyncio.sleep(0.01)
+            await set_up(dm, name, table)
+
+        monkeypatch.setattr(FakeMirrorDm, "_set_up_mirror", interrupted)
+        host, media = storm.disk_of(storm.extents()[0])
+        host.pull(media.serial)
+        await cluster.until("the leg is rebuilt", 60, lambda: writes)
+        assert await asyncio.wait_for(writes[0], 60)
+        await storm.verify()
+
+    runs.run(main())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [233, 357])
+def test_a_volume_whose_journal_has_failed_can_be_attached_again(seed: int) -> None:
+    assert any("attach again" in note for note in TransientStorm.run_seed(seed))

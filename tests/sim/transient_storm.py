@@ -27,7 +27,6 @@ from vastskyd.simulator.kernel.host import FakeHost
 HEAD, NAME, GRAINS, PROGRAMS = "n1", "v", 8, 3
 SHORTEST_S, LONGEST_S = 0.1, 600.0
 RECOVERY_S = 900.0
-_ADVICE = f"vastskyctl volume detach {NAME}"
 # Copies and scrubs last long enough to meet the faults.
 POLICY = Policy(sync_rate_min_kib_s=1024, sync_rate_max_kib_s=1024, write_back_on_fast_disks=True)
 TUNING = Tuning(Timeouts().leg_timeout_s, 1800.0)
@@ -311,13 +310,22 @@ class TransientStorm:
                     await asyncio.sleep(pause_s := min(2 * pause_s, 60))
         return failed
 
+    async def _stoppage(self) -> str:
+        """Returns the documented reason for which the volume must be attached again, if any."""
+        if not self.cluster.owner(NAME):
+            return "lost cache" if "cache-lost" in await self.cluster.events() else ""
+        if self.setup.hosts == "apart" and self.setup.transport is not Transport.NVME:
+            return ""  # dm-multipath holds all errors
+        problems = await self._problems()
+        if "its thin metadata could not be written" in problems:
+            return "failed thin pool"
+        return f"failed {self.setup.layout}" if f"volume detach {NAME}" in problems else ""
+
     async def _follow_advice(self) -> None:
-        """Applies the documented remedies. md stops an array whose last needed leg returns an
-        error that dm-multipath passes on, and a degraded parity array may then need `--force`."""
-        is_direct = self.setup.hosts != "apart" or self.setup.transport is Transport.NVME
-        note = f"remedy: attach {self.setup.layout} again"
-        if not is_direct or note in self.notes or _ADVICE not in await self._problems():
+        note = f"remedy: attach again ({(why := await self._stoppage())})"
+        if not why or note in self.notes:
             return
+        await asyncio.sleep(70)  # for failed disks to return
         self.notes.append(note)
         self._log(note)
         cluster, attach = self.cluster, requests.AttachVolume(volume=NAME, head=NodeId(HEAD))

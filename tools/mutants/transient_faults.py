@@ -78,4 +78,25 @@ MUTANTS = (
         ("_without_unstable(context, volume, segment, spaces)", "spaces"),
         _FAULTS + "a_full_disk_gets_one_new_leg_a_minute",
     ),
+    mutant(
+        "transient-mirror-target-holds",
+        "a mirror hangs if a leg fails as its rebuild ends",
+        "vastskyd/head/planning/layouts/dm_mirror.py",
+        (" - {mirror.status.filled}", ""),
+        _FAULTS + "a_mirror_leg_fails_as_its_rebuild_ends",
+    ),
+    mutant(
+        "transient-last-member",
+        "a failed array cannot be detached",
+        "vastskyd/head/planning/layouts/md_arrays.py",
+        (" and not is_kept", ""),
+        _FAULTS + "a_volume_whose_journal_has_failed_can_be_attached_again[233]",
+    ),
+    mutant(
+        "transient-failed-array-holds",
+        "I/O waits for ever in a failed parity array",
+        "vastskyd/head/leg_monitor.py",
+        ("array and array.broken", "False"),
+        _FAULTS + "a_volume_whose_journal_has_failed_can_be_attached_again[357]",
+    ),
 )

@@ -422,6 +422,8 @@ def _last_of_their_set(
             legs = {each: seen for each in in_sync if (seen := observed.leg(each, spec.epoch))}
             working = {e for e, leg in legs.items() if observed.works(leg) and e not in broken}
             if segment.parity is not None:
+                array = observed.array(spec.id, segment)
+                working = set() if array and array.broken else working  # it drops no leg
                 found += [e for e in legs if len(working - {e}) < segment.parity.data_legs]
             elif len(in_sync) == 1:
                 found += in_sync if LAYOUTS[spec.layout_of(segment)].redundant else []

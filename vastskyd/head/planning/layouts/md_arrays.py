@@ -80,12 +80,15 @@ class MdLayout(SegmentLayout):
         working = [seen for seen in members if seen not in faulty]
         cut = [seen for seen in working if kernel_name(seen.device) in without_io]
         used = [seen for seen in working if seen not in cut]
+        in_sync = [seen for seen in members if member_state(array, seen) is MemberState.IN_SYNC]
         journal_works = journal_answers(draft, segment)
         release = partial(_release, segment, observed)
         for seen in used:
             extent = seen.name.extent
             unwanted = extent not in wanted or segment.statuses[extent].message
-            if unwanted and self.may_drop(segment, extent):
+            # md never fails its last member, and trying that again would hold up the teardown.
+            is_kept = in_sync == [seen] and not seen.queues_io
+            if unwanted and not is_kept and self.may_drop(segment, extent):
                 if journal_works and _answers(used, observed, but=seen):
                     draft.actions += [release(seen), FailMember(array.device, seen.device)]
                 elif observed.works(seen):
