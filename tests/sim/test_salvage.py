@@ -128,6 +128,26 @@ async def test_the_job_names_what_is_still_lost(cluster: SimCluster) -> None:
     assert await unreadable(cluster) == {BAD}
 
 
+@LONG
+@simulated(apart)
+async def test_a_block_that_an_offline_leg_has_is_spared(cluster: SimCluster) -> None:
+    """Block 7 is newer than the kept leg, and the resync would not copy it."""
+    last, _ = await keep_a_leg(cluster, BAD)
+    await rebuilt_with_loss(cluster)
+    (extent,) = set(cluster.state_of("v").segments[0].in_sync()) - {last.extent.id}
+    away = cluster.state().disk_of(extent)
+    await cluster.do(requests.MaintainNode(node=away.node))
+    cluster.world.power_cut(away.node)
+    assert await cluster.checker.write("h1", "v", 0)
+    last.damage(7)
+    warned, job = await warnings(cluster), await salvage(cluster)
+    last.media.unreadable.clear()
+    await bring_back(cluster, away.node)
+    await assert_whole(cluster)
+    assert f"{disk_name(away)} is out of sync, but may be more recent" in warned
+    assert job.message.endswith("still lost: 1.0 MiB of the only in-sync replica")
+
+
 async def move_away(cluster: SimCluster, leg: Replica) -> None:
     await cluster.start_job(requests.RetireDisk(disk=leg.disk.id))
     await replaced(cluster, leg)

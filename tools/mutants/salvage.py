@@ -27,6 +27,13 @@ MUTANTS = (
         "tests/kernel/test_rewrites.py::test_newer_sectors_stay",
     ),
     mutant(
+        "salvage-offline-leg",
+        "a salvage undoes a write that an offline leg still has",
+        "vastskyd/head/planning/salvage.py",
+        (" if each in behind or not behind", ""),
+        _SIM + "a_block_that_an_offline_leg_has_is_spared",
+    ),
+    mutant(
         "salvage-brief-error",
         "a salvage overwrites a block whose error ends within seconds",
         "vastskyd/head/salvages.py",

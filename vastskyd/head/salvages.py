@@ -12,7 +12,14 @@ from msgspec.structs import replace
 
 from vastskyd.head.extent_reader import ExtentReader
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
-from vastskyd.head.planning.salvage import data_area, only_leg, pieces, unreplicated, untrusted
+from vastskyd.head.planning.salvage import (
+    data_area,
+    disk_sources,
+    only_leg,
+    pieces,
+    unreplicated,
+    untrusted,
+)
 from vastskyd.model.cluster.lost_ranges import SalvageOrder, SalvageStatus
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import DeviceError, NotFoundError
@@ -158,7 +165,7 @@ class _Run:
         if bad := await self._scan(index, leg, (area,), is_metered=True):
             await self._clock.sleep(CONFIRM_S)
         written: list[Range] = []
-        for source in self._sources(index):
+        for source in disk_sources(self.spec.segments[index], self._sources(index)):
             # Even if a block stays bad, an older source must not replace what was written.
             for start, end in pieces(difference(area, bad, written)):
                 written += await self._copy(index, source, leg, start, end)

@@ -35,6 +35,15 @@ def only_leg(segment: SegmentSpec) -> ExtentId | None:
     return whole[0] if len(whole) == 1 else None
 
 
+def disk_sources(segment: SegmentSpec, sources: Iterable[ExtentId]) -> list[ExtentId]:
+    """Returns the sources for a write to the in-sync leg's disk, which bypasses the bitmap. A leg
+    that is only behind may have the current block, and would differ after its resync."""
+    behind = {
+        leg.extent for leg in segment.legs if leg.state in (LegState.BEHIND, LegState.JOINING)
+    }
+    return [each for each in sources if each in behind or not behind]
+
+
 def unreplicated(segment: SegmentSpec, status: SegmentStatus, leg: ExtentId) -> Range:
     """Returns the area that no other leg has. Elsewhere, a write to this leg's disk would make the
     legs differ, and would hide the better copy."""

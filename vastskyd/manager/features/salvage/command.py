@@ -132,6 +132,11 @@ def _warnings(
             f"{join_names(list(holders))} may still have the current data, which returns"
             " automatically if the read errors end; a copied block replaces it for good"
         )
+    if not is_chosen and (behind := _by_disk(context, _stale_legs(context, volume, sources))):
+        yield (
+            f"the replica on {join_names(list(behind))} is out of sync, but may be more recent;"
+            " wait for its resync, or select it with `--from NODE:DISK`"
+        )
     if is_chosen and volume.lacks_blocks:
         yield (
             "if a rebuild or a resync was writing to that replica when a block was lost, it may"
@@ -142,6 +147,16 @@ def _warnings(
             "in a thin pool, a stale block may hold other data of the volume or its snapshots, and"
             " stale pool metadata can damage all of them; copy what is readable elsewhere first"
         )
+
+
+def _stale_legs(context: PlanningContext, volume: Volume, sources: list[Extent]) -> list[Extent]:
+    segments = (volume.segments[index] for index in sorted({each.segment for each in sources}))
+    return [
+        each
+        for segment in segments
+        for each in _replicas(context, volume, segment)
+        if not each.kept_at and each.id not in segment.in_sync()
+    ]
 
 
 def _other_holders(context: PlanningContext, volume: Volume, sources: list[Extent]) -> list[Extent]:
