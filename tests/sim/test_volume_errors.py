@@ -3,7 +3,7 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.losses import NAMED, lose_on_all_legs
+from tests.sim.fixtures.losses import NAMED, damage_all_copies, lose_on_all_legs
 from tests.sim.fixtures.replicas import apart, replicas
 from tests.sim.fixtures.services import problems, serve
 from tests.sim.shapes import simulated
@@ -27,6 +27,18 @@ async def test_every_view_shows_a_lost_block(cluster: SimCluster) -> None:
     status = await cluster.status()
     assert status.volume_healths == views.VolumeHealths(redundant=1, faulty=1)
     assert (status.volumes_redundant, status.count_healthy()) == (2, 1)
+
+
+@pytest.mark.long
+@simulated(apart)
+async def test_the_advice_after_a_compaction_keeps_the_volume(cluster: SimCluster) -> None:
+    """Its source is deleted, so it can be neither scrubbed nor copied again."""
+    await replicas(cluster, thin=True)
+    damage_all_copies(cluster)
+    await cluster.detach()
+    job = await cluster.job(await cluster.start_job(requests.CompactVolume(volume="v")))
+    assert "overwrite their whole pool blocks in v." in job.hint
+    assert "scrub" not in job.hint
 
 
 @pytest.mark.parametrize("is_planned", [False, pytest.param(True, marks=pytest.mark.long)])

@@ -152,10 +152,9 @@ def lost_note(volume: Volume) -> str:
 def lost_hint(context: PlanningContext, volume: Volume, last_resort: str = "") -> str:
     """Returns the remedies for lost blocks, those that preserve their data first."""
     attach = "" if volume.user_attachment() else ", after an attach"
-    steps = [
-        "the blocks return automatically if their disk can read them again"
-        f" (`vastskyctl volume scrub {volume.name}` retries at once{attach})"
-    ]
+    steps = ["the blocks return automatically if their disk can read them again"]
+    if not (volume.deleting or volume.origin):  # these cannot be scrubbed on request
+        steps[0] += f" (`vastskyctl volume scrub {volume.name}` retries at once{attach})"
     if disks := sorted(map(disk_name, last_copy_disks(context, volume))):
         command = salvage_command(volume.name)
         steps.append(f"{command} copies them from the kept leg on {join_names(disks)}")

@@ -48,7 +48,8 @@ def copy_error(context: PlanningContext, clone: Volume) -> DeviceError | None:
     last_resort = f"copy the rest of {clone.name} to a new volume"
     if ranges := _uncopied_losses(context, clone, source):
         what = _described(clone, *ranges[0]) + (" and more" if ranges[1:] else "")
-        last_resort = f"overwrite their whole pool blocks in {clone.name}, or delete that volume"
+        last_resort = f"overwrite their whole pool blocks in {clone.name}"
+        last_resort += "" if source.deleting else ", or delete that volume"
     elif is_copy_suspended(context, clone):
         what = "blocks of its thin pool"
     else:
