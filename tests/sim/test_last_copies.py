@@ -27,6 +27,7 @@ from tests.sim.fixtures.services import problems
 from tests.sim.shapes import simulated
 from vastskyd.manager.state.context import DEAD_S
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Layout
 from vastskyd.model.errors import BusyError, ConflictError
 
 DISCARD = requests.DiscardKeptLegs(volume="v")
@@ -105,6 +106,30 @@ async def test_fewer_copies_keep_the_removed_legs(cluster: SimCluster, copies: i
     assert sum(is_kept(cluster, leg) for leg in legs) == copies - 1
     assert await cluster.checker.write("h1", "v", BAD)
     await cluster.until("they are wiped", 60, lambda: len(cluster.state().extents) == 1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("layout", [Layout.MIRROR, Layout.RAID1])
+@simulated(apart)
+async def test_a_stopped_rebuild_needs_it(cluster: SimCluster, layout: Layout) -> None:
+    cluster.world.hosts["h1"].kernel.logs_bad_blocks = False
+    source, kept = await replicas(cluster, layout=layout)
+    source.damage(BAD)
+    cluster.world.hosts[kept.disk.node].pull(kept.media.serial)
+    await replaced(cluster, kept)
+    plan = await cluster.ask(requests.SetCopies(volume="v", copies=1, dry_run=True))
+    await asyncio.sleep(30)
+    one_copy = requests.SetCopies(volume="v", copies=1)
+    for request in (requests.RetireDisk(disk=kept.disk.id), one_copy) * 10:
+        with pytest.raises((BusyError, ConflictError), match="last copy"):
+            await cluster.ask(request)
+        await asyncio.sleep(1.3)  # the head retries the source meanwhile
+    assert "kept legs are wiped" in plan.warnings[0]
+    await plug_in(cluster, kept)
+    assert is_kept(cluster, kept)
+    assert "volume salvage v" in "".join((await cluster.status()).problems)
+    await cluster.ask(DISCARD)
+    await cluster.ask(one_copy)
 
 
 @pytest.mark.long

@@ -35,6 +35,13 @@ MUTANTS = (
         _KEPT + "fewer_copies_keep_the_removed_legs[2]",
     ),
     mutant(
+        "last-copy-stopped-rebuild",
+        "a kept leg is wiped or forgotten although the rebuild has stopped at a bad sector",
+        "vastskyd/manager/state/kept_legs.py",
+        ("return segment.unreadable or fails", "return False"),
+        _KEPT + "a_stopped_rebuild_needs_it[mirror]",
+    ),
+    mutant(
         "last-copy-readmitted",
         "a kept leg is wiped when the newer legs return after a recovery",
         "vastskyd/manager/rebuild/readmission.py",

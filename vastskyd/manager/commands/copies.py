@@ -21,7 +21,7 @@ from vastskyd.manager.state.absences import with_absences
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.clones import check_copied
 from vastskyd.manager.state.context import PlanningContext, placement_policy
-from vastskyd.manager.state.kept_legs import has_lost_data, kept_extents
+from vastskyd.manager.state.kept_legs import check_single_copy, has_lost_data, kept_extents
 from vastskyd.manager.state.pools import check_pool_created, is_growing
 from vastskyd.manager.state.space.geometry import check_options, full_copies, legs_for
 from vastskyd.manager.state.space.leg_placement import host_shortage
@@ -188,6 +188,8 @@ def _check(context: PlanningContext, volume: Volume, copies: int, layout: Layout
     if copies < volume.copies or layout is not volume.layout:
         check_decided(volume)
         check_readable(context, volume, layout, copies)
+    if copies == 1 < volume.copies and not uses_parity(volume):
+        check_single_copy(context, volume)
     if copies > 1 and not LAYOUTS[layout].redundant:
         raise ConflictError(
             f"layout {layout} keeps a single copy, and volume {volume.name} has "

@@ -12,7 +12,12 @@ from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state.absences import absent_nodes, awaits_start, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
-from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs
+from vastskyd.manager.state.kept_legs import (
+    discard_command,
+    has_kept_legs,
+    kept_extents,
+    salvage_command,
+)
 from vastskyd.manager.state.leg_status import (
     leg_statuses,
     reachable,
@@ -182,7 +187,8 @@ def _segment_health(
     waiting = [e for e, f in own.items() if f.condition is LegCondition.HELD]
     where = segment_name(volume, segment)
     if waiting:
-        return Health.STALLED, f"{where}: writes wait for {_names(context, waiting)}"
+        advice = _salvage_advice(context, volume, segment)
+        return Health.STALLED, f"{where}: writes wait for {_names(context, waiting)}{advice}"
     if segment.parity is not None:
         # These legs are given up late, because a rebuild copies all of them.
         away = [e for e, f in own.items() if f.away]
@@ -224,6 +230,16 @@ def _segment_health(
         f"{where}: {len(good)} of {len(of_segment)} legs;"
         f" without {_names(context, missing)}{spare}",
     )
+
+
+def _salvage_advice(context: PlanningContext, volume: Volume, segment: Segment) -> str:
+    sources = segment.in_sync()
+    is_kept = any(
+        each.segment == segment.index for each in kept_extents(context.records, volume.id)
+    )
+    if is_kept and not segment.parity and len(sources) == 1 and reachable(context, sources[0]):
+        return f"; if that disk has a bad sector, try {salvage_command(volume.name)}"
+    return ""
 
 
 def _rebuild_obstacle(context: PlanningContext, volume: Volume, segment: Segment) -> str:

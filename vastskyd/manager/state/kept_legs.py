@@ -11,15 +11,15 @@ from collections.abc import Iterable, Iterator
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.leg_status import extent_status, reachable, volume_status
+from vastskyd.manager.state.leg_status import extent_status, leg_statuses, reachable, volume_status
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.disks import SERVING, Disk, Extent
 from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
-from vastskyd.model.errors import BusyError
+from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
-from vastskyd.model.state.reported_state import ExtentCondition, VolumeCondition
+from vastskyd.model.state.reported_state import ExtentCondition, LegCondition, VolumeCondition
 
 _WIPED = (ExtentCondition.WIPING, ExtentCondition.GONE)
 
@@ -50,6 +50,39 @@ def has_lost_data(context: PlanningContext, volume: Volume | None, index: int) -
         return True  # a rebuilt database does not know the segments
     with_gaps = {each.index for each in status.segments if each.has_gaps}  # only of running arrays
     return status.lost != () and (index in with_gaps or not with_gaps)
+
+
+def has_failing_source(context: PlanningContext, volume: Volume, index: int) -> bool:
+    """Returns whether the segment's only in-sync leg cannot be read. Without a bad block log, a
+    rebuild stops at a bad sector, and no range is reported as lost."""
+    if not _lacks_legs(volume, index):
+        return False
+    segment = volume.segments[index]
+    if segment.parity or len(segment.in_sync()) != 1:
+        return False
+    status = leg_statuses(context, volume).get(segment.in_sync()[0])
+    fails = status is not None and (status.broken or status.condition is LegCondition.HELD)
+    return segment.unreadable or fails
+
+
+def may_be_last_copy(context: PlanningContext, volume: Volume, kept: Extent) -> bool:
+    index = kept.segment
+    return has_lost_data(context, volume, index) or has_failing_source(context, volume, index)
+
+
+def check_single_copy(context: PlanningContext, volume: Volume) -> None:
+    """Refuses or warns if giving up a rebuild would wipe a kept leg."""
+    kept = kept_extents(context.records, volume.id)
+    wiped = [each for each in kept if not has_lost_data(context, volume, each.segment)]
+    for extent in (each for each in wiped if has_failing_source(context, volume, each.segment)):
+        disk = context.records.disks.get(extent.disk)
+        if disk and (error := last_copy_error(context, disk)):
+            raise ConflictError(error.message, hint=error.hint)
+    if wiped:
+        context.warnings.append(
+            f"volume {volume.name}: its kept legs are wiped, although no rebuild has shown that the"
+            " remaining copy is readable"
+        )
 
 
 def _keep(context: PlanningContext, segment: Segment, extent: Extent) -> None:
@@ -135,7 +168,7 @@ def last_copy_disks(context: PlanningContext, volume: Volume) -> list[Disk]:
 def last_copy_error(context: PlanningContext, disk: Disk) -> BusyError | None:
     """Returns why the disk must be neither wiped nor forgotten, even if no leg is left on it."""
     kept = kept_on(context.records, disk)
-    names = sorted({v.name for v, extent in kept if has_lost_data(context, v, extent.segment)})
+    names = sorted({v.name for v, extent in kept if may_be_last_copy(context, v, extent)})
     if not names:
         return None
     is_there = disk.state in SERVING and context.node_status[disk.node].online
