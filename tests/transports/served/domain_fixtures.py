@@ -69,11 +69,13 @@ class Controller:
 
     def provision(self) -> bytes:
         """Returns a join file for the computer DOCS, which gets a new password."""
-        self.host.sh(
+        script = (
             "rm -f /run/join; "
             "net offlinejoin provision domain=ad.test machine_name=DOCS dcname=dc.ad.test reuse"
             f" savefile=/run/join -U Administrator%{PASSWORD}"
         )
+        # A controller that has just started cannot check logins yet.
+        block_until(lambda: "failed to lookup DC info" not in self._output(script))
         return self.host.path("/run/join").read_bytes()
 
     def log_in(self, user: str) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import re
 import struct
 import tempfile
 import time
@@ -14,6 +15,7 @@ from msgspec.structs import replace
 
 from tests.kernel.loops import loop_device
 from tests.model.join_fixtures import TEXT, edited
+from tests.requirements import require_program
 from tests.transports.served.domain_fixtures import MODIFY, PASSWORD, Controller, controller
 from tests.transports.served.namespace import namespace
 from tests.transports.served.server_fixtures import DIRECTORY, FILES, VERSIONS, Server, listing
@@ -115,6 +117,46 @@ def test_permissions_and_tickets_survive_a_failover(dc: Controller, device: str)
         assert "localhost" in dc.kerberos("alice", version)
         assert DENIED in dc.kerberos("bob", version)
         check_sessions(server)
+
+
+def documented(word: str) -> str:
+    """Returns the guide's block of commands that contains `word`."""
+    guide = (Path(__file__).parents[3] / "docs/guide/domain-shares.md").read_text()
+    (block,) = (each for each in re.findall(r"```(.*?)```", guide, re.S) if word in each)
+    return f"export PASSWD={PASSWORD}{block.replace('ad.example', 'ad.test')}"
+
+
+def test_revoked_access_ends_below_the_folder(dc: Controller, device: str) -> None:
+    def readable() -> int:
+        return dc.ntlm("bob", "get early/plan -; get early/pay -; get hr/pay -").count("localhost")
+
+    require_program("setfattr", "attr")
+    grant, revoke = documented("--add "), documented("--delete")
+    domain = join(dc)
+    with head(dc, device, domain) as server:
+        assert problem(server, domain) == ""
+        dc.ntlm("Administrator", "mkdir early; put /etc/hosts early/plan")
+        dc.host.sh(grant)
+        # Another change, without propagation, must keep the flag.
+        dc.host.sh(grant.replace("--propagate-inheritance", "").replace("Users", "Guests"))
+        dc.ntlm("alice", "mkdir hr; put /etc/hosts hr/pay; put /etc/hosts early/pay")
+        assert readable() == 3
+        dc.host.sh(revoke)
+        assert readable() == 0
+        assert DENIED in dc.ntlm("alice", "put /etc/hosts hr/pay")
+
+        dc.set_acl("hr", EVERYONE)  # without the flag, as in 0.7.0
+        dc.set_acl("", EVERYONE)
+        dc.ntlm("Administrator", "rm hr/pay; put /etc/hosts hr/pay")
+        dc.host.sh(documented("--set"))
+        assert readable() == 1
+        server.host.sh(documented("setfattr"))
+        assert readable() == 0
+        dc.host.sh(grant)
+        assert "NT_STATUS" not in dc.ntlm("alice", "rm hr/pay; put /etc/hosts hr/pay")
+        assert readable() == 3
+        dc.host.sh(revoke)
+        assert readable() == 0
 
 
 def check_sessions(server: Server) -> None:

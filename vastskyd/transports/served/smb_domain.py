@@ -59,6 +59,8 @@ def share_options(account: Account) -> dict[str, str]:
         # Writing the default attribute needs CAP_SYS_ADMIN. Samba hides this one from clients.
         "acl_xattr:security_acl_name": "user.NTACL",
         "acl_xattr:default acl style": "windows",
+        # Otherwise `smbcacls --add` clears a folder's flag for automatic inheritance.
+        "acl flag inherited canonicalization": "no",
     }
 
 

@@ -21,6 +21,7 @@ from contextlib import suppress
 from pathlib import Path
 
 _SETTINGS = Path("/run/settings/domain.json")
+_FILES = "/srv/share/files"
 _RESOLVER = Path("/run/samba/resolv.conf")
 _DNS_QUERY = struct.pack("!6Hx2H", 1, 0, 1, 0, 0, 0, 6, 1)  # the root's SOA, without recursion
 _CONFIGURATION = "--configfile=/etc/smb.conf"
@@ -193,11 +194,32 @@ def _is_listening() -> bool:
     return b":01BD 00000000:0000 0A " in Path("/proc/net/tcp").read_bytes()
 
 
+def _first_acl() -> bytes:
+    """Returns O:BAG:BAD:PAI(A;OICI;FA;;;BA) as version 1 of xattr_NTACL in Samba's xattr.idl."""
+    administrators = struct.pack("<2B5xB2I", 1, 2, 5, 32, 544)
+    entry = struct.pack("<2BHI", 0, 0x03, 8 + len(administrators), 0x1F01FF) + administrators
+    acl = struct.pack("<2HI", 2, 8 + len(entry), 1) + entry
+    # The offsets of the owner, the group and the two ACLs count from the start of the attribute.
+    descriptor = struct.pack("<2H4I", 1, 0x9404, 28, 44, 0, 60) + 2 * administrators + acl
+    return struct.pack("<2HI", 1, 1, 0x20000) + descriptor
+
+
+def _store_first_acl() -> None:
+    """Samba's default ACL lacks the flag for automatic inheritance. New files would get explicit
+    copies of their folder's entries, which a later revocation does not remove."""
+    try:
+        with suppress(FileExistsError):
+            os.setxattr(_FILES, "user.NTACL", _first_acl(), os.XATTR_CREATE)
+    except OSError as error:  # a full volume must still be served
+        sys.stderr.write(f"cannot store the top folder's ACL: {error.strerror}\n")
+
+
 def main(runtime: str) -> None:
     os.environ.update(SMB_CONF_PATH="/etc/smb.conf", KRB5RCACHEDIR=f"{runtime}/private")
     # The link comes up only when this unit has started.
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.sendto(b"READY=1", os.environ.pop("NOTIFY_SOCKET"))
+    _store_first_acl()
     member = Member(Path(runtime))
     while True:
         member.step()
