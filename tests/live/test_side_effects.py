@@ -93,6 +93,24 @@ def result(session: Session, line: str) -> dict:
     return json.loads(ctl(session, f"{line} --json").stdout)
 
 
+@pytest.fixture
+def terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("commands.volume.rename", "connect"):
+        monkeypatch.setattr(f"vastskyd.cli.{module}.is_attended", lambda: True)
+
+
+def test_a_cron_job_sends_no_mail(session: Session) -> None:
+    ctl(session, "volume create a 8M")
+    preview = ctl(session, "volume set a --label x --dry-run")
+    assert ("would change" in preview.stdout, preview.stderr) == (True, "")
+    script = "vastskyctl volume set a --label x >/dev/null; vastskyctl volume rename a b 2>&1"
+    done = subprocess.run(
+        ["sh", "-ec", script], env=session.environment, capture_output=True, check=True
+    )
+    assert (b"name: a -> b" in done.stdout, done.stderr) == (True, b"")
+
+
+@pytest.mark.usefixtures("terminal")
 @pytest.mark.parametrize(
     "script", [COMMON, pytest.param(OTHERS, marks=pytest.mark.long)], ids=["common", "others"]
 )
@@ -105,6 +123,7 @@ def test_changed_settings_are_printed(session: Session, script: str) -> None:
     assert printed == script.strip().splitlines()
 
 
+@pytest.mark.usefixtures("terminal")
 def test_replacement_names_what_it_gives_up(session: Session) -> None:
     ctl(session, "volume create db 16M --copies 3")
     ctl(session, "volume create old 8M --copies 1 --thin --label a --standby host2")
@@ -140,6 +159,7 @@ def test_replaced_backup_target_names_its_former_url(session: Session) -> None:
     assert "/mnt/a" in done.stderr
 
 
+@pytest.mark.usefixtures("terminal")
 def test_failure_after_the_first_request(session: Session, monkeypatch: pytest.MonkeyPatch) -> None:
     sent, execute = [], Manager._execute_change
 
@@ -157,7 +177,7 @@ def test_failure_after_the_first_request(session: Session, monkeypatch: pytest.M
         ("volume clone a b --attach host2", 1, "`vastskyctl volume attach b host2`"),
         ("volume set a --label x --standby host1", 0, "none -> host1"),
         ("objects create s 1G --address 192.0.2.20/24", 1, "`vastskyctl objects key add s NAME`"),
-        ("policy create k --keep 24", 2, "--snapshot-every"),
+        ("policy create k --keep 24", 0, "--snapshot-every"),
     ):
         sent.clear()
         assert text in ctl(session, line, status).stderr, line

@@ -141,7 +141,9 @@ async def test_one_command_displaces_a_manager(start: Start, command: str) -> No
         if command == "remove":
             await first.forward(requests.RemoveNode(node=NodeId("c")))
         else:
-            (warning,) = (await third.join(join())).problems
+            joined = await third.join(join())
+            assert not joined.problems
+            (warning,) = joined.warnings
             assert "leaves a as the only manager" in warning
     seen = await status(first)
     assert (seen.manager, seen.managers, seen.nodes) == ("a", (), 2 if command == "remove" else 3)

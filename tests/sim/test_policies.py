@@ -271,5 +271,5 @@ async def test_replaced_host_is_replaced_in_policies(
     await cluster.do(volume())
     assert (await cluster.volume("v")).standby == then
     assert "bad-policy" not in await problems(cluster)
-    with pytest.raises(InvalidError, match="need an interval"):
-        await policy(cluster, "k", snapshot_keep=5)
+    done = await cluster.ask(requests.CreatePolicy(policy=VolumePolicy(name="k", snapshot_keep=5)))
+    assert "--keep has no effect" in done.warnings[0]

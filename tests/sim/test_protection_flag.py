@@ -11,11 +11,13 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, run_drivers
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover
 from tests.sim.fixtures.releases import run_older
+from tests.sim.shapes import all_roles, simulate
 from tests.sim.shares import new_share
 from tests.sim.sharing import TWO_HOSTS
 from vastskyd.drivers.csi.service import status_of
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
+from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.units import MIB
 
@@ -39,7 +41,7 @@ async def create(cluster: SimCluster, name: str = "v", **options: object) -> Non
 
 @stores.simulated(hosts=2)
 async def test_destructive_requests_are_refused_until_cleared(cluster: SimCluster) -> None:
-    await create(cluster, protected=True)
+    await create(cluster, protected=True, standby=("n1",))
     await cluster.attach(head="n1")
     await cluster.do(requests.CreateSnapshot(volume="v", name="s"))
     await refused(cluster, requests.ScrubVolume(volume="v", keep="n1"))
@@ -55,7 +57,6 @@ async def test_destructive_requests_are_refused_until_cleared(cluster: SimCluste
         requests.ReplaceVolume(volume="c", replacement="v"),
         requests.AdoptStore(name="s", address="192.0.2.9/24", index="c", sets=("1=v",)),
         requests.SetVolume(volume="v", add_labels=(INCOMPLETE_IMPORT,)),
-        FORMAT,
     )
     await cluster.do(requests.SetVolume(volume="v", protected=False))
     await cluster.ask(requests.ReplaceVolume(volume="v", replacement="c"))
@@ -63,7 +64,7 @@ async def test_destructive_requests_are_refused_until_cleared(cluster: SimCluste
 
 
 @stores.simulated(hosts=2)
-async def test_only_a_new_volume_is_formatted(cluster: SimCluster) -> None:
+async def test_only_a_new_or_blank_volume_is_formatted(cluster: SimCluster) -> None:
     await create(cluster, protected=True)
     await cluster.ask(FORMAT)
     await cluster.attach(head="n1")
@@ -74,7 +75,43 @@ async def test_only_a_new_volume_is_formatted(cluster: SimCluster) -> None:
     await protect(cluster, protected=False)
     await cluster.ask(FORMAT)
     await protect(cluster)
-    assert not cluster.state_of("v").serving.mount.create
+    assert cluster.state_of("v").serving.mount.if_blank
+    await protect(cluster, protected=False)
+    await cluster.ask(FORMAT)
+    assert not cluster.state_of("v").serving.mount.if_blank
+    await cluster.ask(requests.StopServing(volume="v"))
+    await protect(cluster)
+    await cluster.ask(FORMAT)
+    assert cluster.state_of("v").serving.mount.if_blank
+    await cluster.attach(head="n1")
+    await cluster.until("it is formatted", 60, lambda: cluster.state_of("v").serving.mount.created)
+    assert not cluster.state_of("v").serving.mount.if_blank
+
+
+def test_an_older_head_is_not_asked_to_format(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create(cluster)
+        await cluster.attach(head="n1")
+        await cluster.detach()
+        await cluster.ask(FORMAT)
+        await protect(cluster)
+        assert not cluster.state_of("v").serving.mount.create
+        await refused(cluster, FORMAT)
+
+    run_older(monkeypatch, {"n2"}, "0.7.0")
+    simulate(body, lambda: SimCluster(1, all_roles(2)))
+
+
+@stores.simulated(hosts=2)
+async def test_a_policy_does_not_prevent_a_replacement(cluster: SimCluster) -> None:
+    await create(cluster)
+    policy = VolumePolicy(name="all", protected=True, snapshot_every_s=3600, standby=("n1",))
+    await cluster.ask(requests.CreatePolicy(policy=policy))
+    await create(cluster, "labelled", labels=("app=db",))
+    await refused(cluster, requests.ReplaceVolume(volume="v", replacement="labelled"))
+    await create(cluster, "restored")
+    await cluster.ask(requests.ReplaceVolume(volume="v", replacement="restored"))
+    await refused(cluster, DELETE)
 
 
 @stores.simulated(hosts=2)

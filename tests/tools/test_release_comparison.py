@@ -30,7 +30,8 @@ def test_every_released_command_is_compared() -> None:
 
 def test_accepted_changes_are_in_the_upgrade_notes() -> None:
     notes = (ROOT / "docs/reference/releases.md").read_text()
-    for release, _, subject in (each for command in commands() for each in command.accepted):
+    for release, _, subject, wrong_result in (e for each in commands() for e in each.accepted):
+        assert wrong_result, subject
         section = notes.partition(f"## Changes since {release}")[2].partition("\n## ")[0]
         assert f"\n| {subject} |" in section
 
@@ -49,3 +50,12 @@ def test_only_incompatible_differences_are_reported() -> None:
     assert not found(Accepted("0.6.0", "exit", ""), status=4)
     assert found(Accepted("0.5.0", "exit", ""), status=4) == ["exit"]
     assert found(Accepted("0.6.0", "exit", "")) == ["exit"]
+    restored = Accepted("0.6.0", "exit", ""), Accepted("0.7.0", "exit", "")
+    assert (found(*restored), found(*restored, status=4)) == ([], ["exit"])
+
+
+def test_a_quiet_command_must_stay_quiet() -> None:
+    for stream in ("stderr", "text-stderr"):
+        quiet, loud = ({"exit": 0, stream: text} for text in ("", "changed"))
+        assert any(problems("0.6.0", Command("c", []), quiet, loud))
+        assert not any(problems("0.6.0", Command("c", []), loud, quiet))

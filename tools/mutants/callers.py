@@ -96,5 +96,11 @@ MUTANTS = (
         ("isinstance(each, _MISTAKES) or is_protection_error(each)", "False"),
         "tests/live/test_mistaken_arguments.py::test_nothing_changes",
     ),
-    mutant("domain-share-without-first-acl","access to a domain share survives its revocation","vastskyd/transports/served/smb_member.py",("    _store_first_acl()\n", ""),"tests/transports/served/test_smb_domain.py::test_revoked_access_ends_below_the_folder",),
+    mutant(
+        "domain-share-without-first-acl",
+        "access to a domain share survives its revocation",
+        "vastskyd/transports/served/smb_member.py",
+        ("    _store_first_acl()\n", ""),
+        "tests/transports/served/test_smb_domain.py::test_revoked_access_ends_below_the_folder",
+    ),
 )

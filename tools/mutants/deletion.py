@@ -22,7 +22,7 @@ MUTANTS = (
         "a protected volume with a damaged superblock is formatted",
         "vastskyd/model/api/classification.py",
         ("(_VOLUME, _may_format)", "(_VOLUME, _never)"),
-        "tests/sim/test_protection_flag.py::test_destructive_requests_are_refused_until_cleared",
+        "tests/sim/test_protection_flag.py::test_an_older_head_is_not_asked_to_format",
     ),
     mutant(
         "deletion-under-cut-off-head",
@@ -121,5 +121,12 @@ MUTANTS = (
         "vastskyd/head/scrubber.py",
         ("scrub.vote = not spec.undecided", "scrub.vote = True"),
         "tests/sim/test_scrub.py::test_copy_of_an_undecided_leg_has_no_vote[lost]",
+    ),
+    mutant(
+        "protected-data-is-formatted",
+        "--mkfs overwrites a protected volume that has no signature",
+        "vastskyd/manager/commands/mounts.py",
+        ("if_blank=if_blank", "if_blank=False"),
+        "tests/sim/test_protection_flag.py::test_only_a_new_or_blank_volume_is_formatted",
     ),
 )

@@ -1,4 +1,4 @@
-"""Compares the exit codes and JSON of commands.txt between an earlier release and this tree."""
+"""Compares the exit codes, JSON and standard error of commands.txt with an earlier release."""
 
 import json
 import re
@@ -11,7 +11,7 @@ from tools.releases import history
 # Only the types of these are compared: wording, times, random values, and the choice among disks.
 _VARYING = re.compile(
     r"\.(message|hint|reason|\w+_note|version|number|token|secret|key_id|ca_certificate"
-    r"|(time|read|started|ended|created|made|verified|last_\w+|\w*expires)_s"
+    r"|(time|read|started|ended|created|made|verified|next|last_\w+|\w*expires)_s"
     r"|takes_bytes|sets\.hosts|legs\.(node|disk_path|offset_bytes))$"
 )
 _GENERATED = re.compile(r"[0-9a-f]{16,}|\d{8}-\d{6}")
@@ -21,6 +21,7 @@ class Accepted(NamedTuple):
     release: str
     members: str
     subject: str
+    wrong_result: str = ""
 
 
 class Command(NamedTuple):
@@ -61,12 +62,20 @@ def _comparable(value: object, path: str) -> object:
 
 def problems(release: str, command: Command, old: Any, new: Any) -> Iterator[str]:
     """Yields the differences that are not accepted, and the accepted ones that did not occur."""
+    if "unknown command" in old.get("stderr", ""):
+        return
     if old.get("exit") == new.get("exit"):
         found = dict(differences(old.get("json"), new.get("json")))
+        for stream in ("stderr", "text-stderr"):
+            if new.get(stream) and not (old.get(stream) or old["exit"]):
+                found["stderr"] = f"was empty, and is now {new[stream]!r:.200}"
     else:
         found = {"exit": f"{old['exit']} is now {new['exit']}"}
     later = [*history.RELEASES][[*history.RELEASES].index(release) :]
-    accepted = {m for e in command.accepted if e.release in later for m in e.members.split()}
+    accepted: set[str] = set()
+    for each in command.accepted:
+        if each.release in later:
+            accepted ^= {*each.members.split()}  # a second entry restores the first result
     for path in sorted(found.keys() ^ accepted):
         yield f"{command.line}: {path} {found.get(path, 'is listed, but has not changed')}"
 
@@ -82,6 +91,6 @@ def compare(release: str) -> str:
     if found := [
         p for each in zip(script, old, new, strict=True) for p in problems(release, *each)
     ]:
-        advice = "restore these results, or list them in releases.md and commands.txt"
+        advice = "restore these results; only wrong ones may change, as commands.txt explains"
         raise history.ReleaseError("\n".join([*found, advice]))
     return f"{sum(map(bool, old))} commands match {release}, apart from the documented changes"

@@ -1,5 +1,7 @@
 """Connects a command to vastskyd, and notes the results of its requests."""
 
+import os
+import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import Protocol, TypeVar
@@ -52,10 +54,20 @@ def _observe(client: Client, request: Record, result: Record | VastskyError) -> 
             outcome().changed = outcome().changed or getattr(result, "changed", True)
             for each in getattr(result, "changed_settings", ()):
                 outcome().changed_settings.append(each)
-                if not outcome().as_json:
-                    click.echo(f"{'would change' if is_dry_run else 'changed'} {each}", err=True)
+                if not outcome().as_json and (is_dry_run or is_attended()):
+                    verb = "would change" if is_dry_run else "changed"
+                    click.echo(f"{verb} {each}", err=is_attended())
             for each in getattr(result, "warnings", ()):
                 warn(each)
+
+
+def is_attended() -> bool:
+    """Whether standard error may carry more than warnings: it is a terminal, or is merged with
+    standard output. Otherwise any text there makes cron send mail."""
+    try:
+        return sys.stderr.isatty() or os.path.sameopenfile(sys.stdout.fileno(), sys.stderr.fileno())
+    except (AttributeError, OSError):  # a closed stream is None
+        return False
 
 
 def warn(message: str) -> None:

@@ -384,7 +384,7 @@ class Host:
         missing = missing_for(identity, request.transport, encryption)
         if not request.dry_run:
             missing = await self._wait_until_usable(missing)
-        return _initialised(identity, (*missing, *from_disks.disk_warnings(found, identity)))
+        return _initialised(identity, missing, *from_disks.disk_warnings(found, identity))
 
     async def _init(
         self, request: requests.InitCluster, found: from_disks.FoundCluster | None = None
@@ -422,7 +422,7 @@ class Host:
         if not request.dry_run:
             missing = await self._wait_until_usable(missing)
         warnings += from_disks.disk_warnings(await self._on_disks.find(), identity)
-        return _initialised(identity, (*missing, *warnings))
+        return _initialised(identity, missing, *warnings)
 
     async def _wait_until_usable(self, missing: tuple[str, ...]) -> tuple[str, ...]:
         """Waits until the manager knows this node's disks and problems, as a script's next command
@@ -581,7 +581,7 @@ class Host:
         )
 
 
-def _initialised(identity: Identity, problems: tuple[str, ...]) -> views.Initialised:
+def _initialised(identity: Identity, problems: tuple[str, ...], *more: str) -> views.Initialised:
     return views.Initialised(
         cluster=identity.cluster,
         cluster_name=identity.cluster_name,
@@ -589,4 +589,5 @@ def _initialised(identity: Identity, problems: tuple[str, ...]) -> views.Initial
         roles=identity.roles,
         addresses=identity.addresses,
         problems=problems,
+        warnings=more,
     )

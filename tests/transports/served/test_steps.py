@@ -582,3 +582,14 @@ def test_changes_in_the_namespace_are_noticed_and_undone(head, pattern):
         head.sh(f"ip -{own.version} -netns {NETNS} {change}")
         assert "network namespace" in problem(), change
         assert head.step("address_stop") == head.step("address_start") == problem() == "", change
+
+
+@pytest.mark.long
+def test_a_protected_volume_is_formatted_only_if_it_is_blank(head, device):
+    mount = Mount(create=True, if_blank=True)
+    head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
+    write = f"dd of={device} bs=1M seek=5 conv=fsync"
+    head.sh(f"echo data | {write}")
+    assert "is protected" in head.step("mount_start")
+    head.sh(f"head -c 5 /dev/zero | {write}")
+    assert head.step("mount_start") == ""

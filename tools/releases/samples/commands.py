@@ -16,13 +16,18 @@ from vastskyd.simulator.live.session import Session, open_session
 _WAIT_S = 120.0
 
 
-def _ctl(session: Session, line: str) -> dict[str, Any]:
+def _ctl(session: Session, line: str, *, as_json: bool = True) -> dict[str, Any]:
     is_old = "mix_stderr" in inspect.signature(CliRunner).parameters
     options: dict[str, Any] = {"mix_stderr": False} if is_old else {}
-    done = CliRunner(**options).invoke(
-        main, [*line.split(), "--json-errors"], "a long password\n", session.environment, False
-    )
-    return {"exit": done.exit_code, "json": json.loads(done.stdout or "null")}
+    words = line.split() + ["--json-errors"] * as_json
+    done = CliRunner(**options).invoke(main, words, "a long password\n", session.environment, False)
+    if not as_json:
+        return {"text-stderr": done.stderr}
+    return {
+        "exit": done.exit_code,
+        "json": json.loads(done.stdout or "null"),
+        "stderr": done.stderr,
+    }
 
 
 def _wait(session: Session, line: str, text: str) -> None:
@@ -33,14 +38,14 @@ def _wait(session: Session, line: str, text: str) -> None:
         time.sleep(0.05)
 
 
-def _run(session: Session, line: str) -> dict[str, Any]:
+def _run(session: Session, line: str, *, as_json: bool) -> dict[str, Any]:
     command, _, awaited = line.partition(" until ")
     if awaited:
         _wait(session, command, awaited)
     elif line.startswith("sim "):
         subprocess.run(line.split(), env=session.environment, check=True, stdout=sys.stderr)
     else:
-        return _ctl(session, line)
+        return _ctl(session, line, as_json=as_json)
     return {}
 
 
@@ -49,6 +54,10 @@ if __name__ == "__main__":
     shape = dict.fromkeys(
         {"one_manager"} & inspect.signature(SimulatedHost).parameters.keys(), True
     )
-    with open_session(speed=5.0, **shape) as running:
-        results = [_run(running, line) for line in sys.stdin.read().splitlines()]
+    lines = sys.stdin.read().splitlines()
+    results: list[dict[str, Any]] = [{} for _ in lines]
+    for with_json in (True, False):
+        with open_session(speed=5.0, **shape) as running:
+            for result, each in zip(results, lines, strict=True):
+                result.update(_run(running, each, as_json=with_json))
     print(json.dumps(results))

@@ -9,7 +9,7 @@ from vastskyd.cli.commands.backup.arguments import to_option
 from vastskyd.cli.commands.backup.schedule import keep_options, local_time_zone
 from vastskyd.cli.commands.share.common import standby_heads
 from vastskyd.cli.completion import policy_names, standby_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import connect, warn
 from vastskyd.cli.job_wait import change_now
 from vastskyd.cli.options import DURATION, RequestOptions, change_options, option
 from vastskyd.cli.output.backup import describe_schedule
@@ -56,7 +56,7 @@ def create(replace: bool, options: RequestOptions, **settings: Any) -> None:
     With --json: Done.
     """
     if settings["snapshot_keep"] and not settings["snapshot_every_s"]:
-        raise click.UsageError("--keep needs --snapshot-every TIME, such as 1h")
+        warn("--keep has no effect without --snapshot-every")
     settings["standby"] = standby_heads(settings["standby"], settings.pop("no_standby"))
     if settings["at"] and not settings["time_zone"]:
         settings["time_zone"] = local_time_zone()

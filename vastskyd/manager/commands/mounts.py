@@ -9,6 +9,7 @@ from vastskyd.manager.commands.service_checks import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report
+from vastskyd.manager.state.support import hosts_without
 from vastskyd.model.api.requests import ServeMount
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import (
@@ -21,6 +22,7 @@ from vastskyd.model.cluster.serving import (
     unit_name,
 )
 from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.state.capabilities import Capability
 
 
 def serve_mount(context: PlanningContext, request: ServeMount) -> None:
@@ -37,15 +39,22 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     context.event(Severity.INFO, "volume-served", volume.id, message)
 
 
-def cancel_mkfs(context: PlanningContext, volume: Volume) -> None:
-    """Withdraws a `mkfs` that waits for the next attach of a volume that may have data."""
+def can_check_blank(context: PlanningContext, volume: Volume) -> bool:
+    """The unwritten blocks of an encrypted volume do not read as zeros."""
+    return not (volume.key_id or hosts_without(context, Capability.BLANK_CHECK))
+
+
+def restrict_mkfs(context: PlanningContext, volume: Volume) -> None:
+    """Keeps a `mkfs` that waits for the next attach from overwriting data."""
     serving = volume.serving
     if serving is None or serving.kind is not ServiceKind.MOUNT or serving.mount is None:
         return
     if serving.mount.create and volume.epoch and not (volume.protected or volume.user_attachment()):
-        mount = msgspec.structs.replace(serving.mount, create=False)
+        stays = can_check_blank(context, volume)
+        mount = msgspec.structs.replace(serving.mount, create=stays, if_blank=stays)
         context.records.update(volume, serving=msgspec.structs.replace(serving, mount=mount))
-        context.warnings.append(f"the pending --mkfs of volume {volume.name} is cancelled")
+        if not stays:
+            context.warnings.append(f"the pending --mkfs of volume {volume.name} is cancelled")
 
 
 def check_kind(volume: Volume, kind: ServiceKind) -> None:
@@ -77,7 +86,10 @@ def _changed(context: PlanningContext, volume: Volume, request: ServeMount) -> S
     if request.mkfs and not (mount.create or mount.created):
         # Setting `create` would stop the services of a volume that is mounted.
         exists = report is not None and report.mounted
-        mount = msgspec.structs.replace(mount, create=not exists, created=exists)
+        if_blank = volume.protected and volume.epoch > 0 and not exists
+        mount = msgspec.structs.replace(mount, create=not exists, created=exists, if_blank=if_blank)
+    elif request.mkfs and not volume.protected:
+        mount = msgspec.structs.replace(mount, if_blank=False)
     return msgspec.structs.replace(
         old,
         address=address,

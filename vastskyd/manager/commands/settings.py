@@ -7,7 +7,7 @@ import msgspec
 
 from vastskyd.manager.commands.caches import check_cache
 from vastskyd.manager.commands.keys import check_key
-from vastskyd.manager.commands.mounts import cancel_mkfs
+from vastskyd.manager.commands.mounts import restrict_mkfs
 from vastskyd.manager.commands.nodes import HEAD_ROLE_HINT
 from vastskyd.manager.commands.placement import check_local_copy, check_volume_class
 from vastskyd.manager.commands.service_checks import check_service_head
@@ -99,7 +99,7 @@ def set_shared(context: PlanningContext, request: requests.SetShared) -> None:
 
 def set_protected(context: PlanningContext, request: requests.SetProtected) -> None:
     if request.protected:
-        cancel_mkfs(context, context.records.volume(request.volume))
+        restrict_mkfs(context, context.records.volume(request.volume))
     what = " is protected" if request.protected else " is no longer protected"
     _set(context, request.volume, "protection-set", what, protected=request.protected)
 

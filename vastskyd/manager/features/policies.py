@@ -42,9 +42,8 @@ def create_policy(context: PlanningContext, request: r.CreatePolicy) -> None:
 
 
 def _check_effect(context: PlanningContext, policy: VolumePolicy) -> None:
-    """Stored policies are not checked, because 0.6.0 has accepted them."""
     if policy.snapshot_keep != r.SNAPSHOTS_KEPT and not policy.snapshot_every_s:
-        raise errors.InvalidError("snapshots need an interval", hint="add --snapshot-every")
+        context.warnings.append("--keep has no effect without --snapshot-every")
     if all(getattr(policy, member) is None for member, _ in _SETTINGS.values()):
         context.warnings.append(f"policy {policy.name} has no settings, and thus no effect")
 
@@ -113,6 +112,14 @@ _SETTINGS: Final[dict[str, tuple[str, Callable[[Volume], object]]]] = {
 
 def _checksum(volume: Volume, setting: str) -> int:
     return zlib.crc32(msgspec.json.encode(_SETTINGS[setting][1](volume)))
+
+
+def loses_own_settings(new: Volume, old: Volume) -> bool:
+    """Returns whether `new`, in the place of `old`, would lose settings that no policy gave it."""
+    applied = {each.setting for each, value in new.applied if value == _checksum(new, each.setting)}
+    own = (read for name, (_, read) in _SETTINGS.items() if name not in {*applied, "protected"})
+    loses_labels = not {*new.labels} <= {*old.labels}
+    return loses_labels or any(read(new) and read(new) != read(old) for read in own)
 
 
 def _is_given(request: r.ChangeRequest | None, volume: Volume, setting: str) -> bool:

@@ -5,9 +5,11 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.manager.commands.mounts import can_check_blank
 from vastskyd.manager.features.backups import guards as backups
 from vastskyd.manager.features.objects import guards as stores
 from vastskyd.manager.features.objects.state import all_stores, store_of
+from vastskyd.manager.features.policies import loses_own_settings
 from vastskyd.manager.features.reclaim import compaction
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import Extension
@@ -70,11 +72,19 @@ def _is_protected(volume: Volume) -> bool:
     return volume.protected and not is_spare
 
 
+def _is_harmless(context: PlanningContext, request: r.ChangeRequest, volume: Volume) -> bool:
+    """A replacement keeps its data and its protection, and a blank volume has nothing to lose."""
+    if isinstance(request, r.ReplaceVolume):
+        old = context.records.volume(request.volume)
+        return volume.id != old.id and not loses_own_settings(volume, old)
+    return isinstance(request, r.ServeMount) and can_check_blank(context, volume)
+
+
 def _endangered(context: PlanningContext, request: r.ChangeRequest) -> Iterator[Volume]:
     """Yields the volumes whose protection rules the request out."""
     row, records = class_of(request), context.records
     for volume in filter(None, map(records.find_volume, request.named_volumes())):
-        if row.destroys(request, volume):
+        if row.destroys(request, volume) and not _is_harmless(context, request, volume):
             yield volume
             yield from stores.dependent_parts(context, volume)
     for member, subject in row.subjects.items():

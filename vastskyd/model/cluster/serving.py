@@ -40,6 +40,8 @@ class ServiceState(StrEnum):
 class Mount(SparseRecord):
     """The head mounts the volume's file system."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"if_blank": 6}
+
     create: bool = False
     """Whether to create an ext4 file system if the volume has no signature. The manager clears this
     after the first mount, so that a damaged file system is never overwritten."""
@@ -47,6 +49,8 @@ class Mount(SparseRecord):
     """Whether a request to create the file system was fulfilled. A repeated one is ignored."""
     owner: str = ""
     """The user who owns the mount point on every head, whatever its uid is there."""
+    if_blank: bool = False
+    """Whether `create` also requires that the volume begins with zeros, since it is protected."""
 
 
 class NfsNetwork(SparseRecord):

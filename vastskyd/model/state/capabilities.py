@@ -133,6 +133,16 @@ class Capability(Enum):
         volumes=lambda volume: volume.salvage,
         jobs=(JobKind.SALVAGE,),
     )
+    BLANK_CHECK = Row(
+        "`--mkfs` for a protected volume that has been attached",
+        "0.8.0",
+        Scope.ALL,  # storage hosts record it for a rebuild of the database
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: (
+            volume.serving and volume.serving.mount and volume.serving.mount.if_blank
+        ),
+        for_repair=False,
+    )
     REPORTED = Row(
         "this kind of volume",
         roles=(Role.HEAD, Role.STORAGE),

@@ -143,4 +143,4 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "IN_NAMESPACE": "yes" if has_namespace(volume) else "",
         "ISCSI_PORT": str(SERVED_PORT),
         "S3_PORT": "" if volume.objects is None else str(volume.objects.s3_port),
-    }
+    } | ({"CREATE_IF_BLANK": "yes"} if mount.if_blank else {})

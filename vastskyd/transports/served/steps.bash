@@ -89,6 +89,7 @@ prepare_file_system() {
     if ((status == 2)); then
         [[ -n $CREATE_OPTIONS ]] || fail "the volume has no file system; use --mkfs for a new" \
             "volume, or \`fsck.ext4 /dev/vastsky/$NAME\` for a damaged one"
+        [[ -z ${CREATE_IF_BLANK:-} ]] || check_blank
         # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
         # Without ea_inode, all named streams of a file must fit into one block.
         must "create the file system" mkfs.ext4 -q -T default -m 0 -e remount-ro \
@@ -110,6 +111,14 @@ prepare_file_system() {
     # fsck(8): 1 and 2 mean that errors were corrected, and 4 that errors remain.
     ((!(status & 4))) || fail "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
     ((status < 4)) || fail "cannot check the file system: $output"
+}
+
+# The range includes ext4's first backup superblock, in case a file system's start was erased.
+check_blank() {
+    local count
+    count=$(head -c 129M "$DEVICE" | tr -d '\0' | wc -c) || fail "cannot read the volume"
+    ((count == 0)) || fail "the volume is protected, and has data of an unknown format; to erase it," \
+        "run \`vastskyctl volume set $NAME --no-protect\`, and repeat --mkfs"
 }
 
 # e2fsck 1.47 can fail to replay fast commits, and then discards the whole journal. Linux replays them.

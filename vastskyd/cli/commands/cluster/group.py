@@ -392,7 +392,7 @@ def _report(host: views.Initialised, *, dry_run: bool) -> None:
         say(f"this host would be {node}, reachable at {', '.join(host.addresses)}")
     else:
         say(f"this host is {node} of cluster {host.cluster_name}")
-    for problem in host.problems:
+    for problem in (*host.problems, *host.warnings):
         say(f"warning: {problem}", err=True)
 
 

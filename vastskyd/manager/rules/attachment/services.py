@@ -17,7 +17,9 @@ def record_file_systems(context: PlanningContext) -> None:
             continue
         report = service_report(context, volume)
         if report is not None and report.mounted and report.settings == serving.digest():
-            mount = msgspec.structs.replace(serving.mount, create=False, created=True)
+            mount = msgspec.structs.replace(
+                serving.mount, create=False, created=True, if_blank=False
+            )
             serving = msgspec.structs.replace(serving, mount=mount)
             context.records.update(volume, serving=serving)
 

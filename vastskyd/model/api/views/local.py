@@ -59,7 +59,7 @@ class LocalView(Record):
 class Initialised(Record):
     """This host after it has created or joined a cluster."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"problems": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {"problems": 2, "warnings": 6}
 
     cluster: ClusterId
     """The cluster's id."""
@@ -72,7 +72,9 @@ class Initialised(Record):
     addresses: tuple[str, ...] = ()
     """The addresses at which other hosts reach this one, one for each data network."""
     problems: tuple[str, ...] = ()
-    """What this host lacks for its roles and how to get it, and other warnings, as sentences."""
+    """What this host lacks for its roles and how to get it, as sentences."""
+    warnings: tuple[str, ...] = ()
+    """Other things that the administrator should know, as sentences."""
 
 
 class NewKey(Record):
