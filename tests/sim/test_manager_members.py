@@ -205,8 +205,8 @@ async def test_automatic_choice_omits_a_dead_member(cluster: SimCluster) -> None
 @simulated(lambda: hosts(5))
 async def test_move_to_another_rack_waits_for_a_dead_member(cluster: SimCluster) -> None:
     await fail_member(cluster, "n3")
-    for name in ("n1", "n2"):
-        await cluster.do(requests.SetNode(node=name, rack="a"))
+    for number, rack in enumerate("aabcd", 1):
+        await cluster.do(requests.SetNode(node=f"n{number}", rack=rack))
     await asyncio.sleep(70)
     assert len(changes(cluster)) == 1
     cluster.world.shared.dead.clear()

@@ -129,3 +129,12 @@ def test_a_head_that_one_host_reaches_keeps_its_volume(witness: str) -> None:
         await cluster.until("it fails over", 45, lambda: cluster.attached_on("v") == "n4")
 
     simulate(body, lambda: SimCluster(1, shape, racks=racks))
+
+
+@simulated(lambda: new_cluster(all_roles(4, 0)))
+async def test_racks_that_are_set_one_at_a_time_move_no_role(cluster: SimCluster) -> None:
+    await settle_on(cluster, "n1", "n2", "n3")
+    for name, rack in racks_of("aabb").items():
+        await set_rack(cluster, name, rack)
+        await asyncio.sleep(35)
+    assert len(changes(cluster)) == 1

@@ -7,7 +7,7 @@ from tests.sim.fixtures.protection import has_problems, hosts
 from tests.sim.fixtures.rebalancing import KINDS, REBALANCE, second_run_moves_nothing
 from tests.sim.moves import plan
 from tests.sim.served import problem_kinds
-from tests.sim.shapes import simulate, simulated
+from tests.sim.shapes import all_roles, simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.units import MIB
@@ -53,3 +53,20 @@ async def test_a_rack_without_suitable_disks_is_no_alternative(cluster: SimClust
     await set_racks(cluster, {"n1": "a", "n2": "a", "n3": "b"})
     assert not await problem_kinds(cluster)
     assert not (await plan(cluster)).legs
+
+
+@pytest.mark.parametrize("racks", long_except(("aab", "aabb", "bbaa"), "aab"))
+def test_an_evacuation_keeps_the_racks_apart(racks: str) -> None:
+    rack_of = {f"n{number}": rack for number, rack in enumerate(racks, 1)}
+
+    async def body(cluster: SimCluster) -> None:
+        await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB))
+        await cluster.attach(head="n1")
+        legs = (await cluster.volume("v")).segments[0].legs
+        (leaving,) = (leg for leg in legs if rack_of[leg.node] == "b")
+        await cluster.do(requests.RetireDisk(disk=f"{leaving.node}:{leaving.disk_path}"))
+        used = await hosts_of(cluster)
+        assert sorted(rack_of[each] for each in used) == ["a", "b"]
+        assert (leaving.node in used) == (racks.count("b") == 1)
+
+    simulate(body, lambda: SimCluster(0, all_roles(len(racks), 2), racks=rack_of))

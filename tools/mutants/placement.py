@@ -97,4 +97,11 @@ MUTANTS = (
         ("await self._enrolled.update(disk)", "pass"),
         f"{_CLASSES}::test_classes_and_settings_survive_a_database_rebuild",
     ),
+    mutant(
+        "evacuation-ignores-racks",
+        "an evacuation puts both replicas in one rack",
+        _LEG_PLACEMENT,
+        ("free_racks if taken else [],", ""),
+        "tests/sim/test_racks.py::test_an_evacuation_keeps_the_racks_apart",
+    ),
 )

@@ -76,7 +76,8 @@ def _fallback(context: PlanningContext) -> tuple[NodeId, ...]:
 
 def _could_improve(context: PlanningContext) -> bool:
     """Returns whether several managers lack the oldest host, or could be in more racks. The latter
-    waits for all hosts, because one that is away might know none of the next leaders."""
+    waits for all hosts, because one that is away might know none of the next leaders. It also
+    waits until all candidates have racks, because these are set one at a time."""
     nodes, present = context.records.nodes, context.records.the_cluster().managers
     if any(needs_repair(context, node) for node in present):
         return False
@@ -86,6 +87,7 @@ def _could_improve(context: PlanningContext) -> bool:
     racks = count_racks(nodes[each] for each in present if each in nodes)
     return (
         racks < AUTO_MANAGERS
+        and all(node.rack or node.lost for node in candidates(context))
         and all(context.takes_extents(node.id) or node.lost for node in nodes.values())
         and racks < count_racks(nodes[each] for each in _choose(context))
     )

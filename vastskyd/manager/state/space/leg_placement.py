@@ -173,14 +173,26 @@ def place_elsewhere(
     spaces: Sequence[FreeSpace],
 ) -> PlacedExtent | None:
     """Returns space for a leg that replaces the `failing` one: on a host without a leg of the
-    segment if possible, else wherever the failure domain allows, and lastly in another class."""
-    there = context.locations(leg.extent for leg in segment.legs)
-    length_bytes = leg_length(volume, segment)
-    found = (
-        place_matching_leg(context, each, length_bytes, some, there, FailureDomain.HOST)
-        or place_in_class(context, each, segment, failing, some)
-        for each, some in _choices(context, volume, failing, spaces)
-    )
+    segment unless that costs a rack, else wherever the failure domain allows, and lastly in another
+    class."""
+    staying = context.locations(leg.extent for leg in segment.legs if leg.extent != failing)
+    taken, host = {each.rack for each in staying} - {""}, context.node_of(failing)
+    length_bytes, apart = leg_length(volume, segment), FailureDomain.HOST
+
+    def place(each: Volume, some: Sequence[FreeSpace]) -> PlacedExtent | None:
+        free_racks = [space for space in some if space.location.rack not in taken]
+        for candidates in (
+            [space for space in free_racks if space.node != host],
+            free_racks if taken else [],
+            [space for space in some if space.node != host] if taken else [],
+        ):
+            if placed := place_matching_leg(
+                context, each, length_bytes, candidates, staying, apart
+            ):
+                return placed
+        return place_in_class(context, each, segment, failing, some)
+
+    found = (place(each, some) for each, some in _choices(context, volume, failing, spaces))
     return next(filter(None, found), None)
 
 
