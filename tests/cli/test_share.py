@@ -156,6 +156,10 @@ def test_sessions_are_listed_and_ended(run: Run, cluster: FakeCluster) -> None:
     ended = run("share", "disconnect", "data", "--path", "a", "--yes").output
     assert ended == "ended 1 session with 1 open file\n"
     assert cluster.wanted[-1] == requests.EndShareSessions(volume="data", path="a")
+    assert (
+        '"changed": true'
+        in run("share", "disconnect", "data", "--path", "a", "--yes", "--json").stdout
+    )
 
 
 def test_a_join_file_is_sent_as_text(run: Run, cluster: FakeCluster, tmp_path: Path) -> None:

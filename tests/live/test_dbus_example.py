@@ -2,7 +2,6 @@
 
 import re
 import subprocess
-import sys
 from functools import partial
 from pathlib import Path
 
@@ -14,13 +13,17 @@ PAGE = (Path(__file__).resolve().parents[2] / "docs/reference/dbus.md").read_tex
 
 def test_example_prints_what_the_page_shows_and_reports_a_refusal(tmp_path: Path) -> None:
     require_program("dbus-daemon", "dbus-daemon")
-    (program,) = re.findall(r"^```python\n(.*?)^```", PAGE, re.M | re.S)
+    require_program("busctl", "systemd")
+    program, pages = re.findall(r"^```python\n(.*?)^```", PAGE, re.M | re.S)
     ((command, output),) = re.findall(r"^```console\n\$ (.*?)\n(.*?)^```", PAGE, re.M | re.S)
-    (tmp_path / "create.py").write_text(program)
+    (tmp_path / "create.py").write_text(f"{pages}{program}    assert len([*all_volumes()]) == 1")
     run = partial(subprocess.run, cwd=tmp_path, capture_output=True, text=True, timeout=300)
     with open_session(speed=10) as session:
-        first = run([sys.executable, *command.split()[1:]], env=session.environment)
-        second = run([sys.executable, *command.split()[1:]], env=session.environment)
+        first = run(command.split(), env=session.environment | {"PATH": f"{session.directory}/bin"})
+        second = run(command.split(), env=session.environment)
+        (calls,) = re.findall(r"^```\n(busctl.*?)^gdbus", PAGE, re.M | re.S)
+        pasted = run(["sh", "-ec", calls], env=session.environment)
+    assert pasted.returncode == 0, pasted.stderr
     assert (first.stderr, first.stdout, first.returncode) == ("", output, 0)
     assert second.stderr.startswith("org.vastsky.Vastsky1.Error.Exists: ")
     assert second.returncode == 1

@@ -210,3 +210,22 @@ def test_stopped_cluster_and_broken_policy_are_named(session: Session) -> None:
     for line in ("volume list", "volume show a", "objects list"):
         shown = ctl(session, line).stdout
         assert {*re.findall("stopped|fencing|starting", shown)} == {"stopped"}, shown
+
+
+@pytest.mark.long
+def test_a_repeated_creation_needs_no_deleted_secret(session: Session) -> None:
+    for command, first, again in (
+        ("share create docs 64M --address 192.0.2.10/24", "--smb", "--domain-join"),
+        ("backup target add nas /mnt/nas", "--generate-password", "--password-file"),
+        (
+            "objects create s 1G --address 192.0.2.20/24",
+            "",
+            "--index postgresql://u@h/d --index-password-file",
+        ),
+        ("objects key add s app", "", "--secret-file"),
+    ):
+        repeated = f"{command} {again} /nonexistent"
+        assert "cannot read" in ctl(session, f"{repeated} --if-not-exists", 3).stderr
+        ctl(session, f"{command} {first}")
+        assert result(session, f"{repeated} --if-not-exists") == {"changed": False}
+        ctl(session, repeated, 3)

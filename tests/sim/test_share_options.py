@@ -81,7 +81,23 @@ async def test_sessions_are_selected_and_ended(cluster: SimCluster) -> None:
     assert (found.truncated, sum(len(each.files) for each in found.sessions)) == (True, LISTED_MAX)
     assert await users(path="\\Plans\\") == await users(user="Alice") == ["alice"]
     assert await users(client="2001:DB8:0::1") == ["carol"]
-    for selection in ({}, {"path": "/"}, {"client": "laptop"}):
+    assert await users(path="./plans//a") == await users(user="PC\\alice") == ["alice"]
+    assert await users(client="::ffff:192.0.2.7") == ["alice", "bob"]
+    paths = (
+        "/",
+        "Z:\\plans",
+        "\\\\host\\docs\\plans",
+        "smb://host/docs",
+        "/srv/vastsky/docs",
+        "a/..",
+    )
+    others = (
+        {},
+        {"client": "laptop"},
+        {"user": "alice@ad.test"},
+        {"user": "AD\\", "path": "plans"},
+    )
+    for selection in (*others, *({"path": each} for each in paths)):
         with pytest.raises(InvalidError):
             await users(requests.EndShareSessions, **selection)
     assert await users(requests.EndShareSessions, user="alice", client="192.0.2.8") == []

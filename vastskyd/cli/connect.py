@@ -88,6 +88,20 @@ def partly_done(advice: str) -> Iterator[None]:
         raise
 
 
+@contextmanager
+def files_unless_present(what: str, creation: Record) -> Iterator[None]:
+    """Lets --if-not-exists succeed after a file with a secret has been deleted. `creation` only
+    names the object, and is not sent."""
+    try:
+        yield
+    except NotFoundError:
+        if outcome().if_not_exists:
+            with connect() as client, suppress(NotFoundError):
+                if _exists(client, creation):
+                    raise excused(ExistsError(f"{what} exists already")) from None
+        raise
+
+
 def _exists(client: Client, request: Record) -> bool:
     """Tells the requested object from another one in its way, such as a plain volume."""
     match request:

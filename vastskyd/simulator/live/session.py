@@ -58,9 +58,11 @@ def open_session(speed: float = 1.0, **host_options: Any) -> Iterator[Session]:
 def _write_programs(directory: Path) -> None:
     directory.mkdir()
     modules = str(Path(vastskyd.__file__).parents[1])  # the RPMs use a private directory
+    commands = {"python3": shlex.quote(sys.executable)}  # for the manual's examples
     for name, module in _PROGRAMS.items():
         code = f"import sys; sys.path.insert(0, {modules!r}); from {module} import main; main()"
-        command = shlex.join((sys.executable, "-P", "-c", code))
+        commands[name] = shlex.join((sys.executable, "-P", "-c", code))
+    for name, command in commands.items():
         program = directory / name
         program.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         program.chmod(0o700)

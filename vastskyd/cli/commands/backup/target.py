@@ -7,7 +7,7 @@ import click
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.backup.access import AccessOptions, access_options
 from vastskyd.cli.completion import backup_target_names, head_names
-from vastskyd.cli.connect import Client, connect
+from vastskyd.cli.connect import Client, connect, files_unless_present
 from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.options import (
     RequestOptions,
@@ -73,8 +73,10 @@ def add(
         raise click.UsageError("use either --password-file or --generate-password")
     if not (generate_password or access.password_file or sys.stdin.isatty()):
         raise click.UsageError("without a terminal, use --password-file or --generate-password")
-    generated, credentials = new_password(), access.credentials(url)
-    password = generated if generate_password else _password(access, generated, replace)
+    named = requests.AddBackupTarget(name=name, url=url, password="", replace=replace)
+    with files_unless_present(f"backup target {name}", named):
+        generated, credentials = new_password(), access.credentials(url)
+        password = generated if generate_password else _password(access, generated, replace)
     request = requests.AddBackupTarget(
         name=name, url=url, password=password, credentials=credentials, head=head or "",
         replace=replace,

@@ -18,7 +18,7 @@ from vastskyd.cli.commands.objects.key import add_key, new_key_id, new_secret
 from vastskyd.cli.commands.share.common import head_options
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.completion import volume_names
-from vastskyd.cli.connect import connect, partly_done
+from vastskyd.cli.connect import connect, files_unless_present, partly_done
 from vastskyd.cli.options import RequestOptions, job_options, not_empty, option, optional_size_bytes
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.objects import show_key_hint, show_started
@@ -46,7 +46,9 @@ def _store_options(command: Callable[..., None]) -> Callable[..., None]:
         heads: dict[str, Any], index: str | None, index_password_file: str | None, **others: object
     ) -> None:
         settings = {name: others.pop(name) for name in ("address", "dns_names", "locations")}
-        settings["index_url"] = index_url(index, index_password_file)
+        named = requests.NewStore(name=str(others["name"]), address="")
+        with files_unless_present(f"object store {named.name}", named):
+            settings["index_url"] = index_url(index, index_password_file)
         command(settings=settings | heads, **others)
 
     return with_settings

@@ -9,7 +9,7 @@ import click
 from vastskyd.cli.aliases import group
 from vastskyd.cli.commands.objects.common import ask_store, change_store, store_argument
 from vastskyd.cli.completion import store_key_names
-from vastskyd.cli.connect import Client, connect
+from vastskyd.cli.connect import Client, connect, files_unless_present
 from vastskyd.cli.job_wait import check_job, start_job, wait_visibly
 from vastskyd.cli.options import RequestOptions, job_options, json_option, not_empty, option
 from vastskyd.cli.outcome import wants_json
@@ -74,7 +74,9 @@ def add(
 
     With --json: StoreAccess.
     """
-    secret = secret_from(secret_file, "secret key") if secret_file else new_secret()
+    named = requests.AddStoreKey(store=store, name=name, key_id="", secret="")
+    with files_unless_present(f"key {name}", named):
+        secret = secret_from(secret_file, "secret key") if secret_file else new_secret()
     request = requests.AddStoreKey(
         store=store, name=name, key_id=key_id or new_key_id(), secret=secret, **access
     )

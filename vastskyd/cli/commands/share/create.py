@@ -11,7 +11,7 @@ from vastskyd.cli.commands.volume.arguments import name_argument
 from vastskyd.cli.commands.volume.group import WithSize, size_argument
 from vastskyd.cli.commands.volume.layout_options import Shape, layout_options
 from vastskyd.cli.completion import class_names
-from vastskyd.cli.connect import connect
+from vastskyd.cli.connect import connect, files_unless_present
 from vastskyd.cli.options import NETWORK, Choice, RequestOptions, job_options, option
 from vastskyd.cli.output.share import show_started
 from vastskyd.cli.output.watch import print_answer
@@ -55,7 +55,9 @@ def _share_options(command: Callable[..., None]) -> Callable[..., None]:
         if not (nfs or smb):
             raise click.UsageError("use --nfs NETWORK, --smb or both")
         settings = {"address": address, "nfs": nfs, "smb": smb, "gateway": gateway}
-        settings |= {"domain_join": join_text(domain_join), "dns": dns}
+        named = requests.ShareVolume(volume=str(others["name"]), address=address)
+        with files_unless_present(f"share {named.volume}", named):
+            settings |= {"domain_join": join_text(domain_join), "dns": dns}
         command(settings=settings | heads | {"time_machine": time_machine}, **others)
 
     return with_settings

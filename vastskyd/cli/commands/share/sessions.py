@@ -75,7 +75,8 @@ def disconnect(name: str, yes: bool, dry_run: bool, **selection: str | None) -> 
             request = requests.EndShareSessions(volume=name, **given)
             found = client.ask(request, views.ShareSessionList)
     verb = "would end" if dry_run else "ended"
-    print_result(found, f"{verb} {_summary(found)}" if found.sessions else "no session matches")
+    text = f"{verb} {_summary(found)}" if found.sessions else "no session matches"
+    print_result(found, text, changed=bool(found.sessions))
 
 
 def _summary(found: views.ShareSessionList) -> str:

@@ -1,6 +1,7 @@
 """Forwards the requests for a share's SMB sessions to its head."""
 
 import ipaddress
+import re
 from collections.abc import Callable
 
 from vastskyd.manager.features.shares.state import find_share
@@ -8,7 +9,9 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.support import check_hosts
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.serving import MOUNT_ROOT, Share
 from vastskyd.model.errors import ConflictError, InvalidError, UnreachableError
+from vastskyd.model.join_file import account_of
 from vastskyd.model.protocol.peer_requests import FindSessions
 from vastskyd.model.record import Record
 from vastskyd.model.state.capabilities import Capability
@@ -25,9 +28,9 @@ async def query_sessions(
     volume, _, share = find_share(context, request.volume)
     query = FindSessions(
         volume=volume.id,
-        user=request.user,
+        user=request.user and _account(request.user, share),
         client=request.client and _address(request.client),
-        path=request.path.replace("\\", "/").strip("/"),
+        path=_relative(request.path),
         end=isinstance(request, requests.EndShareSessions),
     )
     if len(query.user + query.path) > _SELECTION_MAX_CHARACTERS:
@@ -46,9 +49,34 @@ async def query_sessions(
     return await peers.call(on.head, query, _ANSWER_S)
 
 
+def _account(text: str, share: Share) -> str:
+    """Returns the name without its domain, which a share outside a domain ignores in a login too.
+    A user principal name is refused, because it can differ from the name of its account."""
+    domain, _, name = text.strip().replace("/", "\\").rpartition("\\")
+    is_valid = name and (domain or "@" not in name)
+    if domain and share.domain:
+        own = account_of(share.domain.secret)
+        is_valid = name and domain.lower() in (own.workgroup.lower(), own.domain.lower())
+    if not is_valid:
+        hint = "write it as `vastskyctl share sessions` prints it, for example alice or 'AD\\alice'"
+        raise InvalidError(f"{text[:64]!r} is not an account name of this share", hint=hint)
+    return name
+
+
+def _relative(text: str) -> str:
+    """Refuses a client's own path: a drive letter can stand for any folder of the share."""
+    path = text.replace("\\", "/")
+    parts = [each for each in path.split("/") if each not in ("", ".")]
+    if ".." in parts or re.match(rf"(?i)[a-z]:(/|$)|(\w+:)?//|{MOUNT_ROOT}/", path):
+        message = f"the path {text[:64]!r} is not relative to the share"
+        raise InvalidError(message, hint="write for example plans/budget.xlsx")
+    return "/".join(parts)
+
+
 def _address(text: str) -> str:
     try:
-        return str(ipaddress.ip_address(text))
+        address = ipaddress.ip_address(text)
+        return str(getattr(address, "ipv4_mapped", None) or address)
     except ValueError:
         message = f"{text[:64]!r} is not an IP address"
         raise InvalidError(message, hint="write for example 192.0.2.7") from None
