@@ -17,7 +17,7 @@ from tests.tiers import long_except
 from vastskyd.config.settings import Config
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import JOINING_ROLES, Encryption, Role, Transport
-from vastskyd.model.errors import DeniedError, NotFoundError, RemovedError
+from vastskyd.model.errors import DeniedError, InvalidError, NotFoundError, RemovedError
 from vastskyd.model.ids import NodeId
 from vastskyd.node import daemon, manager_client
 from vastskyd.node.cluster_node import ClusterNode
@@ -282,3 +282,11 @@ async def test_replaced_host_learns_of_its_removal(
     monkeypatch.setattr(manager_client, "_RESTART_S", 0)
     with pytest.raises(RemovedError):
         await second.forward(requests.ShowJob(job=started.job.id))
+
+
+async def test_an_invalid_rack_is_refused(start: Start) -> None:
+    host = start("a")
+    with pytest.raises(InvalidError, match="rack's name"):
+        await host.init(init(rack="a\nb"))
+    with pytest.raises(InvalidError, match="rack's name"):
+        await host.join(requests.JoinCluster(token="", rack="a b"))

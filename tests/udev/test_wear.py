@@ -63,3 +63,23 @@ def test_damage_is_a_failure(output: dict[str, Any]) -> None:
 def test_vendors_count_wear_differently(name: str, value: int, raw: int, wear: int) -> None:
     output = ata({"name": name, "value": value, "raw": {"value": raw}})
     assert parse(json.dumps(output), 0).wear_percent == wear
+
+
+def test_only_attributes_that_are_named_as_defects_count() -> None:
+    def counts(number: int, name: str) -> bool:
+        found = parse(json.dumps(ata({"id": number, "name": name, "raw": {"value": 7}})), 0)
+        return 7 in (found.reallocated, found.pending, found.media_errors)
+
+    for number, defects, others in (
+        (5, "Reallocate_NAND_Blk_Cnt Retired_Block_Count Retried_Blk_Ct Later_Bad_Block", ""),
+        (
+            187,
+            "Reported_Uncorrect Reported_UE_Counts Total_Unc_NAND_Reads",
+            "Unknown_JMF_Attribute",
+        ),
+        (197, "Current_Pending_Sector Read_Failure_Blk_Ct", "Not_In_Use ECC_Error_Count"),
+        (198, "Offline_Uncorrectable Uncor_Read_Error_Ct", "Host_Reads_GiB Read_Sectors_Tot_Ct"),
+    ):
+        assert [
+            each for each in f"{defects} {others}".split() if counts(number, each)
+        ] == defects.split()

@@ -84,6 +84,11 @@ def class_name(text: str, of: str = "class") -> str:
     return text
 
 
+def check_rack(text: str) -> None:
+    if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", text):
+        raise InvalidError("a rack's name has at most 63 letters, digits and ._-")
+
+
 def snapshot_name(text: str) -> str:
     """Validates a snapshot name, which is the part after the @ in VOLUME@SNAPSHOT."""
     if not _SNAPSHOT_NAME.fullmatch(text):

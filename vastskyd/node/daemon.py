@@ -34,7 +34,7 @@ from vastskyd.model.errors import (
     UnreachableError,
     VastskyError,
 )
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, check_rack
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import ShownCertificate, rejoin_hint
 from vastskyd.model.record import Record
@@ -370,6 +370,7 @@ class Host:
         return "" if self._certificates is None else self._certificates.expiry_message()
 
     async def init(self, request: requests.InitCluster) -> views.Initialised:
+        check_rack(request.rack)
         found = await self._on_disks.find(reread=request.from_disks)
         if request.from_disks:
             async with self._changing:
@@ -411,6 +412,7 @@ class Host:
         return self._identity
 
     async def join(self, request: requests.JoinCluster) -> views.Initialised:
+        check_rack(request.rack)
         identity, warnings = self._identity, list[str]()
         if identity is None or not self._is_renewal(request):
             identity = await self._enter_cluster(

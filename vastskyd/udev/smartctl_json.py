@@ -4,6 +4,7 @@ The members of the output depend on the disk, its bridge and smartctl's version.
 is present and plausible; none is required.
 """
 
+import re
 from typing import Any
 
 import msgspec
@@ -44,7 +45,9 @@ _SCSI_ENDURANCE_MET = (0x5D, 0x73)
 # power loss. smartctl reports it as failing health, as it does 0x5D, an impending failure.
 _SCSI_WARNING = 0x0B
 
-# ATA attribute IDs that mean the same for all vendors.
+# ATA attributes that count defects. Some vendors use their IDs for other counters, such as
+# Host_Reads_GiB, so the name from smartctl's drivedb.h must agree.
+_DEFECTS = re.compile(r"realloc|retired|retried|bad|pending|unc|_ue_|fail|^$", re.IGNORECASE)
 _REALLOCATED = 5
 _UNCORRECTABLE = (187, 198)
 _PENDING = 197
@@ -176,7 +179,11 @@ def _scsi(found: dict[str, Any], status: int) -> SmartReading:
 def _ata(found: dict[str, Any], status: int) -> SmartReading:
     """Parses the output for an ATA disk, or for one whose protocol is not named."""
     attributes = _attributes(found)
-    by_number = {_count(_get(attribute, "id")): attribute for attribute in reversed(attributes)}
+    by_number = {
+        _count(_get(attribute, "id")): attribute
+        for attribute in reversed(attributes)
+        if _DEFECTS.search(_text(_get(attribute, "name")))
+    }
     below = [
         f"attribute {_text(_get(attribute, 'name'))} is below its threshold"
         for attribute in attributes

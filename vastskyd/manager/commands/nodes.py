@@ -1,7 +1,5 @@
 """Executes commands for nodes and for cluster-wide settings."""
 
-import re
-
 import msgspec
 
 from vastskyd.manager.rules.hosts.certificates import warn_of_tokens
@@ -25,7 +23,7 @@ from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import COPIES_MAX, Role, Severity
 from vastskyd.model.errors import ConflictError, InvalidError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, check_rack
 
 HEAD_ROLE_HINT = "`vastskyctl node list` shows the roles, and `node set` changes them"
 
@@ -55,8 +53,8 @@ def set_node(context: PlanningContext, request: SetNode) -> Job:
     node = context.records.node(request.node)
     rack, old = node.rack if request.rack is None else request.rack, set(node.roles)
     new = {*(request.roles or old), *(old & {Role.MANAGER})}
-    if rack != node.rack and not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", rack):
-        raise InvalidError("a rack's name has at most 63 letters, digits and ._-")
+    if rack != node.rack:
+        check_rack(rack)
     if Role.MANAGER in new - old:
         hint = "name all managers: `vastskyctl cluster set --manager NODE`"
         raise InvalidError(f"{node.id} is not a manager", hint=hint)

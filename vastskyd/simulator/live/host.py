@@ -9,7 +9,7 @@ from vastskyd import __version__
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import FailureDomain, Role
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, check_rack
 from vastskyd.model.record import Record
 from vastskyd.simulator.cluster import CLUSTER, Shape
 from vastskyd.simulator.faults import DaemonCrash
@@ -73,6 +73,7 @@ class SimulatedHost:
         return await result if asyncio.iscoroutine(result) else result
 
     async def _init(self, request: requests.InitCluster) -> views.Initialised:
+        check_rack(request.rack)
         if self._cluster is not None:
             raise ConflictError(f"this host is already a node of {self._cluster.name}")
         if request.from_disks:
