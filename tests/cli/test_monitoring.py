@@ -46,6 +46,13 @@ def test_check_exits_like_a_monitoring_plugin(run: Run, problems: Callable[..., 
     assert run("status").exit_code == 0
 
 
+def test_check_disregards_ignored_problems(run: Run, problems: Callable[..., None]) -> None:
+    problems(a="error", b="warning")
+    for words, code in (("a", 1), ("a --ignore b", 0), ("a:other", 2), ("typo", 2)):
+        assert run("status", "--check", "--ignore", *words.split()).exit_code == code
+    assert run("status", "--ignore", "a").exit_code == 2
+
+
 @pytest.mark.parametrize("more", ["--bogus", "--local", "--watch", "word"])
 def test_usage_error_of_a_check_is_unknown(more: str) -> None:
     assert runner().invoke(main, ["status", "--check", more]).exit_code == 3

@@ -3,6 +3,7 @@
 from functools import partial
 
 import click
+from msgspec.structs import replace
 
 from vastskyd.cli.connect import ask_local, connect
 from vastskyd.cli.options import option
@@ -42,8 +43,11 @@ class _Plugin(click.Command):
 @option("--local", is_flag=True, help="Show this host's state without contacting the manager.")
 @option("--check", is_flag=True, help="Exit like a monitoring plugin: 0 OK, 1 warning, 2 critical"
         " or unreachable, 3 unknown.")  # fmt: skip
+@option("--ignore", multiple=True, metavar="KIND[:SUBJECT]",
+        help="With --check, disregard problems of this kind, or only those of one node, disk or"
+        " volume. vastskyd(8) lists the kinds.")  # fmt: skip
 @watch_options
-def status(watch: bool, local: bool, check: bool) -> None:
+def status(watch: bool, local: bool, check: bool, ignore: tuple[str, ...]) -> None:
     """Show the cluster's health, problems and capacity.
 
     If the manager is unreachable, the state of this host and its volumes is shown instead.
@@ -56,7 +60,9 @@ def status(watch: bool, local: bool, check: bool) -> None:
     With --json: ClusterStatus; LocalView with --local.
     """
     if check:
-        click.get_current_context().exit(_check())
+        click.get_current_context().exit(_check(ignore))
+    if ignore:
+        raise click.UsageError("--ignore needs --check")
     with connect() as client:
         if local:
             print_answer(lambda: ask_local(client), _show_local, watch=watch)
@@ -70,16 +76,20 @@ def status(watch: bool, local: bool, check: bool) -> None:
             raise
 
 
-def _check() -> int:
+def _check(ignore: tuple[str, ...]) -> int:
     """Prints the state with the worst problem, then the other problems. Returns the exit code."""
     from vastskyd.cli.client import Client as BusClient  # noqa: PLC0415 - slow to load
 
     try:
         with BusClient(timeout_s=CHECK_TIMEOUT_S, may_start=False) as client:
-            view = client.ask(requests.ShowStatus(brief=not wants_json()), views.ClusterStatus)
+            request = requests.ShowStatus(brief=not wants_json(), ignore=ignore)
+            view = client.ask(request, views.ClusterStatus)
     except VastskyError as error:
         code, lines = 2 if isinstance(error, UnreachableError) else 3, [error.message]
     else:
+        # The manager adds the problems of its database after it has applied `ignore`.
+        left = tuple(each for each in view.worst_problems if not each.is_among(ignore))
+        view = replace(view, worst_problems=left)
         severities = {each.severity.value for each in view.worst_problems}
         code = 2 if "error" in severities else int("warning" in severities)
         lines = [each.message for each in view.worst_problems] or [f"volumes: {_volumes(view)}"]

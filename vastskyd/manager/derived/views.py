@@ -96,6 +96,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
     health = healths(context)
     problems = find_problems(context, health, spaces)
     volumes = _count_healths(context, health)
+    ignored = frozenset(request.ignore)
     tolerated = cluster_tolerance(context)
     blocking = blocking_manager(context) if tolerated else ""
     return ClusterStatus(
@@ -121,7 +122,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         trust_storage_hosts=not cluster.sealing_key,
         notes=() if request.brief else _notes(context, blocking),
         problem_count=len(problems),
-        worst_problems=worst_of(context, health, problems),
+        worst_problems=worst_of(context, health, [p for p in problems if not p.is_among(ignored)]),
         volumes_single=state.indexes.single,
         volumes_without_backup=state.indexes.without_backup,
         time_s=context.wall_s,

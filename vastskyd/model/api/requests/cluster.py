@@ -15,10 +15,13 @@ class ShowStatus(UserRequest):
     """Returns the cluster's status."""
 
     ANSWER = views.ClusterStatus
-    ADDED: ClassVar[Mapping[str, int]] = {"brief": 1}
+    ADDED: ClassVar[Mapping[str, int]] = {"brief": 1, "ignore": 6}
 
     brief: bool = False
     """Omit `problems` and `notes`, whose size grows with the cluster."""
+    ignore: tuple[str, ...] = ()
+    """Omit these from `worst_problems`, each as KIND or KIND:SUBJECT. A subject is an id or a
+    name."""
 
 
 class ListNodes(Paged):

@@ -1,6 +1,6 @@
 """Defines the views of the status of the cluster, its problems, jobs and events."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from enum import StrEnum
 from typing import ClassVar
 
@@ -45,6 +45,10 @@ class Problem(Record):
     """For an unreachable node: when its legs start, or started, to be rebuilt; else 0."""
     reached_by: str | None = None
     """For an unreachable node: a host that still reaches it, or empty. Absent before 0.6.0."""
+
+    def is_among(self, selectors: Container[str]) -> bool:
+        names = self.kind, f"{self.kind}:{self.subject}", f"{self.kind}:{self.about}"
+        return any(each in selectors for each in names)
 
 
 class NodeStates(Record):
