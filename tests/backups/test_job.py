@@ -15,6 +15,7 @@ from tests.backups.target_fixtures import extract
 from tests.backups.volume import VOLUME_ID, Volume
 from vastskyd.backups import job, target
 from vastskyd.backups.restic import Repository
+from vastskyd.backups.target import Target
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.cluster.backups import BackedUpVolume, Keep, Operation, Work
 from vastskyd.model.ids import VolumeId
@@ -187,6 +188,14 @@ def test_damaged_catalog_entry_is_reported(volume: Volume) -> None:
     for operation in (Operation.FIND, Operation.VERIFY):
         assert entry.name in run(volume, operation, selector="data").message
     assert run(volume, Operation.FIND, selector=volume.id).backups
+
+
+@pytest.mark.long
+def test_a_backup_keeps_to_the_lowest_rate_without_timing_out(volume: Volume) -> None:
+    volume.target = Target(volume.access, patience_s=10, rate_max_kib_s=128)
+    began_s = time.monotonic()
+    back_up(volume, 1, random.Random(1).randbytes(5 * MIB))
+    assert time.monotonic() - began_s > 38
 
 
 def test_program_takes_its_secrets_from_the_credential(

@@ -50,7 +50,7 @@ def test_each_setting_has_its_value_and_origin(file: Path) -> None:
 
 def test_settings_can_be_selected(file: Path) -> None:
     names = [row[0] for row in rows(run("--config", file, "port", "scrub"))[1:]]
-    assert names == ["port", "scrub.interval_h"]
+    assert names == ["port", "scrub.interval_h", "scrub.start_hours"]
     done = run("--config", file, "scrub.interval")
     assert done.exit_code == 3
     assert "no setting 'scrub.interval'" in done.stderr

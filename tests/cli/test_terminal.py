@@ -247,7 +247,7 @@ def test_completion_offers_live_names() -> None:
     assert complete("disk", "enrol", "m1:/dev/sda", "") == ["store2:/dev/sdc"]
     assert complete("disk", "enrol", "store2:/dev/sdc", "") == [], "each disk is offered once"
     assert complete("job", "wait", "") == complete("job", "show", "") == ["j1"]
-    assert complete("config", "show", "scr") == ["scrub.interval_h", "scrub"]
+    assert complete("config", "show", "scr") == ["scrub.interval_h", "scrub.start_hours", "scrub"]
     assert "create" in complete("volume", "c")
 
 

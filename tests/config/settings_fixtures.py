@@ -36,6 +36,9 @@ rate_min_kib_s = 0
 rate_max_kib_s = 4096
 [scrub]
 interval_h = 0
+start_hours = [23, 0]
+[backup]
+rate_max_kib_s = 128
 [zeroing]
 rate_max_kib_s = 0
 [smart]

@@ -39,7 +39,8 @@ class Systemd:
 
 async def test_run_outlives_the_daemon_and_keeps_no_secret_in_its_files(tmp_path: Path) -> None:
     systemd = Systemd(tmp_path)
-    await BackupUnits(tmp_path, systemd).start("a-1", GIVEN)
+    await BackupUnits(tmp_path, systemd, lambda: 512).start("a-1", GIVEN)
+    assert '"rate_max_kib_s":512' in (systemd.directory / "input").read_text()
     assert (systemd.with_secret, systemd.secret_files()) == (["access"], [])
     units = BackupUnits(tmp_path, systemd)
     assert await units.statuses() == (RunStatus(id="a-1"),)

@@ -75,7 +75,13 @@ def main(directory: Path) -> int:
         sys.stderr.write(f"cannot read {error.filename}: {error.strerror}\n")
         return 1
     cache = os.environ.get("CACHE_DIRECTORY")
-    target = Target(access, Path(cache) if cache else None, cancel, confined=True)
+    target = Target(
+        access,
+        Path(cache) if cache else None,
+        cancel,
+        confined=True,
+        rate_max_kib_s=given.rate_max_kib_s,
+    )
     status = BackupJob(directory, given, target, cancel).run()
     if status.error_code:
         sys.stderr.write(f"{given.work.operation} on {given.work.target}: {status.message}\n")

@@ -51,6 +51,8 @@ class Limits:
     """How long the target may fail or stay silent. restic itself retries for 15 minutes."""
     confined: bool = False
     """Whether restic runs in the sandbox."""
+    rate_max_kib_s: int = 0
+    """The limit for writes to the target; 0 for none."""
 
     def check_cancelled(self) -> None:
         if self.cancel.is_set():

@@ -223,6 +223,8 @@ class Repository:
         options = ["--no-cache"]
         if self._cache_dir is not None:
             options = [f"--cache-dir={self._cache_dir.absolute()}", "--cleanup-cache"]
+        if self._limits.rate_max_kib_s:
+            options.append(f"--limit-upload={self._limits.rate_max_kib_s}")
         if access.ca_certificate:
             options.append(f"--cacert={files.secret(access.ca_certificate)}")
         return options, {name: value for name, value in environment.items() if value}

@@ -102,11 +102,12 @@ class Target:
         cancel: Event | None = None,
         patience_s: float = 60,
         confined: bool = False,
+        rate_max_kib_s: int = 0,
     ) -> None:
         check_access(access)
         self._access = access
         self._cache_dir = cache_dir
-        self._limits = Limits(cancel or Event(), patience_s, confined)
+        self._limits = Limits(cancel or Event(), patience_s, confined, rate_max_kib_s)
         # The cache hides damaged files, but spares a server one request for each snapshot.
         self._lists_cached = not access.url.startswith("/")
         catalog_cache = cache_dir if self._lists_cached else None

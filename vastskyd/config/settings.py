@@ -40,6 +40,8 @@ ALLOWED_VALUES: dict[str, str] = {
     "rebuild.rate_min_kib_s": "KiB/s from 0 to 100000000",
     "rebuild.rate_max_kib_s": "KiB/s from 1024 to 100000000",
     "scrub.interval_h": "hours from 1 to 87600 (ten years), or 0 for never",
+    "scrub.start_hours": "a list of hours from 0 to 23, as in start_hours = [22, 23, 0, 1]",
+    "backup.rate_max_kib_s": "KiB/s from 128 to 100000000, or 0 for no limit",
     "zeroing.rate_max_kib_s": "KiB/s from 1024 to 100000000, or 0 for no background zeroing",
     "smart.interval_s": "seconds from 10 to 604800 (a week), or 0 for never",
     "smart.reallocated": "a number of sectors from 1 to 1000000, or 0 for no warning",
@@ -63,7 +65,8 @@ ALLOWED_VALUES: dict[str, str] = {
     "metrics.allow": "a list of at most 64 networks",
 }
 TABLES = (
-    "timeouts", "rebuild", "scrub", "zeroing", "smart", "placement", "serve", "xmlrpc", "metrics",
+    "timeouts", "rebuild", "scrub", "backup", "zeroing", "smart", "placement", "serve", "xmlrpc",
+    "metrics",
 )  # fmt: skip
 ALLOWED_VALUES |= {table: f"a table: [{table}]" for table in TABLES}
 
@@ -93,6 +96,7 @@ class LogLevel(StrEnum):
 
 
 _Week = Annotated[float, msgspec.Meta(ge=0, le=604_800)]
+_Hour = Annotated[int, msgspec.Meta(ge=0, le=23)]
 _WarnFrom = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
 _Directory = Annotated[str, msgspec.Meta(pattern=r"\A/[^\0]*\Z")]
 # /dev/sd* is refused: after the next boot, such a name may be another disk's.
@@ -121,9 +125,17 @@ class Rebuild(Record):
 
 
 class Scrub(Record):
-    """How often the copies of each volume are compared. 0: only on request."""
+    """How often the copies of each volume are compared (0: only on request), and in which hours
+    of the day that may begin (none: in all)."""
 
     interval_h: Annotated[int, msgspec.Meta(ge=0, le=87_600)] = 672
+    start_hours: Annotated[tuple[_Hour, ...], msgspec.Meta(max_length=24)] = ()
+
+
+class Backup(Record):
+    """How fast each backup job of this head writes to its target. 0: without a limit."""
+
+    rate_max_kib_s: Annotated[int, msgspec.Meta(ge=0, le=100_000_000)] = 0
 
 
 class Zeroing(Record):
@@ -198,6 +210,7 @@ class Config(Record):
     timeouts: Timeouts = Timeouts()
     rebuild: Rebuild = Rebuild()
     scrub: Scrub = Scrub()
+    backup: Backup = Backup()
     zeroing: Zeroing = Zeroing()
     smart: Smart = Smart()
     placement: Placement = Placement()
@@ -232,6 +245,7 @@ def config_of(settings: Mapping[str, Any]) -> Config:
 CHECKS: dict[str, Callable[[Config], bool]] = {
     "roles": lambda config: _are_different(config.roles or ()),
     "addresses": lambda config: _are_different([own_address(each) for each in config.addresses]),
+    "backup.rate_max_kib_s": lambda config: not 0 < config.backup.rate_max_kib_s < 128,
     "zeroing.rate_max_kib_s": lambda config: not 0 < config.zeroing.rate_max_kib_s < 1024,
     "smart.interval_s": lambda config: (
         config.smart.interval_s == 0 or config.smart.interval_s >= 10

@@ -42,7 +42,10 @@ def unit_name(run: str) -> str:
 
 
 class BackupUnits:
-    def __init__(self, runtime_path: Path, run: Run) -> None:
+    def __init__(
+        self, runtime_path: Path, run: Run, rate_max_kib_s: Callable[[], int] = int
+    ) -> None:
+        self._rate_max_kib_s = rate_max_kib_s
         self._directory = runtime_path / "backups"
         self._run = run
 
@@ -52,7 +55,7 @@ class BackupUnits:
     async def start(self, run: str, given: RunInput) -> None:
         unit, directory = unit_name(run), self._directory / run
         try:
-            _write(directory, given)
+            _write(directory, msgspec.structs.replace(given, rate_max_kib_s=self._rate_max_kib_s()))
             await self._run(("systemctl", "start", unit), _START_TIMEOUT_S)
             (directory / _STARTED_FILE).touch()
         except OSError as error:

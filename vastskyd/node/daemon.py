@@ -209,7 +209,9 @@ class Host:
             exports=make_target(self._calls, config.runtime_path, _run, identity.node),
             disks=LinuxDisks(self._calls),
             smart=LinuxSmart(),
-            backups=BackupUnits(config.runtime_path, _run),
+            backups=BackupUnits(
+                config.runtime_path, _run, lambda: self._new_config.backup.rate_max_kib_s
+            ),
             peers=hub,
             clock=self._clock,
             database=storage.database,

@@ -21,6 +21,7 @@ def tuning(config: Config) -> tuple[Policy, Tuning]:
         failover_delay_s=config.timeouts.failover_delay_s,
         rebuilds_per_disk=config.rebuild.per_disk,
         scrub_interval_s=config.scrub.interval_h * 3600.0,
+        scrub_start_hours=config.scrub.start_hours,
         sync_rate_min_kib_s=config.rebuild.rate_min_kib_s,
         sync_rate_max_kib_s=config.rebuild.rate_max_kib_s,
         segment_max_bytes=config.placement.segment_max_bytes,

@@ -62,6 +62,7 @@ class Policy(msgspec.Struct, frozen=True):
     segment_max_bytes: int = 64 * 1024**3
     attach_timeout_s: float = 120.0
     scrub_interval_s: float = 672 * 3600.0
+    scrub_start_hours: tuple[int, ...] = ()
     local_copy_delay_s: float = 600.0
     write_back_on_fast_disks: bool = False
     smart: SmartLimits = msgspec.field(default_factory=SmartLimits)

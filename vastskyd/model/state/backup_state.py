@@ -27,11 +27,15 @@ class BackupsDesiredState(SparseRecord):
 class RunInput(SparseRecord):
     """What a head passes to the program of a run. Ranges are offsets and lengths in bytes."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"rate_max_kib_s": 6}
+
     work: Work
     mapped: tuple[tuple[int, int], ...] = ()
     """Where the snapshot has data."""
     changed: tuple[tuple[int, int], ...] = ()
     """Where it differs from the base."""
+    rate_max_kib_s: int = 0
+    """The limit for writes to the target; 0 for none."""
 
 
 class FoundBackup(SparseRecord):

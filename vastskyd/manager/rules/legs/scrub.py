@@ -5,6 +5,7 @@ reports the result under that number.
 """
 
 from collections.abc import Collection
+from datetime import UTC, datetime
 
 import msgspec
 
@@ -121,6 +122,7 @@ def is_scrub_due(context: PlanningContext, volume: Volume) -> bool:
         volume.scrub is None
         and LAYOUTS[volume.layout].comparable
         and _is_due(context, volume)
+        and _is_start_hour(context)
         and all(_is_whole(segment) for segment in volume.segments)
         and (volume.user_attachment() is not None or _may_scrub_detached(context, volume))
     )
@@ -152,6 +154,11 @@ def _is_due(context: PlanningContext, volume: Volume) -> bool:
         interval_s = min(interval_s, AGAIN_S)
     again_s = volume.scrub_failed_s + min(interval_s, AGAIN_S)
     return context.wall_s >= last_s + interval_s and context.wall_s >= again_s
+
+
+def _is_start_hour(context: PlanningContext) -> bool:
+    hours = context.policy.scrub_start_hours
+    return not hours or datetime.fromtimestamp(context.wall_s, UTC).astimezone().hour in hours
 
 
 def _is_whole(segment: Segment) -> bool:
