@@ -100,3 +100,21 @@ def test_programs_start_and_have_the_options_in_the_help(monkeypatch, capsys):
     option = re.compile(r"--[a-z][a-z-]*")
     known = option.findall(capsys.readouterr().out + code)
     assert set(option.findall(usage)) - set(known) == set()
+
+
+def test_apt_downloads_from_the_repository(tmp_path):
+    require_program("dpkg-scanpackages", "dpkg-dev")
+    control = "Package: vastskyd\nVersion: 1\nArchitecture: all\nMaintainer: m\nDescription: d"
+    guide = (ROOT / "docs/guide/installation.md").read_text()
+    source = re.search("'deb .*'", guide)[0].replace("/srv/vastsky-apt", f"{tmp_path}/build/apt")
+    call_run(f"""
+        cd {tmp_path}; umask 022
+        mkdir -p build p/DEBIAN got
+        mkdir -p etc/apt/{{apt.conf,preferences}}.d var/{{lib/apt/lists,cache/apt}}
+        echo '{control}' >p/DEBIAN/control; dpkg-deb --build p build
+        ln -s {ROOT}/tools {ROOT}/packaging {ROOT}/pyproject.toml .
+        host_debs() {{ :; }}; cmd_package; cmd_package
+        echo {source} >etc/apt/sources.list; echo 'Dir "{tmp_path}";' >apt.conf
+        export APT_CONFIG=$PWD/apt.conf
+        cd got; apt-get update --error-on=any; apt-get download vastskyd""")
+    assert (tmp_path / "got/vastskyd_1_all.deb").is_file()
