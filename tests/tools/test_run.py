@@ -102,6 +102,7 @@ def test_programs_start_and_have_the_options_in_the_help(monkeypatch, capsys):
     assert set(option.findall(usage)) - set(known) == set()
 
 
+@pytest.mark.long
 def test_apt_downloads_from_the_repository(tmp_path):
     require_program("dpkg-scanpackages", "dpkg-dev")
     control = "Package: vastskyd\nVersion: 1\nArchitecture: all\nMaintainer: m\nDescription: d"
