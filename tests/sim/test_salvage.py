@@ -207,6 +207,7 @@ async def test_a_stopped_rebuild_continues(
     with pytest.raises(BusyError):
         await cluster.ask(SALVAGE)
     await asyncio.sleep(8)  # both are found, but this one has a newer write, and recovers
+    assert len(last.media.unreadable) == 2
     del last.media.unreadable[data_grain(last.extent) + 7]
     with pytest.raises(DeniedError, match="may not rewrite"):
         await cluster.members[kept.disk.node]._route(
@@ -276,7 +277,7 @@ async def test_a_restart_resumes_a_suspended_extent(cluster: SimCluster) -> None
     await next(
         b for b in blocks if getattr(b, "uuid", "") == extent_dm_uuid(leg.extent.id)
     ).suspend()
-    assert await asyncio.wait_for(cluster.checker.write("h1", "v", 0), 20)
+    await cluster.until("a write completes", 20, lambda: cluster.checker.write("h1", "v", 0))
 
 
 @LONG
