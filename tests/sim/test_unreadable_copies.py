@@ -104,3 +104,22 @@ async def test_the_move_of_a_single_copy_names_its_read_error(cluster: SimCluste
     leg.media.unreadable.clear()
     assert (await cluster.job(job)).state == "done"
     assert not await unreadable(cluster)
+
+
+@pytest.mark.long
+@simulated(apart)
+async def test_a_clone_resumes_when_the_block_returns(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(unreadable_clones, "PATIENCE_S", 3.0)
+    legs = await replicas(cluster)
+    damage_all_copies(cluster)
+    await cluster.detach()
+    assert (await cluster.job(await cluster.start_job(CLONE))).state == "failed"
+    await cluster.until("no head retries", 30, lambda: not cluster.state_of("w").attachment)
+    for leg in legs:
+        leg.media.unreadable.clear()
+    await cluster.until("it is copied", 300, lambda: not cluster.state_of("v").pool.clones)
+    cluster.checker.grains["w"] = cluster.checker.grains["v"]
+    await cluster.attach("w", "h2")
+    await cluster.checker.read_all("h2", "w")

@@ -302,9 +302,7 @@ class LostBlock(State):
 
     @classmethod
     def applies(cls, setup: Setup) -> bool:
-        return setup.layout is Layout.RAID1 and not (
-            setup.is_large or setup.encrypted or setup.write_back
-        )
+        return setup.layout is Layout.RAID1 and not (setup.is_large or setup.encrypted)
 
     def reason(self, operation: Operation) -> str:
         if isinstance(operation, operations.ReplaceHead):
