@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.contract.lab_world import aside
 from tests.contract.md_fixtures import BLOCK, MIB, OTHER, SIZE, Stack
 from tests.contract.world import World
 from tests.waiting import until
@@ -92,6 +93,8 @@ async def test_held_writes_take_few_superblock_updates(world: World, legs, metad
     with capsys.disabled():
         print(f"{updates} updates in {took_s:.2f} s ", end="")
     assert updates <= UPDATES_MAX
+    assert not (await stack.shown()).bad_blocks
+    assert "bad count" not in await aside("dmesg")  # sysfs has shown a full log
 
     await world.kernel.md.thaw(stack.array)
     await world.mend_path(stack.paths[0])

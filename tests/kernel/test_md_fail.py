@@ -117,6 +117,7 @@ def test_repairs_are_skipped_only_for_a_faulty_leg(
     array: Path, monkeypatch: pytest.MonkeyPatch, state: str, fills_log: bool, fails_fast: bool
 ) -> None:
     monkeypatch.setattr(held_io, "FAULTY_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(held_io, "LOGS_FOR_FAULTY", True)
     (array / "dev-dm-1" / "state").write_text(f"{state}\n")
     held_io.skip_repairs("md9", "dm-1")
     assert bool((array / "dev-dm-1" / "bad_blocks").read_text()) == fills_log

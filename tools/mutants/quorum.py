@@ -41,10 +41,10 @@ MUTANTS = (
         "a leg's queued I/O is released before the head may drop it",
         _MD_ARRAYS,
         (
-            "if unwanted and self.may_drop(segment, extent):",
+            "if unwanted and not is_kept and self.may_drop(segment, extent):",
             "if segment.statuses[extent].message:\n"
             "                draft.actions.append(StopQueueing(seen.name))\n"
-            "            if unwanted and self.may_drop(segment, extent):",
+            "            if unwanted and not is_kept and self.may_drop(segment, extent):",
         ),
         f"{_AT_HEAD}::test_queued_io_is_not_failed_below_the_write_quorum",
     ),

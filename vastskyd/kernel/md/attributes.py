@@ -122,13 +122,16 @@ def _with_logs(found: MdArray, array: str) -> MdArray:
     """The logs are read after the states, so that a leg in sync shows all entries of its rebuild.
     Failures are read again, so that the entries of a write error show only with that error."""
     md = str(directory(array))
-    texts = {name: sysfs.attribute(f"{md}/dev-{name}/bad_blocks") or "" for name in found.members}
+    names = (name for name in found.members if not _may_have_filler(found, array, name))
+    texts = {name: sysfs.attribute(f"{md}/dev-{name}/bad_blocks") or "" for name in names}
     logs = {name: _parsed(text) for name, text in texts.items() if _parsed(text)}
     later = members_of(array) if logs else {}
     failed = [name for name in logs if later.get(name) in (None, MemberState.FAULTY)]
     is_full = any(len(texts[name]) > _LOG_TEXT_MAX for name in texts if name not in failed)
     has_logs = sysfs.attribute(f"{md}/max_read_errors") == WITH_LOGS
-    errors = ((name, sysfs.attribute(f"{md}/dev-{name}/errors")) for name in texts if has_logs)
+    errors = (
+        (name, sysfs.attribute(f"{md}/dev-{name}/errors")) for name in found.members if has_logs
+    )
     return msgspec.structs.replace(
         _with_flags(found, array) if logs else found,
         members={**found.members, **dict.fromkeys(failed, MemberState.FAULTY)},
@@ -136,6 +139,12 @@ def _with_logs(found: MdArray, array: str) -> MdArray:
         logs_bad_blocks=has_logs and not is_full,
         corrected={name: -(-n // _PAGE_SECTORS) for name, t in errors if (n := first_number(t))},
     )
+
+
+def _may_have_filler(found: MdArray, array: str, member: str) -> bool:
+    """Returns whether held_io.py may have filled the log. Reading a full one makes sysfs warn."""
+    words = flags(array, member) if found.members[member] is MemberState.FAULTY else ()
+    return "want_replacement" in words and is_faulty(",".join(words))
 
 
 def _array_number(leg: LegName, journal: str) -> int:
@@ -302,7 +311,7 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
         if state is not None and slot is not None:  # otherwise it has just left
             found[device] = member_state(state, slot, parity=legs != devices)
             refusing += [device] if _REFUSED.issubset(state.split(",")) else []
-    for device in refusing:
+    for device in (each for each in refusing if found[each] is not MemberState.FAULTY):
         whole = [name for name in found if found[name] is MemberState.IN_SYNC]
         if _is_superseded(kernel_name, device, whole):
             found[device] = MemberState.FAULTY

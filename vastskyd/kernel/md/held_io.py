@@ -19,6 +19,8 @@ from vastskyd.kernel.md import attributes
 from vastskyd.ports.md import FEW_WRITES
 
 FAULTY_TIMEOUT_S = 5.0
+# Later kernels log nothing for a faulty leg (drivers/md/md.c, rdev_set_badblocks).
+LOGS_FOR_FAULTY = os.uname().release.startswith(("5.", "6."))
 # A log has 512 entries of up to 512 sectors. These are beyond the end of any leg.
 _FULL_LOG = f"{1 << 48} {512 * 512}".encode()
 _STATE_MAX_BYTES = 256
@@ -54,7 +56,7 @@ def skip_repairs(array: str, member: str) -> None:
         open(directory / "bad_blocks", "r+b", buffering=0) as log,
     ):
         flags = _await_faulty(state.fileno())
-        if "want_replacement" in flags:  # a write has failed
+        if LOGS_FOR_FAULTY and "want_replacement" in flags:  # a write has failed
             with suppress(OSError):  # the log is full already, or disabled
                 log.write(_FULL_LOG)
         if flags:
