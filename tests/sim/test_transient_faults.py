@@ -28,12 +28,12 @@ async def prepared(setup: Setup) -> TransientStorm:
     return storm
 
 
-@pytest.mark.default_cases("raid1-2-1")
+@pytest.mark.default_cases("raid1-2")
 @pytest.mark.parametrize(
-    ("layout", "legs", "needed"),
-    [(Layout.RAID1, 2, 1), (Layout.MIRROR, 2, 1), (Layout.RAID5, 3, 2), (Layout.LINEAR, 1, 1)],
+    ("layout", "legs"),
+    [(Layout.RAID1, 2), (Layout.MIRROR, 2), (Layout.RAID5, 3), (Layout.LINEAR, 1)],
 )
-def test_failed_disks_return_if_they_are_needed(layout: Layout, legs: int, needed: int) -> None:
+def test_failed_disks_return_if_they_are_needed(layout: Layout, legs: int) -> None:
     async def main() -> None:
         storm = await prepared(Setup(layout, legs, spares=0))
         cluster = storm.cluster
@@ -47,8 +47,8 @@ def test_failed_disks_return_if_they_are_needed(layout: Layout, legs: int, neede
         await cluster.ask(requests.SetProtected(volume=NAME, protected=True))
         await outage
         assert set(states()) == {DiskState.FAILED}
+        await cluster.until("they return", 60, lambda: set(states()) == {DiskState.ONLINE})
         await storm.verify()
-        assert states().count(DiskState.ONLINE) >= needed
 
     runs.run(main())
 
@@ -112,6 +112,7 @@ def test_a_full_disk_gets_one_new_leg_a_minute() -> None:
         write = cluster.checker.write(HEAD, NAME, 7)
         await asyncio.gather(storm.inject(10, Fault(media, "full")), write)
         assert (await cluster.events()).count("leg-replaced") == 2
+        assert "keep failing on" in " ".join((await cluster.status()).problems)
         await cluster.until("it is redundant", 100, cluster.redundant)
 
     runs.run(main())
@@ -143,3 +144,17 @@ def test_a_mirror_leg_fails_as_its_rebuild_ends(monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.parametrize("seed", [233, 357])
 def test_a_volume_whose_journal_has_failed_can_be_attached_again(seed: int) -> None:
     assert any("attach again" in note for note in TransientStorm.run_seed(seed))
+
+
+@pytest.mark.long
+def test_a_failed_disk_with_the_only_copy_works_in_another_host() -> None:
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.LINEAR, 1))
+        cluster, (host, media) = storm.cluster, storm.disk_of(storm.extents()[0])
+        change = cluster.ask(requests.SetProtected(volume=NAME, protected=True))
+        await asyncio.gather(storm.inject(20, Fault(media, "fails_writes")), change)
+        assert "disk-failed" in await cluster.events()
+        cluster.world.hosts["s1" if host.name == "s0" else "s0"].insert(host.pull(media.serial))
+        await storm.verify()
+
+    runs.run(main())

@@ -290,9 +290,17 @@ class TransientStorm:
         for what, attempt in (("read", self._reads), ("written", self._writes)):
             failed = await self._failing(attempt)
             assert not failed, f"{failed} cannot be {what}: {await self._problems()}"
-        await asyncio.sleep(30)  # so that reads reach the rebuilt legs too
+        end_s = self.world.now_s() + RECOVERY_S
+        while not self._is_repaired():
+            assert self.world.now_s() < end_s, f"it is not repaired: {await self._problems()}"
+            await asyncio.sleep(5)
         await self.checker.read_all(HEAD, NAME)
         self.world.check()
+
+    def _is_repaired(self) -> bool:
+        volume = self.cluster.state_of(NAME)
+        segments = volume.active_segments()
+        return not volume.scrub and all(len(s.in_sync()) == len(s.legs) for s in segments)
 
     async def _reads(self, number: int) -> bool:
         return all([await self.checker.read(HEAD, NAME, number) for _ in range(3)])

@@ -55,7 +55,7 @@ MUTANTS = (
         "temporary write errors cost the last copy",
         "vastskyd/storage/disk_probes.py",
         ('enrolled.failed = ""', "pass"),
-        _FAULTS + "failed_disks_return_if_they_are_needed[raid1-2-1]",
+        _FAULTS + "failed_disks_return_if_they_are_needed[raid1-2]",
     ),
     mutant(
         "transient-legs-not-retried",
@@ -75,7 +75,7 @@ MUTANTS = (
         "transient-replacement-loop",
         "a full disk gets one new leg after another",
         "vastskyd/manager/rules/legs/redundancy.py",
-        ("_without_unstable(context, volume, segment, spaces)", "spaces"),
+        ("unstable_disks(context, volume, segment)", "set()"),
         _FAULTS + "a_full_disk_gets_one_new_leg_a_minute",
     ),
     mutant(

@@ -429,7 +429,8 @@ def _last_of_their_set(
                 found += in_sync if LAYOUTS[spec.layout_of(segment)].redundant else []
             elif legs and not _is_unassembled(observed, spec, segment, segment.legs[0]):
                 held = [e for e, leg in legs.items() if leg.queues_io]
-                found += held if working.isdisjoint(held) else []
+                is_cached = any(observed.is_cached(legs[e]) for e in held)  # see _lost_cache
+                found += held if working.isdisjoint(held) and not is_cached else []
     return frozenset(found)
 
 

@@ -12,10 +12,10 @@ from vastskyd.model.segment_layout import leg_data_length
 from vastskyd.ports.host import Kernel
 from vastskyd.ports.md import ParityGeometry
 
-_TARGET_HINT = "bring back the leg that was being rebuilt, or retire its disk"
+_TARGET_HINT = "bring back the leg that was being rebuilt, or add a host that can replace it"
 _FORCE_HINT = (
-    "attach the volume with `--force`; if a lost leg had just been rebuilt, the stripes written"
-    " since may then be wrong"
+    "reinsert the disk that was being rebuilt; only if it is lost, attach with `--force`: if the"
+    " rebuild had just completed, the stripes written since may then be wrong"
 )
 _LEVELS = {1: 5, 2: 6}
 
@@ -79,7 +79,7 @@ class AssembleParity(StartParity, frozen=True):
     attach. Only then is a journal accepted that may leave rows with wrong parity.
 
     If the array has failed during a rebuild, only the target's superblock shows that it is
-    incomplete. A forced attach assumes so, if the head `has_all` legs that still exist.
+    incomplete. A forced attach assumes so, if the head `has_all` legs whose disks are not lost.
     """
 
     others: tuple[str, ...]

@@ -7,7 +7,7 @@ from vastskyd.manager.rules.attachment import detached_repair
 from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_health import disk_warnings
 from vastskyd.manager.rules.legs.hung_disks import blocking_legs, can_leave_head
-from vastskyd.manager.rules.legs.redundancy import is_lost
+from vastskyd.manager.rules.legs.redundancy import is_lost, unstable_disks
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state.absences import absent_nodes, awaits_start, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
@@ -248,6 +248,9 @@ def _rebuild_obstacle(context: PlanningContext, volume: Volume, segment: Segment
     kept = (leg for leg in segment.legs if leg not in lost)
     if shortage := replacement_shortage(context, volume, kept):
         return f"{shortage} for a rebuild"
+    if unstable := unstable_disks(context, volume, segment):
+        name = disk_name(context.records.disks[min(unstable)])
+        return f"new legs keep failing on {name}, which may be full; it is tried once a minute"
     other = "disk of another node" if context.failure_domain is FailureDomain.HOST else "other disk"
     note = sector_sizes.sector_size_note(context, volume)
     if has_kept_legs(context, volume.id) and not volume.lost_ranges:

@@ -4,7 +4,6 @@ import msgspec
 
 from vastskyd.manager.rules.hosts.disk_discovery import MATCHES, forget_retired, refused_automatic
 from vastskyd.manager.rules.hosts.disk_health import follow_report, follow_smart
-from vastskyd.manager.rules.legs.redundancy import may_be_needed
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.node_status import host_error
@@ -111,16 +110,11 @@ def _follow_disk(
 
 
 def _may_return(context: PlanningContext, disk: Disk) -> bool:
-    """A disk that has failed is trusted again only if a volume has not managed without it."""
+    """A disk that has failed is trusted again only if one of its legs was not replaced."""
     if disk.state is not DiskState.FAILED:
         return disk.state is DiskState.MISSING
     found = filter(None, map(context.records.leg_of, context.records.extents_on(disk.id)))
-    return any(
-        leg.extent in segment.in_sync()
-        or (segment.parity is not None and may_be_needed(context, volume, segment, leg))
-        for volume, segment, leg in found
-        if segment.initialised
-    )
+    return any(segment.initialised for _, segment, _ in found)
 
 
 def _follow_latency(context: PlanningContext, disk: Disk, slow_ms: int) -> None:
@@ -182,7 +176,7 @@ def follow_moved_disks(context: PlanningContext) -> None:
             if (
                 disk is None
                 or disk.node == node
-                or not (disk.state in SERVING or disk.state is DiskState.MISSING)
+                or not (disk.state in SERVING or _may_return(context, disk))
                 or status.condition is not DiskCondition.PRESENT
                 or not _has_left_host(context, disk)
             ):

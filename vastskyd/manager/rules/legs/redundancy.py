@@ -414,7 +414,8 @@ def replace_leg(
         remove_leg(context, volume, segment.index, lost)
         return
     placed, old = None, context.records.disk_of(lost)
-    spaces = _without_unstable(context, volume, segment, spaces)
+    if unstable := unstable_disks(context, volume, segment):
+        spaces = [space for space in spaces if space.disk not in unstable]
     if old is not None and old.slow:  # QEMU adds no export while another one waits for its disk
         elsewhere = [space for space in spaces if space.node != old.node]
         placed = place_replacement(context, volume, segment, lost, elsewhere, rebuilds)
@@ -429,20 +430,17 @@ def replace_leg(
     add_leg(context, volume, segment, placed, event="leg-replaced", text=text, replaces=lost)
 
 
-def _without_unstable(
-    context: PlanningContext, volume: Volume, segment: Segment, spaces: Sequence[FreeSpace]
-) -> Sequence[FreeSpace]:
-    """Omits the disks on which the segment's legs keep failing, such as a full thinly provisioned
+def unstable_disks(context: PlanningContext, volume: Volume, segment: Segment) -> set[DiskId]:
+    """Returns the disks on which the segment's legs keep failing, such as a full thinly provisioned
     one. It would get a new leg several times a second, even beside a healthy disk."""
     dropouts = context.history.dropouts
-    unstable = {
+    return {
         disk
         for disk in context.records.disks
         if (times := dropouts.get((volume.id, segment.index, disk)))
         and len({extent for extent, _ in times}) >= _FAILED_LEGS_MAX
         and context.monotonic_s < max(times.values()) + _UNSTABLE_PAUSE_S
     }
-    return [space for space in spaces if space.disk not in unstable] if unstable else spaces
 
 
 # --- limiting rebuilds per disk -----------------------------------------------------------
