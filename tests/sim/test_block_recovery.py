@@ -346,3 +346,17 @@ async def test_an_administrators_suspension_is_left_alone(cluster: SimCluster) -
     assert not write.done()
     await rewrites.resume_users(array(cluster))
     assert await write
+
+
+@simulated(apart)
+async def test_a_growing_pool_is_not_resumed_in_a_busy_loop(cluster: SimCluster) -> None:
+    await replicas(cluster, thin=True)
+    tag = cluster.checker.grain("v", BAD).acked
+    disks = [each for host in cluster.world.hosts.values() for each in host.media]
+    for each in disks:
+        each.unreadable |= {grain: None for grain, has in each.data.items() if has == tag}
+    assert not await cluster.checker.read("h1", "v", BAD)
+    await is_lost(cluster)
+    for each in disks:
+        each.unreadable.clear()
+    await returns(cluster)

@@ -53,6 +53,7 @@ _SLOW_S = 5.0
 _BATCH_BYTES, _BATCH_RANGES = 4 * MIB, 16
 _PAUSE_S, _PAUSE_MAX_S = 0.25, 3.0
 _TURN_TIMEOUT_S = 30.0
+_RESUME_AGAIN_S = 1.0
 _ATTEMPTS_MAX = 4
 
 Fetch = Callable[[int, int], Awaitable[ExtentData]]
@@ -270,7 +271,11 @@ class BlockRecovery:
             array = observed.suspended_above[spec.id]
             is_ours = spec.holders or spec.id in observed.with_bad_blocks
             if is_ours and spec.id not in self._suspending:
-                self._start(f"users of {array}", partial(self.md.resume_users, array))
+                self._start(f"users of {array}", partial(self._resume, array))
+
+    async def _resume(self, array: str) -> None:
+        await self.md.resume_users(array)
+        await self.clock.sleep(_RESUME_AGAIN_S)  # a change of its table may keep it suspended
 
     def look(self, spec: VolumeSpec, observed: ObservedDevices) -> None:
         """Follows the volume's holders, and starts the attempts that are due."""
