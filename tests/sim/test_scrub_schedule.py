@@ -3,14 +3,33 @@
 import asyncio
 import time
 
+import pytest
 from msgspec.structs import replace
 
-from tests.sim.cluster import TUNING, SimCluster
+from tests.sim.cluster import POLICY, TUNING, SimCluster
 from tests.sim.shapes import all_roles, simulated
+from tests.tiers import long_except
 from vastskyd.config.settings import config_of
 from vastskyd.model.api import requests
 from vastskyd.model.units import MIB
 from vastskyd.node.tuning import tuning
+
+
+@pytest.mark.parametrize("reached", long_except(("attachment", "scrub"), "scrub"))
+@simulated(lambda: SimCluster(1, all_roles(2)))
+async def test_a_compaction_ends_the_scrub(cluster: SimCluster, reached: str) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, thin=True))
+    await cluster.attach(head="n1")
+    await cluster.detach()
+    old = cluster.state_of("v").id
+    cluster.members["n1"].retune(replace(POLICY, scrub_interval_s=60), TUNING)
+    async with asyncio.timeout(300):
+        while not getattr(cluster.state_of("v"), reached):  # noqa: ASYNC110
+            await asyncio.sleep(0.02)
+    job = await cluster.start_job(requests.CompactVolume(volume="v"))
+    assert cluster.state_of("v").scrub is None
+    assert (await cluster.job(job)).state == "done"
+    await cluster.until("the source is gone", 120, lambda: old not in cluster.state().volumes)
 
 
 @simulated(lambda: SimCluster(1, all_roles(2)))

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from vastskyd.manager.commands.clones import add_clone
 from vastskyd.manager.derived.job_progress import copy_progress, of_volume
+from vastskyd.manager.rules.attachment.detached_repair import end_scheduled_scrub
 from vastskyd.manager.rules.deletion import defer_deletion, is_needed
 from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes
@@ -47,7 +48,8 @@ def compact_volume(context: PlanningContext, request: CompactVolume) -> Job:
     if source.pool is None:
         outcome = f"volume {source.name} has no space to return"
         return context.instant_job(JobKind.CHANGE, source.id, source.name, outcome)
-    _check_source(context, source)
+    _prepare_source(context, source)
+    source = context.records.volumes[source.id]
     check_reported(context, all_managers(context))  # their releases decide about the identity
     clone_request = CloneVolume(volume=source.id, name=_PREFIX + source.id, near=source.home or "")
     values = values_of(source, KEPT_BY_COMPACTION) | {"name": clone_request.name, "backups": ()}
@@ -58,7 +60,7 @@ def compact_volume(context: PlanningContext, request: CompactVolume) -> Job:
     return context.start_job(JobKind.COMPACT, clone.id, source.name, missing_bytes(context, clone))
 
 
-def _check_source(context: PlanningContext, source: Volume) -> None:
+def _prepare_source(context: PlanningContext, source: Volume) -> None:
     name = source.name
     if is_needed(source):
         hint = f"delete its snapshots (`vastskyctl snapshot list {name}`), and wait for its clones"
@@ -71,7 +73,8 @@ def _check_source(context: PlanningContext, source: Volume) -> None:
     check_one_history(context.records, source)
     check_detached(source)
     # A new attachment begins by writing the pool's record, with the clone, to the disks.
-    if source.attachment or context.running_jobs(*JobKind, subject=source.id):
+    is_idle = not source.attachment or end_scheduled_scrub(context, source, "ended by a compaction")
+    if not is_idle or context.running_jobs(*JobKind, subject=source.id):
         raise BusyError(f"volume {name} is being repaired, changed or read", hint=WAIT_HINT)
 
 

@@ -24,7 +24,7 @@ from vastskyd.manager.rules.legs.hung_disks import must_leave_head
 from vastskyd.manager.rules.legs.layout_changes import is_copied
 from vastskyd.manager.rules.legs.migration import READ_FAILED
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds, is_gone
-from vastskyd.manager.rules.legs.scrub import is_scrub_due
+from vastskyd.manager.rules.legs.scrub import cancel_scrub, is_scrub_due
 from vastskyd.manager.rules.pools.unreadable_clones import CLONE_CONDITIONS, is_copy_suspended
 from vastskyd.manager.state.clones import has_readers, readers_of
 from vastskyd.manager.state.context import PlanningContext
@@ -391,6 +391,17 @@ def _finish(context: PlanningContext, volume: Volume, attachment: Attachment) ->
             context.event(Severity.WARNING, "mending-ended", volume.id, message)
     context.clear_timers(volume.id, *_CONDITIONS)
     _begin_detach(context, volume, attachment)
+
+
+def end_scheduled_scrub(context: PlanningContext, volume: Volume, why: str) -> bool:
+    """Begins to detach a volume that is attached only for a scrub, and returns whether it was."""
+    on = volume.attachment
+    if on is None or not on.mending or on.then or RepairCheck(context).needs_repair(volume):
+        return False
+    if volume.scrub is not None:
+        cancel_scrub(context, volume, volume.scrub, why)
+    _begin_detach(context, context.records.volumes[volume.id], on)
+    return True
 
 
 def _is_whole(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
