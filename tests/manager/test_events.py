@@ -76,7 +76,12 @@ def made() -> Iterator[tuple[str, str]]:
     yield from ((kind, "warning") for kind in ROUTE_KINDS.values())
     manager = TOP / "vastskyd/manager"
     views = (str(each.relative_to(manager)) for each in manager.glob("features/*/views.py"))
-    derived = ("derived/problems.py", "derived/stalls.py", "features/policies.py")
+    derived = (
+        "derived/problems.py",
+        "derived/stalls.py",
+        "derived/volume_errors.py",
+        "features/policies.py",
+    )
     for name in (*views, *derived, "record_store.py", "recovery_mode.py"):
         for node in ast.walk(ast.parse((manager / name).read_text())):
             match node:
@@ -86,6 +91,8 @@ def made() -> Iterator[tuple[str, str]]:
                     keywords=keywords,
                 ):
                     yield from kinds_in([*args, *(each.value for each in keywords)])
+                case ast.Call(func=ast.Name(id="_error"), args=[_, ast.Constant(value=kind), *_]):
+                    yield kind, "error"
                 case ast.Yield(value=ast.Tuple(elts=elements)) if "backup" in name:
                     yield from kinds_in(elements[:1])
 
