@@ -314,8 +314,7 @@ class StorageRole:
         return await with_storage(inventory, self._enrolled, self._exports)
 
     def description(self, disk: DiskId) -> DiskDescription:
-        """Returns the metadata last read from or written to the disk, even if the disk
-        has failed."""
+        """Returns the metadata last read from or written to the disk, even if it has failed."""
         enrolled = self._enrolled.all().get(disk)
         if enrolled is None:
             raise NotFoundError(f"disk {disk} is no longer in this host")
