@@ -16,3 +16,12 @@ def test_problems_are_warnings(run: Run, monkeypatch: pytest.MonkeyPatch, words:
     done = run(*words.split())
     assert (done.exit_code, done.stderr) == (0, "warning: missing programs: mdadm\n")
     assert json.loads(run(*words.split(), "--json").stdout)["problems"] == list(answer.problems)
+
+
+@pytest.mark.parametrize("words", ["cluster init --single", "join secret"])
+def test_a_warning_appears_once(run: Run, monkeypatch: pytest.MonkeyPatch, words: str) -> None:
+    answer = msgspec.structs.replace(fake_cluster.JOIN, warnings=("a disk is foreign",))
+    monkeypatch.setattr(fake_cluster, "JOIN", answer)
+    assert run(*words.split()).stderr == "warning: a disk is foreign\n"
+    done = run(*words.split(), "--json")
+    assert (json.loads(done.stdout)["warnings"], done.stderr) == (["a disk is foreign"], "")

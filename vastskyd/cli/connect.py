@@ -57,8 +57,9 @@ def _observe(client: Client, request: Record, result: Record | VastskyError) -> 
                 if not outcome().as_json and (is_dry_run or is_attended()):
                     verb = "would change" if is_dry_run else "changed"
                     click.echo(f"{verb} {each}", err=is_attended())
-            for each in getattr(result, "warnings", ()):
-                warn(each)
+            if not isinstance(result, views.Initialised):  # its command prints the warnings
+                for each in getattr(result, "warnings", ()):
+                    warn(each)
 
 
 def is_attended() -> bool:
