@@ -115,6 +115,20 @@ async def test_a_policy_does_not_prevent_a_replacement(cluster: SimCluster) -> N
 
 
 @stores.simulated(hosts=2)
+async def test_a_replacement_inherits_no_pending_mkfs(cluster: SimCluster) -> None:
+    await create(cluster, "raw", protected=True)
+    await cluster.attach("raw", "n1")
+    await cluster.detach("raw")
+    await create(cluster)
+    await cluster.ask(FORMAT)
+    request = requests.ReplaceVolume(volume="v", replacement="raw")
+    await refused(cluster, request)
+    await cluster.ask(requests.StopServing(volume="v"))
+    await cluster.ask(requests.ServeMount(volume="v"))
+    await cluster.ask(request)
+
+
+@stores.simulated(hosts=2)
 async def test_protected_index_protects_the_whole_store(cluster: SimCluster) -> None:
     await cluster.do(stores.new_store())
     await cluster.do(requests.AddStoreSet(store="media", size_bytes=128 * MIB))

@@ -123,6 +123,13 @@ MUTANTS = (
         "tests/sim/test_scrub.py::test_copy_of_an_undecided_leg_has_no_vote[lost]",
     ),
     mutant(
+        "protected-replacement-is-formatted",
+        "a protected volume inherits the pending --mkfs of the volume that it replaces",
+        "vastskyd/manager/features/restrictions.py",
+        ("inherits_mkfs or ", ""),
+        "tests/sim/test_protection_flag.py::test_a_replacement_inherits_no_pending_mkfs",
+    ),
+    mutant(
         "protected-data-is-formatted",
         "--mkfs overwrites a protected volume that has no signature",
         "vastskyd/manager/commands/mounts.py",

@@ -76,7 +76,8 @@ def _is_harmless(context: PlanningContext, request: r.ChangeRequest, volume: Vol
     """A replacement keeps its data and its protection, and a blank volume has nothing to lose."""
     if isinstance(request, r.ReplaceVolume):
         old = context.records.volume(request.volume)
-        return volume.id != old.id and not loses_own_settings(volume, old)
+        inherits_mkfs = old.serving and old.serving.mount and old.serving.mount.create
+        return volume.id != old.id and not (inherits_mkfs or loses_own_settings(volume, old))
     return isinstance(request, r.ServeMount) and can_check_blank(context, volume)
 
 
