@@ -137,4 +137,6 @@ async def test_racks_that_are_set_one_at_a_time_move_no_role(cluster: SimCluster
     for name, rack in racks_of("aabb").items():
         await set_rack(cluster, name, rack)
         await asyncio.sleep(35)
+        if name == "n3":
+            assert "all heads have a rack" in str((await cluster.status()).worst_problems)
     assert len(changes(cluster)) == 1

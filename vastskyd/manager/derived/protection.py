@@ -103,7 +103,8 @@ def managers_in_one_rack(context: PlanningContext) -> tuple[str, str] | None:
         return None
     hint = f"choose others: `vastskyctl cluster set --manager {' --manager '.join(sorted(better))}`"
     if cluster.auto_managers and not cluster.managers_error:
-        hint = f"the role moves once all hosts are online and not in maintenance; or {hint}"
+        ready = "all hosts are online and not in maintenance, and all heads have a rack"
+        hint = f"the role moves once {ready}; or {hint}"
     return risk, hint
 
 
