@@ -32,10 +32,10 @@ class Written:
         self._writes: list[tuple[str, int, int]] = []
         access, clear = FakeMedia.access, FakeMedia.clear
 
-        def counting_access(media: FakeMedia, bio: Bio) -> object:
+        def counting_access(media: FakeMedia, bio: Bio, **options: bool) -> object:
             if bio.op is Op.WRITE:
                 self._writes.append((media.serial, bio.grain * MIB, MIB))
-            return access(media, bio)
+            return access(media, bio, **options)
 
         def counting_clear(media: FakeMedia, first: int, count: int = 1) -> None:
             before = len(self._writes)
