@@ -132,7 +132,7 @@ MUTANTS = (
         "sectors-refused-unnoticed",
         "a leg stays in sync although it has refused a write",
         "vastskyd/kernel/md/attributes.py",
-        ("in refusing:", "in ():"),
+        ("in refusing if", "in () if"),
         _LOGS + "a_write_error_fails_a_dispensable_leg",
     ),
     mutant(
