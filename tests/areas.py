@@ -74,7 +74,8 @@ AREAS = {
         "vastskyd/storage/ vastskyd/udev/ rules.d/ guest_disks.py /disk zeroing.py direct_io.py",
         "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_"
         " /test_zeroing_ /test_hardware_changes_ /test_failing_disks_ /test_hung_disks_"
-        " /test_endangered_data_ /test_bad_sectors_ /test_remedies_sectors_",
+        " /test_endangered_data_ /test_bad_sectors_ /test_remedies_sectors_"
+        " /test_transient_errors_",
     ),
     "failover": Area(
         "vastskyd/head/ attachment quorum.py kill_writers.py maintenance.py",

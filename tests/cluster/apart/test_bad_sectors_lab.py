@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.cluster.apart.block_fixtures import blocks, event_kinds, lost
 from tools.cluster.cluster import Cluster, enrol, eventually
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.disks import Disk
@@ -13,25 +14,6 @@ pytestmark = [pytest.mark.lab, pytest.mark.qemu]
 STORE = "store1"
 DISKS = ("nvme0", "nvme1", "nvme2")
 KINDS = {"plain": "", "thin": "--thin"}
-# Fills 512 blocks with their volume's name and their numbers, or prints those that cannot be read.
-BLOCKS = """\
-import mmap, os, sys
-name = sys.argv[1]
-fd = os.open(f"/dev/vastsky/{name}", os.O_RDWR | os.O_DIRECT | os.O_DSYNC)
-def visit(first, count):
-    data = b"".join(f"<{name} {first + n}>".encode().ljust(4096) for n in range(count))
-    buffer = mmap.mmap(-1, len(data))
-    if sys.argv[2] == "write":
-        buffer[:] = data
-        return os.pwrite(fd, buffer, first * 4096)
-    try:
-        os.preadv(fd, [buffer], first * 4096)
-    except OSError:
-        return print(first) if count == 1 else [visit(first + n, 1) for n in range(count)]
-    assert buffer[:] == data, f"wrong data from block {first}"
-for first in range(496, -1, -16):
-    visit(first, 16)
-"""
 
 
 @pytest.fixture(scope="module")
@@ -44,7 +26,6 @@ def cluster(debs):
         lab[MANAGER].run("vastskyctl cluster set --failure-domain disk", 60)
         hosts.join_all()
         enrol(lab[STORE], *DISKS)
-        lab[MANAGER].put("/root/blocks.py", BLOCKS.encode())
         yield Cluster(lab, hosts)
 
 
@@ -64,21 +45,12 @@ def volume(cluster, request):
     eventually("the masks are gone", lambda: not cluster[MANAGER].run(leftovers).stdout, 20)
 
 
-def blocks(cluster: Cluster, volume: str, verb: str = "read") -> list[int]:
-    said = cluster[MANAGER].run(f"python3 /root/blocks.py {volume} {verb}", 40).stdout
-    return [int(word) for word in said.split()]
-
-
 def damage(cluster: Cluster, volume: str, disk: str, block: int, count: int = 1) -> None:
     store = cluster[STORE]
     read = f"dd if={store.disk_link(disk)} iflag=direct"
     find = f"import sys; print(sys.stdin.buffer.read().index(b'<{volume} {block}>'))"
     offset = int(store.run(f'{read} bs=1M | python3 -c "{find}"', 60).stdout)
     store.fail_sectors(disk, [(offset + n * 4096) // SECTOR_BYTES + 1 for n in range(count)])
-
-
-def lost(cluster: Cluster, volume: str) -> list[str]:
-    return [str(each) for each in cluster.volume(volume).lost_ranges]
 
 
 def test_a_scrub_keeps_both_damaged_legs(cluster, volume):
@@ -93,8 +65,7 @@ def test_a_scrub_keeps_both_damaged_legs(cluster, volume):
     )
     assert blocks(cluster, volume) == []
     assert lost(cluster, volume) == []
-    events = cluster.ctl("events").stdout.splitlines()
-    assert not [line for line in events if volume in line and "leg-lost" in line]
+    assert "leg-lost" not in event_kinds(cluster, volume)
 
 
 def test_a_rebuild_loses_only_the_bad_block_of_the_last_leg(cluster, volume):
