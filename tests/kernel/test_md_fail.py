@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from vastskyd.kernel.md import attributes, fail_leg, held_io
+from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import ConflictError, DeviceError
 
 # A Python that was built with an old glibc lacks these.
@@ -122,3 +123,12 @@ def test_repairs_are_skipped_only_for_a_faulty_leg(
     held_io.skip_repairs("md9", "dm-1")
     assert bool((array / "dev-dm-1" / "bad_blocks").read_text()) == fills_log
     assert ("failfast" in (array / "dev-dm-1" / "state").read_text()) == fails_fast
+
+
+@pytest.mark.parametrize("flag", ["want_replacement", "failfast", "blocked"])
+def test_filled_log_is_not_read(array: Path, monkeypatch: pytest.MonkeyPatch, flag: str) -> None:
+    monkeypatch.setattr(attributes, "_leg", lambda _: LegName("0" * 24, 0, "0" * 16, 1))
+    (array / "array_state").write_text("active")
+    (array / "dev-dm-1" / "state").write_text(f"faulty,write_error,{flag}")
+    (array / "dev-dm-1" / "bad_blocks").write_text("100000 8")
+    assert bool(attributes.array("md9").bad_blocks) == (flag == "blocked")

@@ -144,7 +144,8 @@ def _with_logs(found: MdArray, array: str) -> MdArray:
 def _may_have_filler(found: MdArray, array: str, member: str) -> bool:
     """Returns whether held_io.py may have filled the log. Reading a full one makes sysfs warn."""
     words = flags(array, member) if found.members[member] is MemberState.FAULTY else ()
-    return "want_replacement" in words and is_faulty(",".join(words))
+    # md clears want_replacement when the member leaves its slot.
+    return not {"want_replacement", "failfast"}.isdisjoint(words) and is_faulty(",".join(words))
 
 
 def _array_number(leg: LegName, journal: str) -> int:
