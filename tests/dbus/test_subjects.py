@@ -25,7 +25,7 @@ VALUES = """
 PLACES = "head heads keep near standby target"
 PARTS_OF_THE_SUBJECT = """
     bucket buckets snapshot user AddStoreKey.name CreateSnapshot.name RemoveStoreKey.name
-    client EndShareSessions.path ListShareSessions.path
+    client EndShareSessions.path ListShareSessions.path SalvageVolume.source
 """
 NEED_CONTROL_OF_THE_CLUSTER = "abandon cluster managers peers InitCluster.node JoinCluster.node"
 

@@ -293,9 +293,17 @@ class TransientStorm:
         end_s = self.world.now_s() + RECOVERY_S
         while not self._is_repaired():
             assert self.world.now_s() < end_s, f"it is not repaired: {await self._problems()}"
+            await self._resume_rebuild()
             await asyncio.sleep(5)
         await self.checker.read_all(HEAD, NAME)
         self.world.check()
+
+    async def _resume_rebuild(self) -> None:
+        """Without a usable log, md's error suspends a rebuild until an administrator resumes it."""
+        note = "remedy: resume the rebuild"
+        if note not in self.notes and "rebuild is suspended" in await self._problems():
+            self.notes.append(note)
+            await self.cluster.do(requests.SetLayout(volume=NAME, layout=self.setup.layout))
 
     def _is_repaired(self) -> bool:
         volume = self.cluster.state_of(NAME)
