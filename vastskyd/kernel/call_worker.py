@@ -22,7 +22,7 @@ from typing import Any
 
 import msgspec
 
-from vastskyd.kernel.memory import hold_memory
+from vastskyd.kernel.memory import hold_memory, return_large_buffers
 from vastskyd.kernel.prctl import PR_SET_PDEATHSIG, prctl
 from vastskyd.model.errors import DeviceError, VastskyError
 from vastskyd.model.units import MIB
@@ -78,6 +78,7 @@ def _serve(channel: socket.socket) -> None:
     with open("/proc/self/comm", "wb") as comm:
         comm.write(_NAME)
     hold_memory()  # not inherited; the parent has logged what was refused
+    return_large_buffers()
     sending = threading.Lock()
     threads = _Threads()
     while (header := _receive(channel, HEADER.size)) is not None:

@@ -14,6 +14,8 @@ from vastskyd.kernel.prctl import PR_SET_IO_FLUSHER, prctl
 _MCL_CURRENT = 1
 _MCL_FUTURE = 2
 _MCL_ONFAULT = 4
+_M_MMAP_THRESHOLD = -3  # malloc.h
+_LARGE_BYTES = 512 * 1024
 
 
 def hold_memory() -> tuple[str, ...]:
@@ -32,3 +34,9 @@ def hold_memory() -> tuple[str, ...]:
     except OSError as error:
         refused.append(f"its memory may wait for I/O (PR_SET_IO_FLUSHER: {error.strerror})")
     return tuple(refused)
+
+
+def return_large_buffers() -> None:
+    """Makes free(3) unmap large buffers. glibc would otherwise raise its threshold after the first
+    one, and keep the later ones in each thread's arena (mallopt(3))."""
+    ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, _LARGE_BYTES)
