@@ -102,7 +102,8 @@ def test_no_problem_bypasses_the_metric() -> None:
     others = {
         str(path): kinds
         for path, text in sources.items()
-        if path.parts[0] != "features" and path.name not in ("problems.py", "stalls.py")
+        if path.parts[0] != "features"
+        and path.name not in ("problems.py", "stalls.py", "volume_errors.py")
         if (kinds := re.findall(r"\bProblem\(\s*([^,]*)", text))
     }
     assert others == {name: ['kind="database"'] for name in ("record_store.py", "recovery_mode.py")}
