@@ -135,6 +135,7 @@ CASES = {
     "both fail a write": ([seen("ab", "ab", "ab")], ["ab"]),
     "one has missed a write": ([seen("ab", "a", "a"), seen("ab", "ab", "ab")], ["b"]),
     "the last leg fails a write": ([seen("a", ""), seen("a", "a", "a")], ["a"]),
+    "and a leg returns": ([seen("a", ""), seen("a", "a", "a"), seen("ab", "ab", "a")], ["a"]),
     "a resync fails": ([seen("ab", "ab", syncing=True, sync_source="b")], ["b"]),
     "a rebuild fails": (MOVED[:2], ["a"]),
     "and the head crashes": ([*MOVED[:2], seen("ac", "ac", epoch=2)], ["ac"]),

@@ -166,6 +166,8 @@ def _unwritten(before: SegmentHolders, now: Logs) -> dict[ExtentId, Ranges]:
     """Returns the ranges in which each leg has taken no write, which would have cleared its entry.
     A crash or another error can bring an entry back."""
     earlier = dict(before.logs)
+    if earlier:  # a rebuilt leg begins with the entries that all others had
+        earlier = dict.fromkeys(now.reliable, reduce(intersection, earlier.values())) | earlier
     was_detached = before.detaching and now.was_clean and now.epoch == before.epoch + 1
     was_watched = before.assembly == now.assembly and not now.is_first
     has_failed = {*before.reliable} - now.reliable
