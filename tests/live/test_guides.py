@@ -22,6 +22,7 @@ DOCS = Path(__file__).resolve().parents[2] / "docs"
 # These need real hosts, devices, files, S3, damaged data, or a cluster without encryption.
 NOT_SIMULATED = re.compile(
     r"^(join|report|cluster (init|backup|restore|recover)|volume (export|import)|backup extract"
+    r"|volume salvage"
     r"|objects locate)|-file |--s3-|scrub .*--keep|--transport|/srv/disk|\b(ID|BACKUP)\b|\{\{"
 )
 STAND_INS = {
