@@ -38,10 +38,11 @@ def with_one(key: str, other: Config) -> Config:
 
 @pytest.mark.parametrize("key", EFFECTS)
 def test_reloadable_settings_need_no_restart(key: str, other: Config) -> None:
-    """The host does not use log_level, which `_reload` sets, nor the settings of XML-RPC and of the
-    metrics, whose services get them as they are."""
+    """The host does not use log_level, which `_reload` sets, nor the settings of XML-RPC, the
+    metrics and backups, whose services get them as they are."""
     changed = with_one(key, other)
     served = (changed.xmlrpc, changed.metrics) != (Config().xmlrpc, Config().metrics)
+    served |= changed.backup != Config().backup
     reaches = tuning(changed) != tuning(Config()) or served
     assert reaches == (EFFECTS[key] is Effect.RELOAD and key != "log_level")
 

@@ -58,7 +58,9 @@ def _account(text: str, share: Share) -> str:
         own = account_of(share.domain.secret)
         is_valid = name and domain.lower() in (own.workgroup.lower(), own.domain.lower())
     if not is_valid:
-        hint = "write it as `vastskyctl share sessions` prints it, for example alice or 'AD\\alice'"
+        hint = (
+            "write it as `vastskyctl share sessions NAME` prints it, such as alice or 'AD\\alice'"
+        )
         raise InvalidError(f"{text[:64]!r} is not an account name of this share", hint=hint)
     return name
 
