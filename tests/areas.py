@@ -28,7 +28,7 @@ AREAS = {
         " /test_mixed_kernels_",
     ),
     "caches": Area(
-        "caches.py write_cache.py lost_writes.py leg_paths.py connections.py leg_monitor.py",
+        "caches.py write_cache.py lost_writes.py leg_paths.py head/legs/",
         "kernel[md] kernel[disks] /test_write_back_ /test_own_disk_slow_",
     ),
     "parity": Area(

@@ -10,8 +10,8 @@ from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.saturation import BusyCpus
 from tests.sim.shapes import all_roles
 from tests.tiers import long_except
-from vastskyd.head.connections import Connections
-from vastskyd.head.leg_waits import LegWaits
+from vastskyd.head.legs.connections import Connections
+from vastskyd.head.legs.start_waits import LegWaits
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState

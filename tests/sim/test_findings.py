@@ -9,7 +9,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.disks import media_of
 from tests.sim.fixtures.volumes import at_the_end, attached, health, legs_on
 from tests.sim.shapes import simulate, simulated
-from vastskyd.head.connections import retry_pause_s
+from vastskyd.head.legs.connections import retry_pause_s
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import JobState

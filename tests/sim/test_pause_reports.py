@@ -27,7 +27,7 @@ def logged(caplog: pytest.LogCaptureFixture) -> tuple[str, dict[str, float]]:
 
 @pytest.fixture(autouse=True)
 def _log(caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.INFO, "vastskyd.head.pauses")
+    caplog.set_level(logging.INFO, "vastskyd.head.legs.pauses")
 
 
 @pytest.mark.parametrize(

@@ -41,7 +41,7 @@ MUTANTS = (
     _simulated(
         "loss-unnoticed",
         "a leg whose disk has lost its cache is reconnected and read",
-        "vastskyd/head/connections.py",
+        "vastskyd/head/legs/connections.py",
         ("if path.cache != cache}:", "if False}:"),
         "rebooted_leg_is_never_read_before_its_resync",
     ),
@@ -69,7 +69,7 @@ MUTANTS = (
     _simulated(
         "failed-flush-retried",
         "a flush that failed is sent again, and succeeds",
-        "vastskyd/head/leg_monitor.py",
+        "vastskyd/head/legs/monitor.py",
         ("    if watched.has_failed:\n", "    if False:\n"),
         "failed_flush_is_not_retried",
     ),

@@ -116,7 +116,7 @@ MUTANTS = (
     mutant(
         "paths-old-ones-do-not-end",
         "a write is sent again while its first try may still reach the disk",
-        "vastskyd/head/connections.py",
+        "vastskyd/head/legs/connections.py",
         ("= await self._end_paths(action)\n", '= "", ""\n'),
         "tests/sim/test_late_writes.py::test_a_write_is_not_overtaken_by_its_first_try",
     ),

@@ -11,7 +11,7 @@ MUTANTS = (
     mutant(
         "transient-cut-during-search",
         "two slow bad sectors block their reads for ever",
-        "vastskyd/head/stalls.py",
+        "vastskyd/head/legs/stalls.py",
         ("not _has_returned_error(path, observed)", "True"),
         _ERRORS + "concurrent_reads_of_bad_sectors_end[2-7]",
     ),
@@ -60,7 +60,7 @@ MUTANTS = (
     mutant(
         "transient-legs-not-retried",
         "a volume stalls for good after errors of all its legs",
-        "vastskyd/head/leg_monitor.py",
+        "vastskyd/head/legs/monitor.py",
         ("working.isdisjoint(held)", "False"),
         _FAULTS + "a_write_outlasts_errors_of_all_legs[raid1-2-apart]",
     ),
@@ -95,7 +95,7 @@ MUTANTS = (
     mutant(
         "transient-failed-array-holds",
         "I/O waits for ever in a failed parity array",
-        "vastskyd/head/leg_monitor.py",
+        "vastskyd/head/legs/monitor.py",
         ("array and array.broken", "False"),
         _FAULTS + "a_volume_whose_journal_has_failed_can_be_attached_again[357]",
     ),

@@ -12,15 +12,16 @@ import msgspec
 
 from vastskyd.head.block_recovery import BlockRecovery
 from vastskyd.head.changes import Changes, tracked_device
-from vastskyd.head.connections import Connections
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.extent_reader import ExtentReader
-from vastskyd.head.leg_monitor import LegMonitor
-from vastskyd.head.leg_waits import LegWaits
+from vastskyd.head.legs.connections import Connections
+from vastskyd.head.legs.masks import Masks
+from vastskyd.head.legs.monitor import LegMonitor
+from vastskyd.head.legs.pauses import Pauses
+from vastskyd.head.legs.stalls import Stalls
+from vastskyd.head.legs.start_waits import LegWaits
 from vastskyd.head.lost_blocks import LostBlocks
-from vastskyd.head.masks import Masks
 from vastskyd.head.observer import Observer, observe, stacks_in
-from vastskyd.head.pauses import Pauses
 from vastskyd.head.planning.actions import (
     Action,
     AddMember,
@@ -51,7 +52,6 @@ from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.salvages import Salvages
 from vastskyd.head.scrubber import Scrubber
 from vastskyd.head.snapshot_groups import SnapshotGroups
-from vastskyd.head.stalls import Stalls
 from vastskyd.head.sync_settings import SyncSettings
 from vastskyd.head.turns import Assemblies, Releases
 from vastskyd.head.unmapping import Unmapping

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from vastskyd.head.connections import retry_pause_s
+from vastskyd.head.legs.connections import retry_pause_s
 from vastskyd.head.planning.actions import DeviceAction, Disconnect, UnmapVolume
 from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.observed import (

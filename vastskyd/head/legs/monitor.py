@@ -124,7 +124,7 @@ class LegMonitor:
         self.may_break: dict[VolumeId, float] = {}
         """Until when a volume's array may turn out to refuse writes, which raises no event."""
         self.excused: Collection[ExtentId] = ()
-        """The legs whose I/O errors may be due to bad sectors (head/masks.py)."""
+        """The legs whose I/O errors may be due to bad sectors (head/legs/masks.py)."""
         self.searched: Container[ExtentId] = ()
         """Those of them whose timeout does not run yet."""
 
