@@ -257,13 +257,22 @@ class DiskBlock(Block):
     async def _slowly(self, bio: Bio) -> object:
         begun_s = asyncio.get_running_loop().time()
         queued_s = self.media.queue.enter(begun_s)
-        await asyncio.sleep(queued_s + self.media.slow_s + self.retry(self.media.retries_s(bio)))
+        await self.await_retries(self.media.retries_s(bio), queued_s + self.media.slow_s)
         self.took_s += asyncio.get_running_loop().time() - begun_s
         return self._access(bio)
+
+    async def await_retries(self, more_s: float, then_s: float = 0.0) -> None:
+        """Waits for `retry`, and `then_s` longer. Queued retries end together with the errors."""
+        left_s = self.retry(more_s)
+        while left_s > (step_s := self.media.error_s) > 0:
+            await asyncio.sleep(step_s)
+            left_s = left_s - step_s if self.retry(0) else 0.0
+        await asyncio.sleep(then_s + left_s)
 
     def retry(self, more_s: float) -> float:
         """Occupies the disk with retries, and returns the time until all have ended."""
         if not self.media.error_s:
+            self._retries_until_s = 0.0
             return 0.0
         now_s = self.kernel.loop.time()
         self._retries_until_s = max(self._retries_until_s, now_s) + more_s
@@ -309,7 +318,7 @@ class DiskBlock(Block):
             del bad[1 + int(effort_s / reads_each / media.error_s) :]
         await asyncio.sleep(0.1 * bool(bad))
         errors = reads_each * len(bad) + bool(hints and media.fails_reads)
-        await asyncio.sleep(self.retry(errors * media.error_s))
+        await self.await_retries(errors * media.error_s)
         self._may_log(errors)
         starts = ((grain - extent.start) * GRAIN_BYTES for grain in failing(bad))
         return merged((start, start + GRAIN_BYTES) for start in starts)[:MASK_RANGES_MAX]
@@ -459,8 +468,8 @@ class FakeDisks(DirectAccess):
 
     async def _read_slots(self, block: DiskBlock) -> SlotBytes:
         async with block.order:
-            if retries_s := block.retry(0):
-                await asyncio.sleep(retries_s)
+            if block.retry(0):
+                await block.await_retries(0)
             if block.media.slow_s:
                 await asyncio.sleep(block.media.slow_s)
                 block.took_s += block.media.slow_s
@@ -489,7 +498,7 @@ class FakeDisks(DirectAccess):
         async with block.order:
             self._usable(block.path)
             block.writing[slot] = content
-            await asyncio.sleep(SLOT_WRITE_S + block.media.slow_s + block.retry(0))
+            await block.await_retries(0, SLOT_WRITE_S + block.media.slow_s)
             if self._usable(block.path).media.fails_writes:
                 block.writing.pop(slot, None)
                 raise IoError("input/output error")
