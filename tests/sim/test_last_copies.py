@@ -68,6 +68,21 @@ async def test_its_disk_is_in_use_until_it_is_discarded(cluster: SimCluster) -> 
 
 
 @simulated(apart)
+async def test_its_failed_disk_returns(cluster: SimCluster) -> None:
+    source, kept = await replicas(cluster)
+    source.damage(BAD)
+    kept.media.fails_writes = True
+    await cluster.ask(requests.SetProtected(volume="v", protected=True))
+    await until_lost(cluster)
+    assert cluster.state().disks[kept.disk.id].state == "failed"
+    kept.media.fails_writes = False
+    await cluster.until(
+        "it is back", 60, lambda: cluster.state().disks[kept.disk.id].state == "online"
+    )
+    assert is_kept(cluster, kept)
+
+
+@simulated(apart)
 async def test_its_dead_host_is_neither_removed_nor_replaced(cluster: SimCluster) -> None:
     kept = await unplug_last_copy(cluster)
     cluster.world.power_cut(kept.disk.node)
