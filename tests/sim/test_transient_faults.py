@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim import liveness, runs
-from tests.sim.transient_storm import HEAD, NAME, Fault, Setup, TransientStorm
+from tests.sim.transient_storm import HEAD, NAME, POLICY, Fault, Setup, TransientStorm
 from tests.tiers import long_except
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.model.api import requests
@@ -82,8 +82,7 @@ def test_parity_starts_again_after_a_read_error_in_its_rebuild(
     async def main() -> None:
         storm = await prepared(Setup(Layout.RAID5, 3, transport=Transport.NVME))
         cluster, (host, media) = storm.cluster, storm.disk_of(storm.extents()[0])
-        blocks = cluster.world.hosts[HEAD].kernel.blocks.values()
-        (array,) = (each for each in blocks if isinstance(each, ParityArray))
+        array = parity_array(storm)
         host.pull(media.serial)
         await cluster.until("it is being rebuilt", 60, lambda: array.sync_done)
         (host, target), (_, source), _ = map(storm.disk_of, storm.extents())
@@ -101,6 +100,59 @@ def test_parity_starts_again_after_a_read_error_in_its_rebuild(
         await cluster.attach(force=is_target_lost)
         await cluster.checker.read_all(HEAD, NAME)
         liveness.waive("no rebuild is admitted")
+
+    runs.run(main())
+
+
+def parity_array(storm: TransientStorm) -> ParityArray:
+    blocks = storm.world.hosts[HEAD].kernel.blocks.values()
+    (array,) = (each for each in blocks if isinstance(each, ParityArray))
+    return array
+
+
+def test_a_parity_leg_is_retried_after_md_has_failed_another() -> None:
+    """The failed leg still has a path, and cannot leave the set while the other holds I/O."""
+
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID5, 3, hosts="single"))
+        array, (_, media) = parity_array(storm), storm.disk_of(storm.extents()[0])
+        media.plain_errors = True
+        array.fault(array.members[1])
+        reads = (storm.checker.read(HEAD, NAME, number) for number in range(8))
+        both = asyncio.gather(storm.inject(30, Fault(media, "fails_reads")), *reads)
+        await storm.cluster.until("the reads end", 90, both.done)
+        assert all(both.result()[1:])
+        await storm.verify()
+
+    runs.run(main())
+
+
+def test_a_failed_parity_array_holds_no_request() -> None:
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID5, 3))
+        host, _ = storm.disk_of(storm.extents()[0])
+        storm.world.power_cut(host.name)
+        reads = asyncio.gather(*(storm.checker.read(HEAD, NAME, number) for number in range(8)))
+        await asyncio.sleep(0.1)
+        array = parity_array(storm)
+        for member in array.members[:2]:
+            array.fault(member)
+        await storm.cluster.until("the reads end", 30, reads.done)
+        assert not all(reads.result())
+        liveness.waive("the array has failed")
+
+    runs.run(main())
+
+
+def test_a_restart_outlasts_the_attach_timeout() -> None:
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID1, 2, write_back=True, spares=0))
+        faults = [Fault(storm.disk_of(each)[1], "failed") for each in storm.extents()]
+        storm.cluster.spawn(storm.checker.write(HEAD, NAME, 7))
+        await storm.inject(POLICY.attach_timeout_s + 30, *faults)
+        assert {"cache-lost", "attach-failed"} <= set(await storm.cluster.events())
+        await storm.verify()
+        assert not storm.notes
 
     runs.run(main())
 

@@ -23,6 +23,7 @@ from vastskyd.node.cluster_node import Tuning
 from vastskyd.simulator import loop
 from vastskyd.simulator.kernel.disks import FakeMedia
 from vastskyd.simulator.kernel.host import FakeHost
+from vastskyd.simulator.kernel.parity import ParityArray
 
 HEAD, NAME, GRAINS, PROGRAMS = "n1", "v", 8, 3
 SHORTEST_S, LONGEST_S = 0.1, 600.0
@@ -328,14 +329,22 @@ class TransientStorm:
 
     async def _stoppage(self) -> str:
         """Returns the documented reason for which the volume must be attached again, if any."""
-        if not self.cluster.owner(NAME):
-            return "lost cache" if "cache-lost" in await self.cluster.events() else ""
-        if self.setup.hosts == "apart" and self.setup.transport is not Transport.NVME:
-            return ""  # dm-multipath holds all errors
+        if not await self._may_pass_errors():
+            return ""
         problems = await self._problems()
         if "its thin metadata could not be written" in problems:
             return "failed thin pool"
         return f"failed {self.setup.layout}" if f"volume detach {NAME}" in problems else ""
+
+    async def _may_pass_errors(self) -> bool:
+        """Over NBD and iSCSI, dm-multipath holds the errors of a redundant layout. But md fails a
+        journal's write that only a rebuild's target has taken (raid1_end_write_request)."""
+        setup = self.setup
+        if setup.hosts != "apart" or setup.transport is Transport.NVME or setup.legs == 1:
+            return True
+        blocks = self.world.hosts[HEAD].kernel.blocks.values()
+        has_failed = any(each.journal.failed for each in blocks if isinstance(each, ParityArray))
+        return has_failed and "leg-replaced" in await self.cluster.events()
 
     async def _follow_advice(self) -> None:
         note = f"remedy: attach again ({(why := await self._stoppage())})"

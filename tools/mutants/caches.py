@@ -105,7 +105,7 @@ MUTANTS = (
         "total-loss-ignored",
         "a volume whose legs have all lost their caches waits for ever",
         _RULES,
-        ("            attach_on(context, volume, on.head)\n", "            pass\n"),
+        ("            attach_again(context, volume, on.head)\n", "            pass\n"),
         "flush_fails_if_all_legs_have_lost_their_caches",
     ),
     _simulated(

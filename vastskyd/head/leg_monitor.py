@@ -423,7 +423,9 @@ def _last_of_their_set(
             working = {e for e, leg in legs.items() if observed.works(leg) and e not in broken}
             if segment.parity is not None:
                 array = observed.array(spec.id, segment)
-                working = set() if array and array.broken else working  # it drops no leg
+                if array is not None and array.running:  # once it has failed, it drops no leg
+                    used = (e for e in legs if member_state(array, legs[e]) is MemberState.IN_SYNC)
+                    working &= set(() if array.broken else used)
                 found += [e for e in legs if len(working - {e}) < segment.parity.data_legs]
             elif len(in_sync) == 1:
                 found += in_sync if LAYOUTS[spec.layout_of(segment)].redundant else []

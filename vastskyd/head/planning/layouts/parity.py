@@ -12,7 +12,7 @@ from vastskyd.head.planning.layouts.md_arrays import (
     is_quiet,
     journal_answers,
 )
-from vastskyd.head.planning.observed import ObservedLeg, ObservedSegment
+from vastskyd.head.planning.observed import ObservedLeg, ObservedSegment, member_state
 from vastskyd.head.planning.parity_actions import (
     AssembleParity,
     CreateParity,
@@ -23,15 +23,28 @@ from vastskyd.model.cluster.parity import Parity, array_number
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.quorum import may_acknowledge
-from vastskyd.ports.md import MdArray
+from vastskyd.ports.md import MdArray, MemberState
 
 
 class ParityLayout(MdLayout):
     with_parity = True
 
     def drop_legs(self, draft: Draft, segment: ObservedSegment) -> None:
-        if segment.array is not None and not (segment.array.read_only or segment.array.broken):
+        """A failed array keeps its members, so that it can be assembled again. A faulty one gets
+        no new path, so the requests that it holds must fail."""
+        array, observed = segment.array, draft.observed
+        if array is None or array.read_only:
+            return
+        if not array.broken:
             super().drop_legs(draft, segment)
+            return
+        draft.actions += [
+            StopQueueing(leg.name)
+            for leg in observed.members(array)
+            if member_state(array, leg) is MemberState.FAULTY
+            and leg.queues_io
+            and not observed.works(leg)
+        ]
 
     def build(self, draft: Draft, segment: ObservedSegment) -> None:
         """Starts again if a leg fails before the array is writable. md ignores write errors of the

@@ -52,6 +52,12 @@ def attach_on(
     return context.ensure_job(JobKind.ATTACH, volume.id, volume.name)
 
 
+def attach_again(context: PlanningContext, volume: Volume, head: NodeId) -> None:
+    """Restarts a failed volume on its head. Nobody has asked for a detach, so the head keeps trying
+    after the attach timeout."""
+    attach_on(context, volume, head, origin=head)
+
+
 def begin_attachment(
     context: PlanningContext,
     volume: Volume,

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import attach_on
+from vastskyd.manager.rules.attachment.attach import attach_again
 from vastskyd.manager.rules.legs.redundancy import is_gone
 from vastskyd.manager.state.caches import wants_cache
 from vastskyd.manager.state.context import PlanningContext, segment_name
@@ -57,7 +57,7 @@ def restart_after_cache_loss(context: PlanningContext) -> None:
                 f" unflushed writes; its writers on {on.head} are killed, and it is attached again"
             )
             context.event(Severity.ERROR, "cache-lost", volume.id, message)
-            attach_on(context, volume, on.head)
+            attach_again(context, volume, on.head)
             restarted = context.records.volumes[volume.id]
             context.records.update(restarted, move_to=volume.move_to)
 

@@ -416,7 +416,7 @@ def _fail_late_attach(
         context.fail_job(job, from_code(cause.code, message, cause.hint) if cause else error)
         if has_devices(volume):
             fall_back(context, volume, attachment)
-        elif not volume.standby:  # with standby heads, the attach is retried until it succeeds
+        elif not (volume.standby or attachment.origin == attachment.head):  # these are retried
             begin_detach(context, volume, attachment)
         context.event(Severity.ERROR, "attach-failed", volume.id, f"volume {volume.name}: {why}")
 

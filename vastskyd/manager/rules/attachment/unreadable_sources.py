@@ -6,7 +6,7 @@ rdev_set_badblocks). Another rebuild would repeat that, so only an administrator
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import attach_on, begin_attachment
+from vastskyd.manager.rules.attachment.attach import attach_again, begin_attachment
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.model.cluster.jobs import JobKind
@@ -37,7 +37,7 @@ def suspend_failed_rebuilds(context: PlanningContext) -> None:
             message = f"volume {volume.name}: writes have failed after a read error, so its writers"
             message += " are killed and it is attached again"
             context.event(Severity.ERROR, "source-unreadable", volume.id, message)
-            attach_on(context, context.records.volumes[volume.id], on.head)
+            attach_again(context, context.records.volumes[volume.id], on.head)
 
 
 def _suspend(context: PlanningContext, volume: Volume, segment: Segment) -> None:
