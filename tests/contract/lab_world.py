@@ -71,6 +71,7 @@ class LabWorld:
     def __init__(self, calls: Calls) -> None:
         keys = KeyFiles(Path(tempfile.mkdtemp(dir="/run")), private_files.write)
         self.kernel = HostKernel(calls, TLS / "client", NodeId("head1"), keys=keys)
+        self.calls = calls
         self.disks = LinuxDisks(calls)
         self.smart = LinuxSmart()
         self.targets = {

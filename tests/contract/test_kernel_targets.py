@@ -30,7 +30,9 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.model.units import MIB
-from vastskyd.ports.transport import Export, LegPath
+from vastskyd.node.transports import shorten_timeouts
+from vastskyd.ports.transport import REQUEST_TIMEOUT_S, Export, LegPath
+from vastskyd.transports.iscsi import sockets
 from vastskyd.transports.kernel_target import KernelTarget
 from vastskyd.transports.nvme.names import host_names
 
@@ -68,6 +70,9 @@ class Served:
         found = await self.world.kernel.initiator.paths()
         return tuple(path for path in found if path.transport is self.transport)
 
+    async def has_requests(self, disk: str) -> bool:
+        return self.world.kernel.statistics.progress([disk]).get(disk, (0, 0))[1] > 0
+
     async def is_dead(self) -> bool:
         return not any(path.alive for path in await self.paths())
 
@@ -78,7 +83,7 @@ class Served:
         extent: ExtentId = EXTENT,
         name: str = "",
         port: int = 0,
-        encryption: Encryption = Encryption.NONE,
+        timeout_s: int = REQUEST_TIMEOUT_S,
     ) -> str:
         endpoint = Endpoint(
             network=0,
@@ -87,8 +92,9 @@ class Served:
             transport=self.transport,
         )
         path = PathName(extent, self.export.epoch, 0, turn)
+        name = name or f"{extent}-{'a' * 32}"
         return await self.world.kernel.initiator.connect(
-            path, endpoint, name or f"{extent}-{'a' * 32}", encryption, STORE, "127.0.0.1", 3
+            path, endpoint, name, Encryption.TLS, STORE, "127.0.0.1", timeout_s
         )
 
 
@@ -150,8 +156,6 @@ async def test_unauthorised_initiators_cannot_connect(served: Served) -> None:
         await served.connect(extent=ExtentId("2" * 16))
     with pytest.raises(UnreachableError):
         await served.connect(port=PORTS[served.transport] + 10)
-    with pytest.raises(DeniedError):
-        await served.connect(encryption=Encryption.TLS)
     assert await served.paths() == ()
 
 
@@ -178,13 +182,19 @@ async def test_partial_setup_is_replaced(served: Served) -> None:
     await served.world.write(await served.connect(), 0, b"x" * 4096)
 
 
-async def test_the_newest_acknowledged_write_stays(served: Served) -> None:
+@pytest.mark.parametrize("ended_by", ["timeout", "shutdown", "head"])
+async def test_the_newest_acknowledged_write_stays(served: Served, ended_by: str) -> None:
     """The storage host's disk holds a write longer than its connection lasts."""
     world, target = served.world, served.target
-    old = await served.connect(1)
+    old = await served.connect(1, timeout_s=3 if ended_by == "timeout" else REQUEST_TIMEOUT_S)
+    if ended_by == "shutdown":
+        await shorten_timeouts(world.calls)
     leg = await world.kernel.dm.ensure_leg(LEG, (old,), SIZE_BYTES)
     await aside(f"dmsetup suspend {served.device}")
     first = asyncio.ensure_future(world.write(leg, 0, b"1" * 4096))
+    if ended_by == "head":
+        await eventually("the write is in flight", partial(served.has_requests, old), 10)
+        await asyncio.wait_for(world.kernel.initiator.disconnect(old), 10)
     await eventually("the connection is dead", served.is_dead, 15)
     assert not first.done()
     with pytest.raises(BusyError):
@@ -209,7 +219,29 @@ async def test_the_newest_acknowledged_write_stays(served: Served) -> None:
     await world.kernel.dm.remove(LEG.dm_name())
 
 
-async def test_silent_network_is_detected_and_io_is_queued(served: Served) -> None:
+@pytest.mark.parametrize(
+    ("served", "by_reset"),
+    [(Transport.ISCSI, False), (Transport.ISCSI, True), (Transport.NVME, False)],
+    indirect=["served"],
+)
+async def test_requests_wait_until_the_head_disconnects(served, by_reset, monkeypatch):
+    if by_reset:  # as without CONFIG_INET_DIAG_DESTROY
+        monkeypatch.setattr(sockets, "abort", sockets.reset)
+    disk = await served.connect()
+    await aside(f"udevadm settle; dmsetup suspend {served.device}")
+    write = asyncio.ensure_future(served.world.write(disk, 0, b"1" * MIB))
+    assert not (await asyncio.wait([write], timeout=12))[0]
+    assert await served.has_requests(disk)
+    twice = asyncio.gather(*(served.world.kernel.initiator.disconnect(disk) for _ in range(2)))
+    await eventually("it is dead", served.is_dead, 1)
+    with pytest.raises(OSError, match=r"error|No such device"):
+        await asyncio.wait_for(write, 3)
+    await twice
+    assert await served.paths() == ()
+
+
+@pytest.mark.parametrize("is_idle", [False, True])
+async def test_silent_network_is_detected_and_io_is_queued(served: Served, is_idle: bool) -> None:
     world = served.world
     old = await served.connect(1)
     leg = await world.kernel.dm.ensure_leg(LEG, (old,), SIZE_BYTES)
@@ -219,6 +251,8 @@ async def test_silent_network_is_detected_and_io_is_queued(served: Served) -> No
         f" nft add rule inet cut in tcp dport {PORTS[served.transport]} drop"
     )
     try:
+        if is_idle:
+            assert await eventually("it is dead", served.is_dead, 20) < 6
         write = asyncio.ensure_future(world.write(leg, 0, b"1" * 4096))
         assert await eventually("it is dead", served.is_dead, 20) < 6
     finally:

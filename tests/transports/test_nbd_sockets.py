@@ -3,48 +3,21 @@
 import os
 import select
 import socket
-import struct
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from ctypes import addressof, create_string_buffer
 
 import pytest
 
+from tests.transports.tcp_fixtures import connected_pairs, fill, ignore_packets
 from tests.waiting import block_until
 from vastskyd.kernel import systemd_notify
+from vastskyd.transports import silence
 from vastskyd.transports.nbd import initiator, sockets
-
-SO_ATTACH_FILTER, BPF_RETURN = 26, 6
 
 
 @pytest.fixture
 def connect():
-    """Returns a function that opens a connection to one server, and returns both ends."""
-    opened = []
-
-    def pair():
-        client = socket.create_connection(listener.getsockname())
-        for option in initiator._KEEPALIVE:
-            client.setsockopt(*option)
-        opened.extend((client, listener.accept()[0]))
-        return opened[-2:]
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
+    with connected_pairs(initiator._KEEPALIVE) as pair:
         yield pair
-    for each in opened:
-        with each, suppress(OSError):
-            each.shutdown(socket.SHUT_RDWR)
-
-
-def silence(server):
-    program = create_string_buffer(struct.pack("HBBI", BPF_RETURN, 0, 0, 0))
-    server.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", 1, addressof(program)))
-
-
-def fill(client):
-    with suppress(BlockingIOError):
-        while True:
-            client.send(bytes(4096), socket.MSG_DONTWAIT)
 
 
 def is_cut(client, within_s):
@@ -59,7 +32,7 @@ def test_closed_window_is_no_failure(connect):
     sockets.Sockets().keep("nbd0", client.fileno())
     fill(client)
     assert not is_cut(client, 3 * sockets.SILENT_S)
-    silence(server)
+    ignore_packets(server)
     assert is_cut(client, 20)
 
 
@@ -68,7 +41,7 @@ def test_closed_window_is_no_failure(connect):
 def test_silent_server_is_cut(connect, sent):
     client, server = connect()
     sockets.Sockets().keep("nbd0", client.fileno())
-    silence(server)
+    ignore_packets(server)
     client.send(sent)
     assert not is_cut(client, 1)
     assert is_cut(client, 6)
@@ -76,11 +49,11 @@ def test_silent_server_is_cut(connect, sent):
 
 @pytest.mark.long
 def test_packet_loss_is_tolerated_longer_while_the_server_answers(connect, monkeypatch):
-    monkeypatch.setattr(sockets, "CONGESTED_S", 4)
+    monkeypatch.setattr(silence, "CONGESTED_S", 4)
     (client, server), (other, _), kept = connect(), connect(), sockets.Sockets()
     kept.keep("nbd0", client.fileno())
     kept.keep("nbd1", other.fileno())
-    silence(server)
+    ignore_packets(server)
     client.send(b"request")
     assert not is_cut(client, 2.5)
     assert is_cut(client, 20)

@@ -42,12 +42,26 @@ def begin_reading(guest: Guest, disk: str, seconds: int, jobs: int = 1) -> Futur
     return guest.begin(f"{_FIO} {_DEEP} --runtime={seconds} {job}", timeout_s=seconds + 120)
 
 
-def saturate(head: Guest, device: str, seconds: int) -> Writes:
-    """Keeps 512 writes in flight, to the third quarter of each segment."""
+def _segment_jobs(device: str) -> str:
+    """Returns a writer for the third quarter of each segment."""
     where = f"--offset={SEGMENT_MIB // 2}M --size={SEGMENT_MIB // 4}M"
-    job = f"--rw=randwrite --numjobs={WRITERS} --offset_increment={SEGMENT_MIB}M {where}"
-    command = f"{_FIO} {_DEEP} --runtime={seconds} --name=writer --filename={device} {job}"
+    spread = f"--numjobs={WRITERS} --offset_increment={SEGMENT_MIB}M"
+    return f"--name=writer --filename={device} --rw=randwrite {spread} {where}"
+
+
+def saturate(head: Guest, device: str, seconds: int, kib: int = 4) -> Writes:
+    """Keeps 512 writes in flight."""
+    command = f"{_FIO} {_DEEP} --runtime={seconds} {_segment_jobs(device)} --bs={kib}k"
     return writes_of(head.run(command, seconds + 300))
+
+
+def begin_writing_segments(head: Guest, device: str, seconds: int) -> Future[Result]:
+    """Writes to each segment twice a second. Returns once that has begun."""
+    command = f"{_FIO} --thinktime=500000 --runtime={seconds} {_segment_jobs(device)}"
+    running = head.begin(command, timeout_s=seconds + 300)
+    opened = f"dmsetup info -c --noheadings -o open {device}"
+    eventually("fio writes", lambda: int(head.run(opened).stdout) >= WRITERS, 120)
+    return running
 
 
 def begin_writing(head: Guest, devices: list[str], seconds: int, rate: int) -> Future[Result]:
@@ -72,5 +86,8 @@ def dropped_legs(cluster: Cluster) -> list[str]:
 
 
 def connections(head: Guest) -> set[str]:
-    """Returns the identifiers of the head's NBD connections. Each new one has another."""
-    return set(head.run("cat /sys/block/nbd*/backend", check=False).stdout.split())
+    """Returns the identifiers of the head's connections. Each new one has another."""
+    others = "/sys/class/iscsi_session/*/initiatorname /sys/class/nvme/*/reconnect_delay"
+    return set(
+        head.run(f"cat /sys/block/nbd*/backend; grep -H . {others}", check=False).stdout.split()
+    )

@@ -392,6 +392,20 @@ MUTANTS = (
         f"{_TWO}::test_last_write_wins",
     ),
     mutant(
+        "iscsi-session-not-drained",
+        "a head reconnects while the target still has its old session",
+        "vastskyd/transports/kernel_target.py",
+        ("if is_ready and self._setup.is_unused(extent, epoch):", "if is_ready:"),
+        "tests/transports/test_iscsi_sessions.py::test_only_an_unused_target_is_not_replaced",
+    ),
+    mutant(
+        "iscsi-requests-not-aborted",
+        "a logout waits for the requests of a hung disk",
+        "vastskyd/transports/iscsi/initiator.py",
+        ("if is_in_use(session.disk):", "if False:"),
+        "tests/transports/test_iscsi_sessions.py::test_logout_does_not_wait_for_a_hung_disk",
+    ),
+    mutant(
         "slots-checksum-ignored",
         "torn disk metadata is accepted",
         _CODEC,

@@ -54,7 +54,7 @@ from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
 from vastskyd.node.shutdown_notice import is_shutting_down
-from vastskyd.node.transports import make_target
+from vastskyd.node.transports import make_target, shorten_timeouts
 from vastskyd.node.tuning import changed_settings, tuning
 from vastskyd.peers import private_files
 from vastskyd.peers.ca import finish_save
@@ -65,7 +65,6 @@ from vastskyd.peers.limits import WireLimits
 from vastskyd.ports.host import Addresses
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.store import identity_file as identities
-from vastskyd.transports.nbd.initiator import shorten_timeouts
 from vastskyd.udev.discovery import LinuxDisks
 from vastskyd.udev.smartctl import LinuxSmart
 

@@ -8,8 +8,7 @@ from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.node.kernel import HostKernel
 from vastskyd.node.shutdown_notice import is_shutting_down
-from vastskyd.node.transports import end_kernel_targets
-from vastskyd.transports.nbd.initiator import shorten_timeouts
+from vastskyd.node.transports import end_kernel_targets, shorten_timeouts
 
 
 async def let_go(calls: Calls) -> None:

@@ -3,8 +3,10 @@
 A volume's legs may use different transports, for example while it changes its transport.
 """
 
+import asyncio
 import logging
 from collections.abc import Callable, Container, Mapping
+from functools import partial
 from pathlib import Path
 
 from vastskyd.kernel.call_client import Calls
@@ -23,12 +25,13 @@ from vastskyd.ports.transport import (
     Target,
 )
 from vastskyd.transports.iscsi import configfs as iscsi_targets
-from vastskyd.transports.iscsi.initiator import OpenIscsi
+from vastskyd.transports.iscsi import initiator as iscsi_initiator
 from vastskyd.transports.kernel_target import KernelTarget
-from vastskyd.transports.nbd.initiator import LinuxNbd
+from vastskyd.transports.nbd import initiator as nbd_initiator
+from vastskyd.transports.nbd.sockets import UNWATCHED_TIMEOUT_S
 from vastskyd.transports.nbd.target import QemuExports, own_socket
 from vastskyd.transports.nvme import configfs as nvme_targets
-from vastskyd.transports.nvme.initiator import NvmeOverTcp
+from vastskyd.transports.nvme import initiator as nvme_initiator
 
 log = logging.getLogger(__name__)
 
@@ -42,12 +45,12 @@ class HostInitiator:
     def __init__(
         self, calls: Calls, tls_dir: Path, runtime: Path, node: NodeId, died: Callable[[str], None]
     ) -> None:
-        nbd = LinuxNbd(calls, tls_dir, died, {node: own_socket(runtime, node)})
+        nbd = nbd_initiator.LinuxNbd(calls, tls_dir, died, {node: own_socket(runtime, node)})
         self.event_fd, self.take_events, self.close = nbd.event_fd, nbd.take_events, nbd.close
         self._all: Mapping[Transport, Initiator] = {
             Transport.NBD: nbd,
-            Transport.ISCSI: OpenIscsi(calls),
-            Transport.NVME: NvmeOverTcp(calls, node),
+            Transport.ISCSI: iscsi_initiator.OpenIscsi(calls),
+            Transport.NVME: nvme_initiator.NvmeOverTcp(calls, node),
         }
 
     def transports(self) -> tuple[Transport, ...]:
@@ -74,6 +77,16 @@ class HostInitiator:
         by = {"/dev/nbd": Transport.NBD, "/dev/nvme": Transport.NVME}
         transport = next((by[each] for each in by if device.startswith(each)), Transport.ISCSI)
         await self._all[transport].disconnect(device)
+
+
+async def shorten_timeouts(calls: Calls) -> None:
+    """Makes the kernel detect failures for the rest of the host's shutdown."""
+    drivers = (nbd_initiator, iscsi_initiator, nvme_initiator)
+    acts = (partial(each.shorten_timeouts, UNWATCHED_TIMEOUT_S) for each in drivers)
+    shortening = (calls.call(act, UNWATCHED_TIMEOUT_S, "shorten the timeouts") for act in acts)
+    for error in await asyncio.gather(*shortening, return_exceptions=True):
+        if error is not None:
+            log.warning("%s", error)
 
 
 async def end_kernel_targets(calls: Calls, run: Runner) -> None:

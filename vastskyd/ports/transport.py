@@ -56,12 +56,12 @@ class Initiator(Protocol):
 
         Raises UnreachableError if nobody answers in time, NotFoundError if the server does not
         (yet) have the export, and DeniedError if it refuses this host. With TLS the server's
-        certificate must be `server`'s.
+        certificate must be `server`'s. `encryption` applies only to NBD.
         """
 
     async def disconnect(self, device: str) -> None:
-        """Closes the connection, if it exists. Requests in flight fail, but the server may still
-        execute them."""
+        """Closes the connection, if it exists. It counts as dead at once, and its requests fail
+        without waiting for the server, which may still execute them. The call may take longer."""
 
     def event_fd(self) -> int | None:
         """Returns a file descriptor that is readable when `take_events` has something to do, None

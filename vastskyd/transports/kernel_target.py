@@ -30,8 +30,11 @@ class TargetSetup(Protocol):
     @property
     def MODULES(self) -> TargetModules: ...  # noqa: N802 - a constant of the module
 
-    def exports(self) -> tuple[Export, ...]:
-        """Returns all exports. One that was not set up completely has no name."""
+    def exports(self, extent: ExtentId | None = None) -> tuple[Export, ...]:
+        """Returns all exports, or an extent's. One that was not set up completely has no name."""
+
+    def is_unused(self, extent: ExtentId, epoch: int) -> bool:
+        """Returns whether the target is known to have no connection and no request."""
 
     def served_device(self, extent: ExtentId, epoch: int) -> str: ...
 
@@ -51,31 +54,31 @@ class KernelTarget:
         self._run = run
         self._adding = asyncio.Lock()
 
-    async def exports(self) -> tuple[Export, ...]:
+    async def exports(self, extent: ExtentId | None = None) -> tuple[Export, ...]:
         if not self._setup.MODULES.are_loaded():
             return ()
         what = f"list the {self._setup.MODULES.what}"
-        return await self._calls.call(self._setup.exports, CALL_TIMEOUT_S, what, exclusive_key=what)
+        act = partial(self._setup.exports, extent)
+        return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
     async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         """Serves the device to the head. Raises ConflictError if another epoch is served."""
         async with self._adding:
             await load(self._setup.MODULES, self._run)
-            for other in await self.exports():
+            for other in await self.exports(export.extent):
                 if other == export:
                     return
-                if other.extent == export.extent and other.name:
+                if other.name:
                     raise ConflictError(
                         f"extent {export.extent} is served to {other.head} at epoch {other.epoch}",
                         hint="remove that export first",
                     )
-                if other.extent == export.extent:
-                    await self._remove(other, DRAIN_TIMEOUT_S)  # left by an interrupted add
+                await self._remove(other, DRAIN_TIMEOUT_S)  # left by an interrupted add
             await self._serve(export, device)
 
     async def remove(self, head: NodeId, extent: ExtentId) -> None:
-        for export in await self.exports():
-            if export.extent == extent and export.head in (head, ""):
+        for export in await self.exports(extent):
+            if export.head in (head, ""):
                 await self._remove(export, DRAIN_TIMEOUT_S)
 
     async def remove_all(self) -> None:
@@ -89,12 +92,15 @@ class KernelTarget:
     async def end_paths(
         self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
     ) -> None:
-        """Replaces the target with a new one.
+        """Replaces the target with a new one, unless it is unused.
 
         On a timeout, the old one is still removed, and the storage role adds the export again.
         """
-        for export in await self.exports():
-            if (export.head, export.extent, export.epoch) == (head, extent, epoch):
+        for export in await self.exports(extent):
+            if (export.head, export.epoch) == (head, epoch):
+                is_ready = export.name and not self._calls.at_work(_key(export))
+                if is_ready and self._setup.is_unused(extent, epoch):
+                    return
                 device = self._setup.served_device(extent, epoch)
                 try:
                     await self._remove(export, END_PATHS_S)

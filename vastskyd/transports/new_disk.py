@@ -1,4 +1,4 @@
-"""Waits for the block device that the kernel creates for a new connection."""
+"""Finds and examines the block device that the kernel creates for a connection."""
 
 import asyncio
 import time
@@ -10,7 +10,7 @@ from vastskyd.model.device_names import PathName
 from vastskyd.model.errors import DeviceError
 
 _TIMEOUT_S: Final = 10.0
-_POLL_S: Final = 0.02
+_POLL_S: Final = 0.05
 
 
 class Connection(Protocol):
@@ -27,6 +27,12 @@ class Connection(Protocol):
 
 
 C = TypeVar("C", bound=Connection)
+
+
+def is_in_use(disk: str) -> bool:
+    """Returns whether the disk has requests in flight, or a leg that may send some."""
+    in_flight = (sysfs.attribute(sysfs.BLOCK / disk / "inflight") or "").split()
+    return any(map(int, in_flight)) or bool(sysfs.names(sysfs.BLOCK / disk / "holders"))
 
 
 async def with_disk(path: PathName, kind: str, connections: Callable[[], Iterable[C]]) -> C:

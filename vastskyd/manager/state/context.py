@@ -78,7 +78,7 @@ class Policy(msgspec.Struct, frozen=True):
 _JUST_S = 1.0
 # After this time without an answer the head's report decides. If the storage host itself were dead,
 # the head would have lost its connection by now (SILENT_S of
-# transports/nbd/sockets.py); if it has not, only the node's vastskyd is down.
+# transports/silence.py); if it has not, only the node's vastskyd is down.
 SILENT_S = 5.0
 
 # A node that no host has reached for this long counts as dead when its disks are retired or it is

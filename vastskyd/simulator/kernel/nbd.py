@@ -255,7 +255,7 @@ class FakeNbd:
             await asyncio.sleep(CONNECT_TIMEOUT_S)
             raise UnreachableError(f"{where} does not answer")
         if endpoint.transport is not Transport.NBD:
-            return _served_by_kernel(target, endpoint, export_name, encryption)
+            return _served_by_kernel(target, endpoint, export_name)
         servers = (*target.servers.values(), *target.use_servers.values())
         process = next((s for s in servers if s.port == endpoint.port), None)
         if process is None:
@@ -285,15 +285,11 @@ class FakeNbd:
         pass
 
 
-def _served_by_kernel(
-    target: Machine, endpoint: Endpoint, export_name: str, encryption: Encryption
-) -> Served:
+def _served_by_kernel(target: Machine, endpoint: Endpoint, export_name: str) -> Served:
     """Returns the export of a kernel target.
 
     All targets of a transport share one port, and the export's name is the head's secret.
     """
-    if encryption is not Encryption.NONE:
-        raise DeniedError(f"{endpoint.transport} does not encrypt")
     if (
         endpoint.port
         != {Transport.ISCSI: ISCSI_PORT, Transport.NVME: NVME_PORT}[endpoint.transport]

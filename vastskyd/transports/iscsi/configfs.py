@@ -15,6 +15,7 @@ from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import ISCSI_VENDOR
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.units import KIB
 from vastskyd.ports.transport import Export
 from vastskyd.transports.iscsi import names
 from vastskyd.transports.kernel_modules import TargetModules
@@ -22,6 +23,7 @@ from vastskyd.transports.listen_addresses import listen_addresses
 
 _LIO = Path("/sys/kernel/config/target")
 TARGETS = _LIO / "iscsi"
+_SESSIONS = "fabric_statistics/iscsi_instance/sessions"
 # The number is free to choose. targetcli counts from 0.
 DEVICES = _LIO / "core" / "iblock_8885"
 MODULES = TargetModules(
@@ -30,12 +32,13 @@ MODULES = TargetModules(
 # A session without requests closes at once. One that the kernel has leaked must not block fencing.
 _CLOSING_S = 5.0
 _POLL_S = 0.01
+# The longest write that carries its data in the command. It is open-iscsi's default too.
+_FIRST_BURST_BYTES = 256 * KIB
 
 
-def exports() -> tuple[Export, ...]:
-    """Returns all exports. One that was not set up completely has no name."""
+def exports(extent: ExtentId | None = None) -> tuple[Export, ...]:
     served = (names.parse_target(name) for name in sysfs.names(TARGETS))
-    return tuple(_export(*each) for each in served if each is not None)
+    return tuple(_export(*each) for each in served if each and extent in (None, each[0]))
 
 
 def _export(extent: ExtentId, epoch: int) -> Export:
@@ -50,6 +53,15 @@ def _export(extent: ExtentId, epoch: int) -> Export:
         transport=Transport.ISCSI,
         sector_bytes=int(block_size or 0),
     )
+
+
+def is_unused(extent: ExtentId, epoch: int) -> bool:
+    """A session is counted until its commands have completed (iscsit_close_connection).
+
+    Replacing a target needlessly would interrupt the logins to all others, because they share the
+    portal's login thread (iscsit_tpg_disable_portal_group).
+    """
+    return sysfs.attribute(_group(extent, epoch).parent / _SESSIONS) == "0"
 
 
 def served_device(extent: ExtentId, epoch: int) -> str:
@@ -70,6 +82,7 @@ def serve(export: Export, device: str) -> None:
         "attrib/generate_node_acls": "1",
         "attrib/demo_mode_write_protect": "0",
         "attrib/demo_mode_discovery": "0",
+        "param/FirstBurstLength": str(_FIRST_BURST_BYTES),
         "auth/userid": names.HEAD_USER,
         "auth/password": export.name,
         "auth/userid_mutual": names.TARGET_USER,
@@ -125,7 +138,7 @@ def remove_disabled(group: Path) -> None:
 def _await_closed_sessions(target: Path) -> None:
     """Linux frees a portal group without waiting for its closing sessions, which then crash it
     (iscsit_tpg_del_portal_group). iscsit_close_session lowers this count in its last step."""
-    sessions = target / "fabric_statistics" / "iscsi_instance" / "sessions"
+    sessions = target / _SESSIONS
     end_s = time.monotonic() + _CLOSING_S
     while sysfs.attribute(sessions) not in (None, "0") and time.monotonic() < end_s:
         time.sleep(_POLL_S)

@@ -6,13 +6,13 @@ failure, but a leg may reconnect only after the storage host has closed the old 
 session that was once seen disconnected counts as dead until it is removed.
 """
 
+import asyncio
 import os
 import shutil
 from collections.abc import Container
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
-
-import msgspec
 
 from vastskyd.kernel import queue_settings, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
@@ -22,21 +22,24 @@ from vastskyd.model.device_names import PathName
 from vastskyd.model.errors import DeniedError, DeviceError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
+from vastskyd.model.units import KIB
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
-from vastskyd.transports.iscsi import names, node_record
-from vastskyd.transports.new_disk import with_disk
-
-_SESSIONS = Path("/sys/class/iscsi_session")
-_CONNECTED = "LOGGED_IN"
-_NO_DISK = "iscsi-session-"
+from vastskyd.transports.iscsi import iscsid, names, node_record, sockets
+from vastskyd.transports.iscsi.sessions import Session, Sessions
+from vastskyd.transports.new_disk import is_in_use, with_disk
 
 COMMAND_TIMEOUT_S = 30.0
 _CALL_TIMEOUT_S = 5.0
+# A logout flushes the disk, which may hang.
+_LOGOUT_S = 2.0
+# The driver extends it at least once (iscsi_eh_cmd_timed_out in drivers/scsi/libiscsi.c).
+_SCSI_TIMEOUT_MAX_S = REQUEST_TIMEOUT_S // 2
 
 # iscsiadm exits with these (include/iscsi_err.h).
 _UNREACHABLE = (4, 5, 8, 11, 19)
+_TIMED_OUT = (8, 11)
 _LOGIN_DENIED = 24
-_NO_SUCH_SESSION = (2, 21, 22)
+_LOGGED_OUT = (0, 2, 21, 22)
 
 # The commands run in their own unit, because open-iscsi's database is read-only in vastskyd's
 # sandbox. The settings contain secrets, which a command line would show to all users, so they are
@@ -58,23 +61,13 @@ exit $status
 """
 
 
-class _Session(msgspec.Struct, frozen=True):
-    """A session of vastskyd. `disk` is empty until the kernel has found it."""
-
-    number: int
-    path: PathName
-    disk: str
-    is_connected: bool
-
-    @property
-    def device(self) -> str:
-        return f"/dev/{self.disk or f'{_NO_DISK}{self.number}'}"
-
-
 class OpenIscsi:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
+        self._listed = Sessions()
         self._dead: set[int] = set()
+        self._closing: dict[int, asyncio.Task[None]] = {}
+        self._is_watched = False
         # These have a session already, but no disk yet.
         self._connecting: set[PathName] = set()
 
@@ -83,18 +76,27 @@ class OpenIscsi:
         return (Transport.ISCSI,) if is_there else ()
 
     async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
+        sessions = self._sessions()
+        if sessions and not self._is_watched:  # an earlier vastskyd has logged in
+            with suppress(DeviceError):
+                await self._watch()
         return tuple(
             LegPath(each.device, each.path, self._is_alive(each), Transport.ISCSI)
-            for each in self._sessions()
+            for each in sessions
         )
 
-    def _is_alive(self, session: _Session) -> bool:
+    async def _watch(self) -> None:
+        await self._calls.call(sockets.watch, _CALL_TIMEOUT_S, "watch the iSCSI connections")
+        self._is_watched = True
+
+    def _is_alive(self, session: Session) -> bool:
+        if not session.is_connected():
+            self._dead.add(session.number)
         return bool(session.disk) and session.number not in self._dead
 
-    def _sessions(self) -> tuple[_Session, ...]:
-        found = tuple(each for each in _sessions() if each.path not in self._connecting)
+    def _sessions(self) -> tuple[Session, ...]:
+        found = tuple(each for each in self._listed() if each.path not in self._connecting)
         self._dead &= {each.number for each in found}
-        self._dead |= {each.number for each in found if not each.is_connected}
         return found
 
     async def connect(
@@ -107,55 +109,81 @@ class OpenIscsi:
         source_address: str,
         timeout_s: int = REQUEST_TIMEOUT_S,
     ) -> str:
-        """Connects from the source address that the kernel chooses. iSCSI has no encryption, so any
-        other setting than `none` raises DeniedError.
-        """
-        if encryption is not Encryption.NONE:
-            raise DeniedError(f"iSCSI cannot encrypt the connection to {server}")
+        """Connects without encryption, from the source address that the kernel chooses."""
         for each in self._sessions():
             if each.path == path and self._is_alive(each):
                 return each.device
             if (each.path.extent, each.path.epoch) == (path.extent, path.epoch):
                 # The storage host has closed it. iscsiadm allows only one session per target.
-                await self.disconnect(each.device)
+                await self._close(each)
         self._connecting.add(path)
         try:
-            await self._log_in(path, endpoint, export_name)
-            session = await with_disk(path, "iSCSI", _sessions)
-            act = partial(_set_request_timeout, session.disk, timeout_s)
-            await self._calls.call(act, _CALL_TIMEOUT_S, f"set the timeout of {session.device}")
+            await self._log_in(path, endpoint, export_name, timeout_s)
+            await self._watch()
+            session = await with_disk(path, "iSCSI", self._listed)
+            act = partial(_set_limits, session, timeout_s)
+            await self._calls.call(act, _CALL_TIMEOUT_S, f"set the limits of {session.device}")
         finally:
             self._connecting.discard(path)
         return session.device
 
-    async def _log_in(self, path: PathName, endpoint: Endpoint, export_name: str) -> None:
+    async def _log_in(
+        self, path: PathName, endpoint: Endpoint, export_name: str, timeout_s: int
+    ) -> None:
         target = names.target_name(path.extent, path.epoch)
         portal = with_port(endpoint.address, endpoint.port)
-        record = os.memfd_create("record")
-        try:
-            os.write(record, node_record.format_record(path, endpoint, export_name).encode())
+        settings = node_record.format_record(path, endpoint, export_name, timeout_s)
+        with subprocesses.memory_file(settings.encode()) as record:
             file = f"/proc/{os.getpid()}/fd/{record}"
             group = f"{portal},{node_record.PORTAL_GROUP}"
             script = ("/bin/sh", "-c", _LOG_IN, "log-in", target, group, file)
             outcome = await _run(*script)
-        finally:
-            os.close(record)
         if outcome.status in _UNREACHABLE:
             # LIO reports a missing target as out of service.
-            raise UnreachableError(f"no iSCSI target {target} answers at {portal}")
+            cause = TimeoutError() if outcome.status in _TIMED_OUT else None
+            raise UnreachableError(f"no iSCSI target {target} answers at {portal}") from cause
         if outcome.status == _LOGIN_DENIED:
             raise DeniedError(f"{portal} denies this host access to the iSCSI target {target}")
         if outcome.status:
             raise _explained(outcome)
 
     async def disconnect(self, device: str) -> None:
-        name = Path(device).name
+        wanted = f"/dev/{Path(device).name}"
         for each in self._sessions():
-            if Path(each.device).name == name:
-                self._dead.add(each.number)
-                outcome = await _run("iscsiadm", "-m", "session", "-r", str(each.number), "-u")
-                if outcome.status and outcome.status not in _NO_SUCH_SESSION:
-                    raise _explained(outcome)
+            if each.device == wanted:
+                await self._close(each)
+
+    async def _close(self, session: Session) -> None:
+        """Callers share one logout, because iscsid refuses a second one meanwhile."""
+        number = session.number
+        self._dead.add(number)
+        if number not in self._closing:
+            self._closing[number] = asyncio.create_task(self._end(session))
+            self._closing[number].add_done_callback(lambda _: self._closing.pop(number))
+        await asyncio.shield(self._closing[number])
+
+    async def _end(self, session: Session) -> None:
+        if is_in_use(session.disk):
+            await self._abort(session)
+        logout = asyncio.create_task(self._log_out(session))
+        await asyncio.wait([logout], timeout=_LOGOUT_S)
+        if not logout.done():
+            await self._abort(session)
+        await logout
+
+    async def _abort(self, session: Session) -> None:
+        what = f"abort the connection of {session.device}"
+        with suppress(DeviceError):  # the logout reports a session that remains
+            await self._calls.call(partial(sockets.abort, session), _CALL_TIMEOUT_S, what)
+
+    async def _log_out(self, session: Session) -> None:
+        act = partial(iscsid.log_out, session.number, COMMAND_TIMEOUT_S)
+        what = f"log out of iSCSI session {session.number}"
+        if await self._calls.call(act, COMMAND_TIMEOUT_S, what) not in _LOGGED_OUT:
+            # iscsiadm can start iscsid, and explains a refusal.
+            outcome = await _run("iscsiadm", "-m", "session", "-r", str(session.number), "-u")
+            if outcome.status not in _LOGGED_OUT:
+                raise _explained(outcome)
 
     def event_fd(self) -> int | None:
         """Returns None: the kernel reports lost connections only to iscsid. device-mapper reports
@@ -171,24 +199,20 @@ async def _run(*argv: str) -> subprocesses.Outcome:
     return await subprocesses.run((*_BY_SYSTEMD, *argv), COMMAND_TIMEOUT_S, ok=range(256))
 
 
-def _sessions() -> tuple[_Session, ...]:
-    found = (_session(name) for name in sysfs.names(_SESSIONS))
-    return tuple(each for each in found if each is not None)
+def shorten_timeouts(timeout_s: int) -> None:
+    """Sets the request timeout of all sessions. Call it through `call_client.py`."""
+    for session in Sessions()():
+        with suppress(OSError):
+            _set_request_timeout(session.disk, timeout_s)
 
 
-def _session(name: str) -> _Session | None:
-    directory = _SESSIONS / name
-    target = sysfs.attribute(directory / "targetname") or ""
-    path = names.parse_path(target, sysfs.attribute(directory / "initiatorname") or "")
-    if path is None:
-        return None
-    disks = sorted((directory / "device").glob("target*/*/block/*"))
-    return _Session(
-        number=int(name.removeprefix("session")),
-        path=path,
-        disk=disks[0].name if disks else "",
-        is_connected=sysfs.attribute(directory / "state") == _CONNECTED,
-    )
+def _set_limits(session: Session, timeout_s: int) -> None:
+    """A write beyond the first burst starts LIO's Data-Out timer, which closes the connection if
+    the data waits 3 s behind other writes. Targets before 0.8.0 allow a burst of only 64 KiB."""
+    _set_request_timeout(session.disk, min(timeout_s, _SCSI_TIMEOUT_MAX_S))
+    burst_kib = sysfs.first_number(session.attribute("first_burst_len")) // KIB
+    limit = sysfs.attribute(f"{session.disk_directory}/queue/max_hw_sectors_kb")
+    queue_settings.write(session.disk, "max_sectors_kb", min(burst_kib, sysfs.first_number(limit)))
 
 
 def _set_request_timeout(disk: str, timeout_s: int) -> None:

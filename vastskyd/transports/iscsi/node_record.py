@@ -8,6 +8,8 @@ from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.transports.iscsi import names
 
 PORTAL_GROUP = 1
+# Pings let sockets.py detect a silent target on an idle connection too. Their answers can wait
+# behind writes, because LIO reads nothing while the disk's queue is full (iscsit_execute_cmd).
 _PING_S = 1
 _LOGIN_TIMEOUT_S = 5
 _LOGOUT_TIMEOUT_S = 2
@@ -16,7 +18,7 @@ _LOGOUT_TIMEOUT_S = 2
 _ABORT_TIMEOUT_S = 0
 
 
-def format_record(path: PathName, endpoint: Endpoint, export_name: str) -> str:
+def format_record(path: PathName, endpoint: Endpoint, export_name: str, timeout_s: int) -> str:
     """Returns the node record.
 
     A disconnected session fails its I/O at once, since device-mapper queues it.
@@ -44,7 +46,7 @@ def format_record(path: PathName, endpoint: Endpoint, export_name: str) -> str:
         "node.conn[0].timeo.login_timeout": _LOGIN_TIMEOUT_S,
         "node.conn[0].timeo.logout_timeout": _LOGOUT_TIMEOUT_S,
         "node.conn[0].timeo.noop_out_interval": _PING_S,
-        "node.conn[0].timeo.noop_out_timeout": _PING_S,
+        "node.conn[0].timeo.noop_out_timeout": max(_PING_S, timeout_s - _PING_S),
     }
     lines = (f"{name} = {value}\n" for name, value in settings.items())
     return "".join(("# BEGIN RECORD\n", *lines, "# END RECORD\n"))

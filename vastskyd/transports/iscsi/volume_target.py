@@ -54,7 +54,8 @@ class IscsiVolumes:
         act = partial(volume_configfs.refuse_logins, volume)
         address = await self._calls.call(act, CALL_TIMEOUT_S, f"disable the target of {volume}")
         if address is not None:
-            await tcp_connections.abort(address, SERVED_PORT)
+            abort = partial(tcp_connections.abort_accepted, address, SERVED_PORT)
+            await self._calls.call(abort, CALL_TIMEOUT_S, f"abort the connections of {volume}")
 
     async def stop(self, volume: ServedVolume) -> None:
         what = f"remove the iSCSI target of volume {volume.volume}"

@@ -36,7 +36,7 @@ from vastskyd.transports.nbd import netlink, tls
 from vastskyd.transports.nbd.backend_identifier import format_path, parse_path
 from vastskyd.transports.nbd.handshake import Negotiated, negotiate
 from vastskyd.transports.nbd.netlink import Family
-from vastskyd.transports.nbd.sockets import SOCKETS, UNWATCHED_TIMEOUT_S
+from vastskyd.transports.nbd.sockets import SOCKETS
 
 T = TypeVar("T")
 
@@ -221,17 +221,12 @@ class LinuxNbd:
             self._died(f"/dev/nbd{index}")
 
 
-async def shorten_timeouts(calls: Calls) -> None:
-    """Makes the kernel detect failures for the rest of the host's shutdown."""
-    with suppress(DeviceError):
-        await calls.call(_shorten_timeouts, UNWATCHED_TIMEOUT_S, "shorten the NBD timeouts")
-
-
-def _shorten_timeouts() -> None:
+def shorten_timeouts(timeout_s: int) -> None:
+    """Sets the request timeout of all devices. Call it through `call_client.py`."""
     SOCKETS.leave_to_kernel()
     for index, _, _ in _connected(()):
         with suppress(OSError):
-            queue_settings.write(f"nbd{index}", "io_timeout", 1000 * UNWATCHED_TIMEOUT_S)
+            queue_settings.write(f"nbd{index}", "io_timeout", 1000 * timeout_s)
 
 
 def _is_readable(index: int) -> bool:

@@ -19,37 +19,18 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from vastskyd.kernel.systemd_notify import store_descriptor, stored_descriptors
+from vastskyd.transports.silence import POLL_S, SILENT_S, TCP_INFO, Watched, to_cut
 
-SILENT_S = 1.5
-# While the server answers on other connections, the network is more likely congested than down.
-CONGESTED_S = 10.0
-POLL_S = 0.25
 _DISCONNECT_S = 0.2
 UNWATCHED_TIMEOUT_S = 3
 _SEND_TIMEOUT = struct.pack("ll", UNWATCHED_TIMEOUT_S, 0)
 
-# Of struct tcp_info: probes, unacked, last_data_sent, last_data_recv, last_ack_recv and snd_wnd.
-_TCP_INFO = struct.Struct("=3xB20xI16xI4xII168xI")
-
 
 @dataclass(eq=False)
-class _Kept:
-    """`server` is None for a Unix socket. `unanswered` counts polls instead of seconds, so that a
-    stall of this host does not count."""
+class _Kept(Watched):
+    """`server` is None for a Unix socket."""
 
     connection: socket.socket
-    server: object
-    unanswered: int = 0
-
-    def poll(self) -> float:
-        """Updates `unanswered`, and returns the seconds since the server's last packet."""
-        info = self.connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-        probes, unacked, sent_ms, data_ms, ack_ms, window = _TCP_INFO.unpack(info)
-        quiet_s: float = min(data_ms, ack_ms) / 1000
-        # A receiver without memory answers a segment with a closed window, and drops it.
-        waits = probes or (unacked and (window or sent_ms < ack_ms))
-        self.unanswered = min(self.unanswered, int(quiet_s / POLL_S)) + 1 if waits else 0
-        return quiet_s
 
     def cut(self) -> None:
         with suppress(OSError):
@@ -87,7 +68,7 @@ class Sockets:
             if not _ended([connection]):
                 if device in self._kept:
                     self._kept[device].connection.close()
-                self._kept[device] = _Kept(connection, server)
+                self._kept[device] = _Kept(connection, server=server)
                 return
         connection.close()
 
@@ -140,12 +121,10 @@ class Sockets:
             ]:
                 self._kept.pop(device).connection.close()
         remote = [kept for kept in self._kept.values() if kept.server is not None]
-        answering = {kept.server for kept in remote if kept.poll() < SILENT_S}
-        overdue = [kept for kept in remote if kept.unanswered * POLL_S >= SILENT_S]
-        silent = {kept.server for kept in overdue} - answering
-        for kept in remote if overdue else ():
-            if kept.server in silent or kept.unanswered * POLL_S >= CONGESTED_S:
-                kept.cut()
+        for kept in remote:
+            kept.update(kept.connection.getsockopt(socket.SOL_TCP, socket.TCP_INFO, TCP_INFO.size))
+        for kept in to_cut(remote):
+            kept.cut()
 
 
 def _ended(connections: list[socket.socket]) -> set[int]:

@@ -21,9 +21,9 @@ _SUBSYSTEMS, _HOSTS, _PORTS = _NVMET / "subsystems", _NVMET / "hosts", _NVMET / 
 MODULES = TargetModules("NVMe targets", _NVMET, ("nvmet", "nvmet_tcp"))
 
 
-def exports() -> tuple[Export, ...]:
+def exports(extent: ExtentId | None = None) -> tuple[Export, ...]:
     served = (names.parse_subsystem(name) for name in sysfs.names(_SUBSYSTEMS))
-    return tuple(_export(*each) for each in served if each is not None)
+    return tuple(_export(*each) for each in served if each and extent in (None, each[0]))
 
 
 def _export(extent: ExtentId, epoch: int) -> Export:
@@ -41,6 +41,11 @@ def _export(extent: ExtentId, epoch: int) -> Export:
         name=names.parse_export_name(extent, key),
         transport=Transport.NVME,
     )
+
+
+def is_unused(extent: ExtentId, epoch: int) -> bool:
+    """configfs does not show a subsystem's controllers."""
+    return False
 
 
 def served_device(extent: ExtentId, epoch: int) -> str:

@@ -8,8 +8,10 @@ reconnect only after the storage host has closed the old connection.
 
 import contextlib
 import errno
+import fcntl
 import os
 import re
+import struct
 from collections.abc import Container
 from functools import partial
 from pathlib import Path
@@ -25,7 +27,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
 from vastskyd.transports.nbd import queue_limits
-from vastskyd.transports.new_disk import with_disk
+from vastskyd.transports.new_disk import is_in_use, with_disk
 from vastskyd.transports.nvme import names
 from vastskyd.transports.nvme.path_number import parse_delay, reconnect_delay_s
 
@@ -35,7 +37,7 @@ _LIVE = "live"
 # With native multipath the disk of a subsystem is nvme3n2, and its hidden path nvme3c4n2.
 _DISK = re.compile(r"(nvme\d+)(?:c\d+)?(n\d+)")
 
-# A silent connection is detected after 1.5 s (measured), a busy one by the request timeout.
+# A silent connection is detected after 1.5 s (measured). Keep-alives wait for no disk.
 _KEEP_ALIVE_S = 2
 _QUEUES_MAX = 4
 # The time limit of a request includes the wait for earlier ones. The driver would send 127 requests
@@ -51,6 +53,13 @@ _DISCONNECT_TIMEOUT_S = 5.0
 _CALL_TIMEOUT_S = 5.0
 _OPTIONS_TIMEOUT_S = 1.0
 _ANSWER_BYTES = 128
+
+# NVME_IOCTL_ADMIN_CMD, and a struct nvme_passthru_cmd with only its opcode and its timeout in
+# milliseconds (include/uapi/linux/nvme_ioctl.h).
+_ADMIN_COMMAND = 0xC0484E41
+_EVENT_REQUEST = struct.pack("=B63xI4x", 0x0C, 1)
+# A target answers one of these for each pending event.
+_EVENT_REQUESTS_MAX = 3
 
 _UNREACHABLE = (
     errno.ECONNREFUSED,
@@ -83,6 +92,7 @@ class NvmeOverTcp:
         self._head = head
         # These have a controller already, but no disk yet.
         self._connecting: set[PathName] = set()
+        self._cut: set[_Controller] = set()
         self._options = ""
 
     def transports(self) -> tuple[Transport, ...]:
@@ -101,11 +111,16 @@ class NvmeOverTcp:
 
     async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
         await self._read_options()
+        found = _controllers()
+        self._cut.intersection_update(found)
         return tuple(
-            LegPath(each.device, each.path, each.is_live and bool(each.disk), Transport.NVME)
-            for each in _controllers()
+            LegPath(each.device, each.path, self._is_alive(each), Transport.NVME)
+            for each in found
             if each.path not in self._connecting
         )
+
+    def _is_alive(self, controller: _Controller) -> bool:
+        return controller.is_live and bool(controller.disk) and controller not in self._cut
 
     async def connect(
         self,
@@ -117,10 +132,9 @@ class NvmeOverTcp:
         source_address: str,
         timeout_s: int = REQUEST_TIMEOUT_S,
     ) -> str:
-        if encryption is not Encryption.NONE:
-            raise DeniedError(f"NVMe over TCP does not encrypt the connection to {server}")
+        """Connects without encryption."""
         for each in _controllers():
-            if each.path == path and each.is_live and each.disk:
+            if each.path == path and self._is_alive(each):
                 return each.device
             if (each.path.extent, each.path.epoch) == (path.extent, path.epoch):
                 # The storage host has closed it. The kernel allows one connection per host NQN.
@@ -132,6 +146,7 @@ class NvmeOverTcp:
         where = f"{endpoint.address}:{endpoint.port}"
         what = f"connect extent {path.extent} to {where} by NVMe"
         self._connecting.add(path)
+        self._cut = {each for each in self._cut if each.path != path}
         try:
             act = partial(_connect_as_any, options, where, path)
             await self._calls.call(act, CONNECT_TIMEOUT_S, what, exclusive_key=f"nvme{path.extent}")
@@ -145,13 +160,14 @@ class NvmeOverTcp:
     async def disconnect(self, device: str) -> None:
         """Disconnects the device.
 
-        Raises LateError if the network has just gone silent: the kernel asks the controller to shut
-        down, and waits a minute for a reply.
+        Raises LateError if it is unused and the network has just gone silent: the kernel asks the
+        controller to shut down, and waits a minute for a reply.
         """
         name = Path(device).name
         for each in _controllers():
             if Path(each.device).name == name:
-                act = partial(_delete, each.name)
+                self._cut.add(each)
+                act = partial(_delete, each)
                 what = f"disconnect {device}"
                 await self._calls.call(act, _DISCONNECT_TIMEOUT_S, what, exclusive_key=each.name)
 
@@ -239,21 +255,55 @@ def _connect(options: str, where: str, path: PathName) -> None:
             (_CONTROLLERS / f"nvme{instance}" / name).chmod(0o600)
 
 
+def shorten_timeouts(timeout_s: int) -> None:
+    """Sets the request timeout of all controllers. Call it through `call_client.py`."""
+    for each in _controllers():
+        with contextlib.suppress(OSError):
+            _set_request_timeout(each.name, timeout_s)
+
+
+def _queues(controller: str) -> list[Path]:
+    directory = _CONTROLLERS / controller
+    return [directory / name / "queue" for name in sysfs.names(directory) if _DISK.fullmatch(name)]
+
+
+def _set_request_timeout(controller: str, timeout_s: int) -> None:
+    for queue in _queues(controller):
+        sysfs.write_attribute(queue / "io_timeout", str(timeout_s * 1000))
+        queue_settings.record(queue.parent.name, "io_timeout", timeout_s * 1000)
+
+
 def _set_limits(controller: str, timeout_s: int) -> None:
-    for name in sysfs.names(_CONTROLLERS / controller):
-        if _DISK.fullmatch(name):
-            queue = _CONTROLLERS / controller / name / "queue"
-            sysfs.write_attribute(queue / "io_timeout", str(timeout_s * 1000))
-            queue_settings.record(name, "io_timeout", timeout_s * 1000)
-            sysfs.write_attribute(queue / "max_sectors_kb", str(_REQUEST_KIB))
+    _set_request_timeout(controller, timeout_s)
+    for queue in _queues(controller):
+        sysfs.write_attribute(queue / "max_sectors_kb", str(_REQUEST_KIB))
     for each in _controllers():
         if each.name == controller and each.disk:
             # With native multipath, requests are split at the subsystem's disk.
             queue_settings.write(each.disk, "max_sectors_kb", _REQUEST_KIB)
 
 
-def _delete(controller: str) -> None:
+def _delete(controller: _Controller) -> None:
+    """Deleting a live controller would wait for its requests."""
+    if controller.is_live and is_in_use(controller.disk):
+        with contextlib.suppress(OSError):  # that is how the command ends
+            _abort(controller)
+    current = _controller(controller.name)  # another one may have got its name meanwhile
+    if current is not None and current.path == controller.path:
+        with contextlib.suppress(FileNotFoundError):
+            sysfs.write_attribute(_CONTROLLERS / controller.name / "delete_controller", "1")
+
+
+def _abort(controller: _Controller) -> None:
+    """Fails the requests by letting an Asynchronous Event Request time out (nvme_tcp_timeout).
+
+    sysfs does not identify the controller's sockets. `reset_controller` would reconnect, and repeat
+    writes that the target may still execute.
+    """
+    disk = os.open(controller.device, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        sysfs.write_attribute(_CONTROLLERS / controller / "delete_controller", "1")
-    except FileNotFoundError:
-        return
+        for _ in range(_EVENT_REQUESTS_MAX):
+            if _controller(controller.name) == controller:
+                fcntl.ioctl(disk, _ADMIN_COMMAND, bytearray(_EVENT_REQUEST))
+    finally:
+        os.close(disk)
