@@ -11,7 +11,7 @@ from vastskyd.cli.secrets import FILE_BYTES_MAX
 from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES, MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
 from vastskyd.drivers.libvirt.domain import XML_MAX_BYTES
-from vastskyd.head.legs import monitor
+from vastskyd.head.planning import leg_wait
 from vastskyd.head.planning.backlogs import STALL_S
 from vastskyd.manager.commands import dispatch, join, snapshots
 from vastskyd.manager.commands.serving import INITIATORS_MAX
@@ -87,7 +87,7 @@ EXPECTED = {
         if traits.legs
     },
     "a disconnected leg with parity is given up": format_duration(
-        min(monitor._PARITY_FACTOR * TIMES.leg_timeout_s, monitor._PARITY_MAX_S)
+        min(leg_wait._PARITY_FACTOR * TIMES.leg_timeout_s, leg_wait._PARITY_MAX_S)
     ),
     "overhead per disk": format_size(AREA_START_BYTES),
     "concurrent moves for placement": str(balance._MOVES_MAX),

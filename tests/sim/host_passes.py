@@ -11,6 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from vastskyd.head import observer
+from vastskyd.head.legs.monitor import Signals
 from vastskyd.head.planning import refused_writes
 from vastskyd.head.planning.assembly import Plan, plan_volume
 from vastskyd.head.planning.leg_paths import leg_keys
@@ -123,12 +124,14 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
     for volume in set(observed.volume_ids()) - keys - specs.keys():
         yield f"volume {volume} has devices that are not wanted"
     monitor, waits = copy.copy(role._monitor), copy.copy(role._waits)
-    monitor._history = {uuid: copy.copy(each) for uuid, each in monitor._history.items()}
+    monitor._legs = {extent: copy.copy(each) for extent, each in monitor._legs.items()}
+    for each in monitor._legs.values():
+        each.evidence = copy.copy(each.evidence)
     waits._progress, waits.expiry_s = copy.deepcopy(waits._progress), {}
-    lost, stalls = frozenset(connections._lost), role._stalls.backlogs.stalls
-    failures = monitor.look(
-        observed, role._desired, now_s, lost, stalls, connections.silent
-    ).failures
+    signals = Signals(
+        lost_caches=connections._lost, stalls=role._legs._stalls.waiting, silent=connections.silent
+    )
+    failures = monitor.look(role._desired, observed, signals, now_s).failures
     held = {volume for volume, _ in refused_writes.waiting(role._desired, observed)}
     postponed = {volume for volume, turn in role._assemblies.turns.items() if turn.is_postponed}
     for volume in specs.keys() - keys - postponed:
@@ -136,7 +139,7 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
         if not spec.attached and volume not in observed.volume_ids():
             continue
         passed_s = role._assemblies.passed_s(volume)
-        awaited = waits.awaited(spec, observed, connecting, now_s, monitor.leg_timeout_s, passed_s)
+        awaited = waits.awaited(spec, observed, connecting, now_s, monitor.timeouts.leg_s, passed_s)
         full = role._explained(spec, plan_volume(spec, observed, failures, (), awaited=awaited))
         if _comparable(full) != _comparable(head.plans[volume]) or volume in held:
             yield f"{spec.name} rests with\n{head.plans[volume]}\nand a full pass gives\n{full}"

@@ -69,8 +69,8 @@ MUTANTS = (
     _simulated(
         "failed-flush-retried",
         "a flush that failed is sent again, and succeeds",
-        "vastskyd/head/legs/monitor.py",
-        ("    if watched.has_failed:\n", "    if False:\n"),
+        "vastskyd/head/planning/leg_faults.py",
+        ("    if known.has_failed:\n", "    if False:\n"),
         "failed_flush_is_not_retried",
     ),
     _simulated(

@@ -39,21 +39,21 @@ MUTANTS = (
     mutant(
         "sectors-cut-while-retrying",
         "a leg falls behind while its disk retries a bad sector",
-        "vastskyd/head/legs/stalls.py",
-        ("self.backlogs.spares(each, self._leg_timeout_s, now_s)", "False"),
+        "vastskyd/head/planning/leg_wait.py",
+        ("not stall.is_blamed", "True"),
         "tests/sim/test_slow_errors.py::test_a_scrub_beside_a_writer[7-raid1]",
     ),
     mutant(
         "sectors-logged-twice",
         "a rebuilt leg lacks the area around a block that one source had logged",
-        "vastskyd/head/legs/monitor.py",
-        ("_is_doubtful(watched, seen, observed)", "False"),
+        "vastskyd/head/planning/leg_faults.py",
+        ("_is_doubtful(known, seen, observed)", "False"),
         _LOST + "a_rebuild_is_repeated_if_md_has_logged_a_block_twice",
     ),
     mutant(
         "sectors-overwrite-missed",
         "a rebuilt leg lacks a block that was overwritten during its rebuild",
-        "vastskyd/head/legs/monitor.py",
+        "vastskyd/head/planning/leg_faults.py",
         ("name in array.protected", "False"),
         _LOST + "a_protected_target_ends_up_complete[True]",
     ),
@@ -67,7 +67,7 @@ MUTANTS = (
     mutant(
         "sectors-skipped-unnoticed",
         "a leg counts as in sync although md has left an area out",
-        "vastskyd/head/legs/monitor.py",
+        "vastskyd/head/planning/leg_faults.py",
         ("has_skipped(seen, observed)", "False"),
         "tests/sim/test_unreadable_sources.py"
         "::test_a_rebuild_that_md_resumes_beyond_the_sector_does_not_count[False]",

@@ -11,8 +11,8 @@ MUTANTS = (
     mutant(
         "transient-cut-during-search",
         "two slow bad sectors block their reads for ever",
-        "vastskyd/head/legs/stalls.py",
-        ("not _has_returned_error(path, observed)", "True"),
+        "vastskyd/head/planning/leg_wait.py",
+        ("(facts.path is Path.ERROR and facts.queues_io))", "False)"),
         _ERRORS + "concurrent_reads_of_bad_sectors_end[2-7]",
     ),
     mutant(
@@ -60,7 +60,7 @@ MUTANTS = (
     mutant(
         "transient-legs-not-retried",
         "a volume stalls for good after errors of all its legs",
-        "vastskyd/head/legs/monitor.py",
+        "vastskyd/head/planning/leg_needs.py",
         ("working.isdisjoint(held)", "False"),
         _FAULTS + "a_write_outlasts_errors_of_all_legs[raid1-2-apart]",
     ),
@@ -95,14 +95,14 @@ MUTANTS = (
     mutant(
         "transient-failed-array-holds",
         "I/O waits for ever in a failed parity array",
-        "vastskyd/head/legs/monitor.py",
+        "vastskyd/head/planning/leg_needs.py",
         ("() if array.broken else used", "used"),
         _FAULTS + "a_volume_whose_journal_has_failed_can_be_attached_again[357]",
     ),
     mutant(
         "transient-faulty-leg-counts",
         "a parity leg that md has failed counts as working",
-        "vastskyd/head/legs/monitor.py",
+        "vastskyd/head/planning/leg_needs.py",
         ("set(() if array.broken else used)", "set(() if array.broken else legs)"),
         _FAULTS + "a_parity_leg_is_retried_after_md_has_failed_another",
     ),

@@ -14,12 +14,10 @@ from vastskyd.head.block_recovery import BlockRecovery
 from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.extent_reader import ExtentReader
-from vastskyd.head.legs.connections import Connections
-from vastskyd.head.legs.masks import Masks
 from vastskyd.head.legs.monitor import LegMonitor
 from vastskyd.head.legs.pauses import Pauses
-from vastskyd.head.legs.stalls import Stalls
 from vastskyd.head.legs.start_waits import LegWaits
+from vastskyd.head.legs.watch import LegWatch
 from vastskyd.head.lost_blocks import LostBlocks
 from vastskyd.head.observer import Observer, observe, stacks_in
 from vastskyd.head.planning.actions import (
@@ -41,6 +39,7 @@ from vastskyd.head.planning.actions import (
 from vastskyd.head.planning.assembly import Plan, plan_leg_repairs, plan_volume
 from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.leg_paths import free_releases, leg_keys, legs_changed, new_paths
+from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError, MapSnapshot, TakeStep
@@ -125,18 +124,17 @@ class HeadRole:
         self._clock = clock
         self._changed = changed
         self._observer = Observer(kernel, clock)
-        self._monitor = LegMonitor(leg_timeout_s)
+        self._monitor = LegMonitor(Timeouts(leg_timeout_s))
         self.pauses = Pauses()
         self._resyncs = ResyncCounters(kernel.dm)
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._wake)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
         self._groups = SnapshotGroups(kernel.pools, clock)
-        self._connections = Connections(
-            addresses, port, kernel.initiator, peers, clock, self._wake, routes
+        self._legs = LegWatch(
+            self._monitor, addresses, port, kernel, peers, clock, self._wake, routes
         )
-        self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._wake)
-        self._masks = Masks(port, kernel, peers, clock, self._wake)
+        self._connections, self._masks = self._legs.connections, self._legs.masks
         self._reader = ExtentReader(peers, clock)
         self._recovery = recovery = BlockRecovery(
             kernel.md, self._reader, clock, self._masks.lift, self._start, self._wake
@@ -166,8 +164,7 @@ class HeadRole:
         self._began_s = 0.0  # the last pass may have missed the timers that expired after this
 
     def set_leg_timeouts(self, leg_timeout_s: float, parity_timeout_s: float) -> None:
-        self._monitor.leg_timeout_s = leg_timeout_s
-        self._monitor.parity_timeout_s = parity_timeout_s
+        self._monitor.timeouts = Timeouts(leg_timeout_s, parity_timeout_s)
         self._wake(ALL_DEVICES)
 
     def set_allowed_units(self, units: tuple[str, ...]) -> None:
@@ -185,10 +182,9 @@ class HeadRole:
         for task in tasks:
             task.cancel()
         ended = (
-            self._connections.stop(), self._scrubber.stop(), self._server.stop(), self._lost.stop(),
-            self._changes.stop(), self._uses.stop(), self._exports.stop(), self._masks.stop(),
-            self._stalls.stop(), self._releases.stop(), self._recovery.stop(),
-            self._salvages.stop(),
+            self._legs.stop(), self._scrubber.stop(), self._server.stop(), self._lost.stop(),
+            self._changes.stop(), self._uses.stop(), self._exports.stop(), self._releases.stop(),
+            self._recovery.stop(), self._salvages.stop(),
         )  # fmt: skip
         await asyncio.gather(*tasks, *ended, return_exceptions=True)
 
@@ -277,21 +273,16 @@ class HeadRole:
     ) -> Mapping[ExtentId, LegFailure]:
         busy = {leg.extent for act in self._acts.values() for leg in act.legs}
         busy |= {e for e, leg in observed.legs.items() if leg.name.dm_name() in self._background}
-        self._monitor.excused = self._masks.look(desired, observed, busy)
-        self._monitor.searched = searched = self._masks.searching(self._stalls.idle)
-        lost = self._connections.lost_caches(observed)
-        stalled = self._stalls.look(desired, observed, self._monitor.leg_timeout_s, searched)
-        stalls, now_s = self._stalls.backlogs.stalls, self._clock.monotonic_s()
-        seen = self._monitor.look(observed, desired, now_s, lost, stalls, self._connections.silent)
+        decided = self._legs.look(desired, observed, busy)
         self._recovery.resume_abandoned(desired, observed)
-        self.pauses.look(desired, observed, seen.failures, now_s)
-        for device in (*stalled, *seen.cut):
+        self.pauses.look(desired, observed, decided.failures, self._clock.monotonic_s())
+        for device in decided.disconnect:
             self._cut(Disconnect(device))
-        for leg in seen.revive:
+        for leg in decided.retry:
             self._start(leg.dm_name(), partial(self._kernel.dm.retry_leg, leg))
-        for leg in self._monitor.to_suspend(observed, desired, self._clock.monotonic_s()):
+        for leg in decided.suspend:
             self._start(leg.dm_name(), partial(self._suspend, leg))
-        return seen.failures
+        return decided.failures
 
     async def _examine(
         self,
@@ -337,7 +328,7 @@ class HeadRole:
         assembling = waiting & self._assemblies.turns.keys()
         idle = only_connecting(assembling, observed, plans, self._connections.is_running)
         marked.update(self._assemblies.to_examine({*restless, *waiting} - idle))
-        marked.update(self._monitor.restless, self._monitor.excused, self._acts)
+        marked.update(self._monitor.restless, self._acts)
         marked.update(self._scrubber.ending, self._server.stalls, self._monitor.may_break)
 
     def _follow_uses(
@@ -405,7 +396,7 @@ class HeadRole:
         observed: ObservedDevices,
         failures: Mapping[ExtentId, LegFailure],
     ) -> dict[VolumeId, Plan]:
-        now_s, timeout_s = self._clock.monotonic_s(), self._monitor.leg_timeout_s
+        now_s, timeout_s = self._clock.monotonic_s(), self._monitor.timeouts.leg_s
         connecting = self._connections.first_attempts()
         plans = {}
         known, self._plan = self._plan, {}
@@ -462,8 +453,8 @@ class HeadRole:
         batch: list[DeviceAction] = []
         for action in actions:
             if isinstance(action, Connect):
-                if timeout_s := self._stalls.request_timeout_s(action):
-                    self._connections.begin(action, timeout_s)
+                if self._monitor.may_connect(action.extent, self._clock.monotonic_s()):
+                    self._connections.begin(action)
             elif isinstance(action, Disconnect):
                 self._cut(action)
             else:

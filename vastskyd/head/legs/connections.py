@@ -15,6 +15,7 @@ from dataclasses import dataclass
 
 from vastskyd.head.planning.actions import Action, Connect
 from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.model.changes import without
 from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
@@ -53,7 +54,7 @@ class _Attempt:
     """A connection attempt. After a failure, the task ends when the next attempt is due.
 
     `is_busy`: the last failure was a timeout at a host that answers for other legs. `is_patient`:
-    the request has the longer timeout for such hosts.
+    the request has the longer timeout for such hosts. `asked_s` is set while the host works on it.
     """
 
     task: asyncio.Task[None]
@@ -62,6 +63,7 @@ class _Attempt:
     message: str = ""
     is_busy: bool = False
     is_patient: bool = False
+    asked_s: float = math.inf
 
     def is_promising(self, is_host_silent: bool) -> bool:
         if self.is_busy or (self.is_patient and not self.failures):
@@ -78,7 +80,7 @@ class Connections:
 
     `addresses` are this host's, by network, and `port` is its vastskyd's. `changed` is called with
     an extent when its attempt ends, and with ALL_DEVICES when `silent` changes. Those hosts answer
-    on no network, and are probed instead of being asked for each leg.
+    on no network since the given time, and are probed instead of being asked for each leg.
     """
 
     def __init__(
@@ -99,7 +101,7 @@ class Connections:
         self._clock = clock
         self._changed = changed
         self._attempts: dict[_LegKey, _Attempt] = {}
-        self.silent: set[NodeId] = set()
+        self.silent: dict[NodeId, float] = {}
         self._probes: dict[NodeId, asyncio.Task[None]] = {}
         self._latest: dict[NodeId, Connect] = {}
         self._connected_s: dict[NodeId, float] = {}
@@ -116,6 +118,15 @@ class Connections:
             for key, each in self._attempts.items()
             if each.is_promising(each.server in self.silent)
         )
+
+    def served_s(self) -> dict[ExtentId, float]:
+        """Returns when the host of each queueing leg last completed another connection. The wait
+        for a leg's own disk, or after a failure, is not queueing."""
+        return {
+            extent: min(each.asked_s, self._connected_s[each.server])
+            for (extent, _), each in self._attempts.items()
+            if not each.failures and each.server in self._connected_s
+        }
 
     def is_running(self, action: Action) -> bool:
         """Returns whether the action is an attempt whose end will be signalled."""
@@ -140,14 +151,14 @@ class Connections:
             if key in self._attempts:
                 self._attempts.pop(key).task.cancel()
 
-    def begin(self, action: Connect, timeout_s: int) -> None:
-        """Starts an attempt with this request timeout, unless one is running."""
+    def begin(self, action: Connect) -> None:
+        """Starts an attempt, unless one is running."""
         key, server = (action.extent, action.epoch), action.server
         before, self._latest[server] = self._attempts.get(key), action
         self._routes.suspect(self._route(action))
         if server in self.silent or (before is not None and not before.task.done()):
             return
-        connect = self._connect(key, action, timeout_s)
+        connect = self._connect(key, action)
         task = asyncio.create_task(connect, name=f"connect {action.extent}")
         attempt = self._attempts[key] = _Attempt(task, server)
         if before is not None:
@@ -163,6 +174,7 @@ class Connections:
 
     async def _probe(self, server: NodeId) -> None:
         """Probes the host until it answers, or none of its legs needs a connection."""
+        since_s = self._clock.monotonic_s()
         await self._clock.sleep(_PROBE_AFTER_S)
         try:
             while any(attempt.server == server for attempt in self._attempts.values()):
@@ -171,12 +183,12 @@ class Connections:
                 addresses = tuple(endpoint.address for endpoint in action.endpoints)
                 if not await self._peers.is_silent(addresses, action.port or self._port, _PROBE_S):
                     break
-                self._set_silent(self.silent | {server})
+                self._set_silent(self.silent | {server: since_s})
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.warning("%s", as_vastsky_error(f"probe {server}", raised).message)
-        self._set_silent(self.silent - {server})
+        self._set_silent(without(self.silent, [server]))
 
-    def _set_silent(self, hosts: set[NodeId]) -> None:
+    def _set_silent(self, hosts: dict[NodeId, float]) -> None:
         if hosts != self.silent:
             self.silent = hosts
             self._changed(ALL_DEVICES)
@@ -191,10 +203,10 @@ class Connections:
             return pause_s
         return math.ceil((now_s + pause_s) / _ROUND_S) * _ROUND_S - now_s
 
-    async def _connect(self, key: _LegKey, action: Connect, timeout_s: int) -> None:
+    async def _connect(self, key: _LegKey, action: Connect) -> None:
         try:
             if not await self._is_connected(action):
-                await self._connect_once(action, timeout_s)
+                await self._connect_once(action)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"leg {action.extent}", raised)
             attempt = self._attempts.get(key)
@@ -229,9 +241,9 @@ class Connections:
             for path in await self._initiator.paths({action.extent})
         )
 
-    async def _connect_once(self, action: Connect, timeout_s: int) -> None:
+    async def _connect_once(self, action: Connect) -> None:
         address, cache = await self._end_paths(action)
-        self._set_silent(self.silent - {action.server})
+        self._set_silent(without(self.silent, [action.server]))
         if lost := {path for path in action.cached if path.cache != cache}:
             log.warning("leg %s: its disk may have lost unflushed writes", action.extent)
             self._lost |= lost
@@ -241,7 +253,7 @@ class Connections:
         for endpoint in by_answer:
             try:
                 with self._routes.connecting(self._route(action, endpoint.port)):
-                    await self._connect_by(endpoint, action, cache, timeout_s)
+                    await self._connect_by(endpoint, action, cache)
             except UnreachableError:
                 if endpoint is by_answer[-1]:
                     raise
@@ -263,17 +275,17 @@ class Connections:
             # A repeated request would only add to the load. A new leg has no queued I/O.
             is_patient = action.turn == 1 and self._makes_progress(action.server)
             if attempt := self._attempts.get((extent, epoch)):
-                attempt.is_patient = is_patient
+                attempt.is_patient, attempt.asked_s = is_patient, self._clock.monotonic_s()
             timeout_s = _BUSY_S if is_patient else _END_PATHS_TIMEOUT_S
             answer, address = await self._peers.reach(
                 action.server, addresses, port, request, timeout_s
             )
+        if attempt:
+            attempt.asked_s = math.inf
         cache = answer.cache if isinstance(answer, Flushed) else ""
         return address, cache if _CACHE_ID.fullmatch(cache) else ""
 
-    async def _connect_by(
-        self, endpoint: Endpoint, action: Connect, cache: str, timeout_s: int
-    ) -> None:
+    async def _connect_by(self, endpoint: Endpoint, action: Connect, cache: str) -> None:
         network = endpoint.network
         source = self._addresses[network] if network < len(self._addresses) else ""
         path = PathName(action.extent, action.epoch, network, action.turn, cache)
@@ -284,5 +296,4 @@ class Connections:
             action.encryption,
             action.server,
             source,
-            timeout_s,
         )

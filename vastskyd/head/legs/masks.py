@@ -1,8 +1,8 @@
 """Searches a leg for bad sectors after an I/O error, and masks them.
 
 From the start of a search until its result is in a mask, the leg gets no other path, so that no
-write can outdate the result. After any error through the mask, it gets its plain path again. If no
-bad sector explains an error, `LegMonitor` judges the leg.
+write can outdate the result. After any error through the mask, it gets its plain path again.
+planning/leg_wait.py decides when a search begins, and how long I/O waits for it.
 """
 
 import asyncio
@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from vastskyd.head.planning.actions import SetUpMultipath
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.leg_paths import legs_changed, use_path
+from vastskyd.head.planning.leg_wait import Search
 from vastskyd.head.planning.masks import endangered, is_logged, may_mask, path_to_search
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name, member_state
 from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
@@ -43,8 +44,6 @@ _AGAIN_S = 20.0
 # Masks do not help a leg that gets the same one this often, or this many, within _RECENT_S.
 _REPEATS_MAX, _MASKS_MAX, _RECENT_S = 8, 64, 120.0
 _MET_MAX = 512
-# The leg timeout waits this long for a search: a leg that falls behind can supply no block.
-_PATIENCE_S = 10.0
 _REREAD_AFTER_S = 5.0
 # A busy leg is never idle, so its rewrite counts as successful if it still works after this time.
 _REWRITE_S, _REWRITE_POLL_S = 30.0, 0.25
@@ -52,18 +51,16 @@ _REWRITE_S, _REWRITE_POLL_S = 30.0, 0.25
 
 @dataclass
 class _Search:
-    """`found` awaits its mask until `expires_s`. No search starts before `again_s`. `was_cut`:
-    the leg has lost its connection with requests in flight. `retry`: the error must be repeated.
-    `met` has the ranges of all its masks, of which writes have ended `rewritten`. `ended` are those
-    of a mask whose path has failed. Requests have waited for searches since `began_s`, including
-    a recent one that found nothing at `in_vain_s`. `writing` waits for the `unconfirmed` writes,
-    which have ended a mask but may still fail. `is_outdated`: a masked block is readable again."""
+    """`found` awaits its mask until `expires_s`. Another search is futile before `again_s`.
+    `retry`: the error must be repeated. `met` has the ranges of all its masks, of which writes have
+    ended `rewritten`. `ended` are those of a mask whose path has failed. `writing` waits for the
+    `unconfirmed` writes, which have ended a mask but may still fail. `is_outdated`: a masked block
+    is readable again."""
 
     task: asyncio.Task[tuple[Range, ...] | None] | None = None
     found: tuple[Range, ...] = ()
     expires_s: float = float("inf")
     again_s: float = 0.0
-    was_cut: bool = False
     retry: bool = False
     is_outdated: bool = False
     recent: list[tuple[float, tuple[Range, ...]]] = field(default_factory=list)
@@ -73,12 +70,9 @@ class _Search:
     writing: asyncio.Task[None] | None = None
     ended: tuple[Range, ...] = ()
     reread: asyncio.Task[None] | None = None
-    began_s: float | None = None
-    in_vain_s: float = float("-inf")
 
     def end(self, found: tuple[Range, ...] | None, now_s: float) -> None:
         self.recent = [each for each in self.recent if now_s - each[0] < _RECENT_S]
-        self.was_cut = False
         repeats = sum(ranges == found for _, ranges in self.recent)
         if found and repeats < _REPEATS_MAX and len(self.recent) < _MASKS_MAX:
             self.recent.append((now_s, found))
@@ -87,15 +81,7 @@ class _Search:
         elif found is None:
             self.task, self.retry = None, True
         else:
-            self.in_vain_s = now_s
             self.reset(now_s + _AGAIN_S)
-
-    def begin(self, now_s: float, *, is_awaited: bool) -> None:
-        self.stop_reading()
-        if not is_awaited:
-            self.began_s = None
-        elif self.began_s is None or now_s >= self.in_vain_s + _PATIENCE_S:
-            self.began_s = now_s
 
     def stop_reading(self) -> None:
         if self.reread is not None:
@@ -126,6 +112,7 @@ class Masks:
         self._clock = clock
         self._changed = changed
         self._has_met = False
+        self._possible: dict[ExtentId, tuple[_Search, LegSpec, LegName | None, LegPath]] = {}
         self._searches: dict[MaskName, _Search] = {}
         self._removals: dict[MaskName, asyncio.Task[None]] = {}
 
@@ -142,33 +129,39 @@ class Masks:
 
     def look(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[ExtentId]
-    ) -> set[ExtentId]:
-        """Starts and follows searches, and returns the legs whose errors do not count for now. The
-        legs `busy` may have been changed since the observation began."""
+    ) -> dict[ExtentId, Search]:
+        """Follows the searches, and returns their states. The legs `busy` may have been changed
+        since the observation began."""
+        self._possible = {}
         self._removals = {name: task for name, task in self._removals.items() if not task.done()}
-        excused = {
-            leg.extent
+        states = {
+            leg.extent: self._follow(volume, segment, leg, observed)
             for volume in desired.volumes
             for segment, leg in self._suspects(volume, observed)
-            if self._follow(volume, segment, leg, observed, is_busy=leg.extent in busy)
         }
         for name in observed.masks.difference(self._removals):
             seen, search = observed.leg(name.extent, name.epoch), self._searches.get(name)
             if not ((seen and seen.masked) or (search and search.found) or name.extent in busy):
                 self._removals[name] = asyncio.create_task(self._remove(name))
-        return excused
+        return states
+
+    def search(self, extent: ExtentId) -> None:
+        """Starts a search that the last `look` has found possible."""
+        search, leg, held, path = self._possible[extent]
+        masked_s = max(
+            (at_s for s in self._searches.values() for at_s, _ in s.recent), default=None
+        )
+        now_s = self._clock.monotonic_s()
+        quiet_s = 0.0 if masked_s is None or held is None else masked_s + _UNLOGGED_S - now_s
+        search.stop_reading()
+        search.task = asyncio.create_task(self._search(search, leg, held, path, quiet_s))
+        search.task.add_done_callback(lambda _: self._changed(extent))
 
     def lift(self, name: MaskName) -> None:
         """Removes a mask with a block that is readable again."""
         if search := self._searches.get(name):
             search.is_outdated = True
             self._changed(name.extent)
-
-    def searching(self, idle: Container[ExtentId]) -> set[ExtentId]:
-        """Returns the legs whose timeout must not run yet. No user waits for the `idle` ones."""
-        since_s = self._clock.monotonic_s() - _PATIENCE_S
-        began = ((name.extent, each.began_s) for name, each in self._searches.items() if each.task)
-        return {e for e, at_s in began if at_s is not None and (at_s > since_s or e in idle)}
 
     def with_counts(self, status: VolumeStatus, observed: ObservedDevices) -> VolumeStatus:
         """Adds the bad sectors of each leg, including those that md has met without a mask."""
@@ -202,48 +195,35 @@ class Masks:
                     yield segment, leg
 
     def _follow(
-        self,
-        volume: VolumeSpec,
-        segment: SegmentSpec,
-        leg: LegSpec,
-        observed: ObservedDevices,
-        *,
-        is_busy: bool,
-    ) -> bool:
+        self, volume: VolumeSpec, segment: SegmentSpec, leg: LegSpec, observed: ObservedDevices
+    ) -> Search:
         name, now_s = MaskName(leg.extent, volume.epoch), self._clock.monotonic_s()
         seen = observed.leg(leg.extent, volume.epoch)
         search = self._searches.setdefault(name, _Search())
         _confirm_writes(search, seen, observed)
         if seen is not None and (seen.masked or observed.works(seen)):
             search.reset()
-            search.was_cut = False
             self._follow_write(search, seen, observed)
-            return bool(seen.masked)
+            return Search.IMPOSSIBLE
         if search.task is not None and search.task.done():
             search.end(search.task.result(), now_s)
             self._has_met |= bool(search.met)
         elif search.task is not None and not observed.live_paths(leg.extent, volume.epoch):
             search.reset()  # the answer may never come
-            search.was_cut = True
         if seen and seen.queues_io and observed.is_disconnected(seen):
-            search.was_cut, search.again_s = True, 0.0
+            search.again_s = 0.0
         if now_s >= search.expires_s:
             search.reset(now_s + _AGAIN_S)
         if search.task or search.found or search.retry:
-            return True
-        path = path_to_search(volume, segment, leg, observed, was_cut=search.was_cut)
-        if path is None or now_s < search.again_s or not self._kernel.dm.supports_masks():
-            return False
-        if not is_busy:
-            held = seen.name if seen and path in observed.paths_of(seen) else None
-            masked_s = max(
-                (at_s for s in self._searches.values() for at_s, _ in s.recent), default=None
-            )
-            quiet_s = 0.0 if masked_s is None or held is None else masked_s + _UNLOGGED_S - now_s
-            search.begin(now_s, is_awaited=held is not None)
-            search.task = asyncio.create_task(self._search(search, leg, held, path, quiet_s))
-            search.task.add_done_callback(lambda _: self._changed(leg.extent))
-        return True
+            return Search.RUNNING if search.task else Search.FOUND
+        if now_s < search.again_s:
+            return Search.IN_VAIN
+        path = path_to_search(volume, segment, leg, observed)
+        if path is None or not self._kernel.dm.supports_masks():
+            return Search.IMPOSSIBLE
+        held = seen.name if seen and path in observed.paths_of(seen) else None
+        self._possible[leg.extent] = (search, leg, held, path)
+        return Search.POSSIBLE
 
     def _follow_write(self, search: _Search, seen: ObservedLeg, observed: ObservedDevices) -> None:
         """A write ends the whole mask. Without redundancy, its other ranges are still lost."""

@@ -1,4 +1,4 @@
-"""Decides from I/O counters whether a leg's requests wait for a busy disk or for a stalled one.
+"""Measures from I/O counters whether a leg's requests wait for a busy disk or for a stalled one.
 
 How long a request waits depends on the queue before it, so time counts only while the disk does not
 keep up a healthy rate. A leg is then compared with the others of its segment: a single slow disk
@@ -13,9 +13,9 @@ from typing import NamedTuple
 
 import msgspec
 
+from vastskyd.head.planning.leg_needs import other_legs
 from vastskyd.model.cluster.disks import BUSY_REQUESTS_S
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import LegSpec, SegmentSpec
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
@@ -24,31 +24,47 @@ SAMPLE_S = 0.5
 STALL_S = 3
 """A leg counts as disconnected after this long without progress."""
 _RATE_SAMPLES = 4
-_DRAIN_S = 10.0
+# A request was sent up to one sample before it was seen, and the next sample would be too late.
+_MARGIN_S = 1.5 * SAMPLE_S
 # Load does not explain that a path completes nothing for this long: a request or thread is stuck.
 _STARVED_S = 20.0
 _LAG_MEMORY_S = 30.0
-_REPEAT_MEMORY_S = 180.0
-# Each attempt to resync a leg that is too slow pauses the writes again.
-_STAY_OUT_S = 60.0
 # The kernel ends a connection at its request timeout.
-_RETRIES_MAX_S = 0.75 * REQUEST_TIMEOUT_S
+RETRIES_MAX_S = 0.75 * REQUEST_TIMEOUT_S
 
 
 class Stall(msgspec.Struct, frozen=True):
-    """A connection that ended at `at_s` with overdue requests. The leg's timeout runs from
-    `since_s`. `timeout_s` is for its next connection, if only the kernel can end that."""
+    """The oldest unanswered requests of a connection, as sampled at `at_s`. They were first seen at
+    `sent_s`, and load does not explain their wait after `since_s`."""
 
     at_s: float
+    sent_s: float
     since_s: float
-    timeout_s: int
-    is_repeated: bool
+    others_s: float = 0.0
+    """How long enough other legs take for a request; infinity if too few work."""
+    answered_s: float = -math.inf
+    """When the disk last completed a request of this head."""
+    is_checked: bool = False
+    """The leg's host has been asked whether it is busy."""
+    is_blamed: bool = False
+    """It has answered that the disk itself has stalled."""
+    is_scrubbed: bool = False
+    """A scrub waits for the disk."""
+    is_serial: bool = False
+    """A write consists of several requests in a row, as with parity."""
 
-    def is_recent(self, now_s: float) -> bool:
-        return now_s < self.at_s + _REPEAT_MEMORY_S
+    def lasts(self, length_s: float) -> bool:
+        return self.at_s - self.since_s + _MARGIN_S >= length_s
 
-    def keeps_out(self, now_s: float) -> bool:
-        return self.is_repeated and now_s < self.at_s + _STAY_OUT_S
+    @property
+    def lost_s(self) -> float:
+        """When the leg began to count as disconnected."""
+        return min(self.at_s, self.since_s - SAMPLE_S + STALL_S)
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether the segment would not be much faster without the leg."""
+        return 2 * self.others_s >= self.at_s - self.sent_s + SAMPLE_S
 
 
 @dataclass(eq=False)
@@ -92,17 +108,10 @@ class Backlog:
     def stalled_s(self, now_s: float) -> float:
         return now_s - max(self.since_s, self.excused_s)
 
-    def lost_s(self, now_s: float) -> float:
-        """Returns the time from which the leg's timeout runs if it is cut now."""
-        return now_s - max(0.0, self.stalled_s(now_s) + SAMPLE_S - STALL_S)
-
-    def tolerated_s(self, leg_timeout_s: float) -> float:
-        """Returns how long the leg alone may stall. With parity, a write consists of several
-        requests in a row. An administrator who lets legs wait longer accepts slower requests."""
-        if self.segment is None:
-            return STALL_S
-        has_parity = self.segment.parity is not None or is_journal(self.segment.index)
-        return max(STALL_S + (0 if has_parity else min(STALL_S, leg_timeout_s)), leg_timeout_s / 3)
+    def wait_idly(self, now_s: float) -> None:
+        """Discounts the time in which only a scrub waits for a disk that may be retrying."""
+        if self.blamed_s >= self.since_s and now_s < self.since_s + RETRIES_MAX_S:
+            self.excused_s = now_s
 
 
 class _Lag(NamedTuple):
@@ -113,33 +122,16 @@ class _Lag(NamedTuple):
     stalled_s: float = 0.0
 
 
-@dataclass
-class _Grace:
-    """A disk's time to fail a read, from `since_s`. So that a slow disk is still dropped, it covers
-    one stall, and is not soon repeated, unless it `is_free` because a request has failed."""
-
-    since_s: float
-    is_free: bool = False
-    has_answered: bool = False
-
-    def is_over(self, leg_timeout_s: float, now_s: float) -> bool:
-        return self.is_free and now_s + SAMPLE_S / 2 >= self.since_s + leg_timeout_s
-
-    def leads_to(self, each: Backlog, leg_timeout_s: float) -> bool:
-        return not self.has_answered or each.since_s < self.since_s + 2 * leg_timeout_s
-
-
 class Backlogs:
-    """`paths` has the legs with a live path, and `stalls` their last stalls. `busy` are the disks
-    and hosts that complete this head's requests at a healthy rate."""
+    """`paths` has the legs with a live path. `busy` are the disks and hosts that complete this
+    head's requests at a healthy rate."""
 
     def __init__(self) -> None:
         self.paths: dict[ExtentId, Backlog] = {}
-        self.stalls: dict[ExtentId, Stall] = {}
         self.busy: set[str] = set()
         self._completed: deque[tuple[float, Counter[str]]] = deque(maxlen=_RATE_SAMPLES + 1)
         self._lags: dict[str, list[_Lag]] = {}
-        self._graces: dict[str, _Grace] = {}
+        self._answered_s: dict[str, float] = {}
         self._scrubbed: set[str] = set()
 
     def sample(self, counts: Iterable[tuple[Backlog, int, int]], now_s: float) -> list[Backlog]:
@@ -152,10 +144,10 @@ class Backlogs:
             if in_flight:
                 waiting.append(each)
         self._completed.append((now_s, completed))
-        for disk, grace in [*self._graces.items()]:
-            grace.has_answered |= disk in completed
-            if now_s >= grace.since_s + _REPEAT_MEMORY_S:
-                del self._graces[disk]
+        self._answered_s |= dict.fromkeys(completed, now_s)
+        if len(self._answered_s) > 2 * len(self.paths):  # more than their disks and hosts
+            disks = {each.disk for each in self.paths.values()} & self._answered_s.keys()
+            self._answered_s = {disk: self._answered_s[disk] for disk in disks}
         if not waiting:
             return []
         (first_s, _), *later = self._completed
@@ -195,7 +187,6 @@ class Backlogs:
         return max((lag.stalled_s for lag in lags if lag.at_s >= since_s), default=0.0)
 
     def _lag_of_others_s(self, each: Backlog) -> float:
-        """Returns how long enough other legs take for a request; infinity if too few work."""
         if each.segment is None:
             return 0.0
         others, needed = other_legs(each.segment, each.path.name.extent)
@@ -203,60 +194,17 @@ class Backlogs:
         lags = sorted(self._lag_s(other, each) for other in paths)
         return lags[needed - 1] if len(lags) >= needed else math.inf
 
-    def limit_s(self, each: Backlog, leg_timeout_s: float, now_s: float) -> float:
-        """Returns how long the leg may stall. An indispensable one is disconnected once, because
-        its export server may hang."""
-        tolerated_s, others_s = each.tolerated_s(leg_timeout_s), self._lag_of_others_s(each)
-        last = self.stalls.get(each.path.name.extent)
-        if others_s == math.inf and not (last and last.is_recent(now_s)):
-            return tolerated_s
-        return max(tolerated_s, others_s + min(others_s, tolerated_s))
-
-    def spares(self, each: Backlog, leg_timeout_s: float, now_s: float) -> bool:
-        """Returns whether an overdue connection stays, because its disk may be retrying a bad
-        sector, and a cut would hide the error. The leg's timeout runs nevertheless."""
-        if each.segment is None or each.blamed_s < each.since_s:
-            return False
-        grace = self._graces.get(each.disk)
-        if grace is None or grace.is_over(leg_timeout_s, now_s):
-            grace = self._graces[each.disk] = _Grace(each.lost_s(now_s))
-        length_s = min(leg_timeout_s * (2 if each.disk in self._scrubbed else 1), _RETRIES_MAX_S)
-        is_same = grace.is_free or not grace.has_answered or each.since_s <= grace.since_s
-        # The search for an idle volume lasts longer than other volumes may wait.
-        until_s = min(grace.since_s + length_s, each.lost_s(now_s) + 2 * leg_timeout_s)
-        return is_same and now_s + SAMPLE_S / 2 < until_s
-
-    def wait_idly(self, each: Backlog, now_s: float) -> None:
-        """Lets the disk retry a bad sector while only a scrub waits for it."""
-        if each.blamed_s >= each.since_s and now_s < each.since_s + _RETRIES_MAX_S:
-            each.excused_s = now_s
-
-    def note_search(self, extent: ExtentId, now_s: float) -> None:
-        """A search for bad sectors stalls the disk's other legs too."""
-        if each := self.paths.get(extent):
-            self._graces[each.disk] = _Grace(now_s, is_free=True)
-
-    def end(self, each: Backlog, leg_timeout_s: float, now_s: float) -> None:
-        """Notes that the path has died or is being cut, and starts the leg's timeout."""
-        extent, waited_s = each.path.name.extent, now_s - each.since_s + SAMPLE_S
-        if waited_s < STALL_S - SAMPLE_S:
-            return
-        last, stalled_s = self.stalls.get(extent), each.stalled_s(now_s) + SAMPLE_S
-        timeout_s = min(REQUEST_TIMEOUT_S, round(2 * waited_s))
-        if 2 * self._lag_of_others_s(each) >= waited_s or stalled_s < STALL_S - SAMPLE_S:
-            # It is merely as slow as the others, or busy, and needs time to drain.
-            self.stalls[extent] = Stall(now_s, now_s + _DRAIN_S, timeout_s, False)
-            return
-        since_s, grace = each.lost_s(now_s), self._graces.get(each.disk)
-        if grace and not grace.is_free and grace.leads_to(each, leg_timeout_s):
-            since_s = min(since_s, grace.since_s)
-        if last and each.since_s < last.at_s + 2 * leg_timeout_s:
-            since_s = min(since_s, last.since_s)
-        timeout_s = min(timeout_s, int(each.tolerated_s(leg_timeout_s)))
-        self.stalls[extent] = Stall(now_s, since_s, timeout_s, bool(last and last.is_recent(now_s)))
-
-
-def other_legs(segment: SegmentSpec, extent: ExtentId) -> tuple[list[LegSpec], int]:
-    """Returns the other in-sync legs, and how many of them the segment needs."""
-    others = [leg for leg in segment.legs if leg.state is LegState.IN_SYNC and leg.extent != extent]
-    return others, segment.parity.data_legs if segment.parity else 1
+    def stall(self, each: Backlog, now_s: float, *, is_checked: bool) -> Stall:
+        """Describes a path that waits. A short wait is not worth a comparison."""
+        stall, segment = Stall(now_s, each.since_s, max(each.since_s, each.excused_s)), each.segment
+        if not stall.lasts(STALL_S):
+            return stall
+        return msgspec.structs.replace(
+            stall,
+            others_s=self._lag_of_others_s(each),
+            answered_s=self._answered_s.get(each.disk, -math.inf),
+            is_checked=is_checked,
+            is_blamed=each.blamed_s >= each.since_s,
+            is_scrubbed=each.disk in self._scrubbed,
+            is_serial=segment is None or segment.parity is not None or is_journal(segment.index),
+        )

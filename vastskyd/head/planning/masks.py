@@ -20,18 +20,12 @@ from vastskyd.ports.transport import LegPath
 
 
 def path_to_search(
-    volume: VolumeSpec,
-    segment: SegmentSpec,
-    leg: LegSpec,
-    observed: ObservedDevices,
-    *,
-    was_cut: bool,
+    volume: VolumeSpec, segment: SegmentSpec, leg: LegSpec, observed: ObservedDevices
 ) -> LegPath | None:
     """Returns the connection of a leg that does not work, if a bad sector may be the cause.
 
-    Either a request has failed on that connection, or the leg returns after it `was_cut` off and
-    dropped: a disk may need longer than the timeouts to fail a read. With write-back, the request
-    may be a flush, which must not be repeated.
+    Either a request has failed on that connection, or the leg returns after it was dropped. With
+    write-back, the request may be a flush, which must not be repeated.
     """
     seen, path = observed.leg(leg.extent, volume.epoch), choose_path(volume, leg, observed)
     if path is None or path.name.is_cached or leg.condemned:
@@ -39,7 +33,7 @@ def path_to_search(
     if seen is not None and seen.queues_io:
         is_suspect = path in observed.paths_of(seen)
     else:
-        is_suspect = was_cut and path in observed.unused_paths and segment.parity is None
+        is_suspect = path in observed.unused_paths and segment.parity is None
     return path if is_suspect and may_mask(volume, segment, leg.extent, (), observed) else None
 
 

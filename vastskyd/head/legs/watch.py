@@ -1,0 +1,78 @@
+"""Passes what the connections, I/O counters and searches show to the monitor of a head's legs."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Container
+
+from vastskyd.head.legs.connections import Connections
+from vastskyd.head.legs.masks import Masks
+from vastskyd.head.legs.monitor import Decisions, LegMonitor, Signals
+from vastskyd.head.legs.stalls import Stalls
+from vastskyd.head.planning.observed import ObservedDevices
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.state.desired_state import HeadDesiredState
+from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.peers import Peers
+from vastskyd.ports.route_monitor import RouteMonitor
+
+log = logging.getLogger(__name__)
+
+
+class LegWatch:
+    """`addresses` and `port` are those of this host's vastskyd. `changed` is called with the key of
+    anything that needs a pass."""
+
+    def __init__(
+        self,
+        monitor: LegMonitor,
+        addresses: tuple[str, ...],
+        port: int,
+        kernel: Kernel,
+        peers: Peers,
+        clock: Clock,
+        changed: Callable[[str], None],
+        routes: RouteMonitor,
+    ) -> None:
+        self._monitor = monitor
+        self._clock = clock
+        self._changed = changed
+        self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._sampled)
+        self.masks = Masks(port, kernel, peers, clock, changed)
+        self.connections = Connections(
+            addresses, port, kernel.initiator, peers, clock, changed, routes
+        )
+
+    async def stop(self) -> None:
+        await asyncio.gather(self.connections.stop(), self.masks.stop(), self._stalls.stop())
+
+    def look(
+        self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[ExtentId]
+    ) -> Decisions:
+        """Starts searches, and returns the other decisions, with the cuts among `disconnect`. The
+        legs `busy` may have been changed since the observation began."""
+        stalls, now_s = self._stalls, self._clock.monotonic_s()
+        stalls.follow(desired, observed)
+        signals = Signals(
+            lost_caches=self.connections.lost_caches(observed),
+            stalls=stalls.waiting,
+            searches=self.masks.look(desired, observed, busy),
+            idle=stalls.idle,
+            silent=self.connections.silent,
+            served_s=self.connections.served_s(),
+        )
+        decided = self._monitor.look(desired, observed, signals, now_s)
+        for extent in decided.search:
+            if extent not in busy:
+                self.masks.search(extent)
+        for extent in decided.cut:
+            if (stall := stalls.waiting.pop(extent, None)) and stall.is_checked:
+                log.warning("leg %s: no progress for %.0f s", extent, now_s - stall.since_s)
+            decided.disconnect.append(stalls.backlogs.paths[extent].path.device)
+        dead = (path.device for path in observed.paths if not path.alive)
+        decided.disconnect.extend(device for device in dead if stalls.stuck.pop(device, None))
+        return decided
+
+    def _sampled(self) -> None:
+        affected = self._monitor.affected(self._stalls.waiting, self._clock.monotonic_s())
+        for extent in (*affected, *self._stalls.stuck.values()):
+            self._changed(extent)
