@@ -41,6 +41,12 @@ const SETTINGS = [
         options: value => ["--transport", value],
     },
     {
+        name: "allow_unencrypted_transports", title: _("Allow unencrypted transports"), member: "SetUnencryptedTransports", signature: "b",
+        help: _("Whether volumes may use iSCSI and NVMe/TCP. Use them only on an isolated network."),
+        choices: [[true, _("Yes")], [false, _("No")]],
+        options: value => [value ? "--allow-unencrypted-transports" : "--no-allow-unencrypted-transports"],
+    },
+    {
         name: "trust_storage_hosts", title: _("Trust storage hosts"), member: "SetStorageTrust", signature: "b",
         help: _("Whether hosts with only the storage role may change the cluster. After turning this off, back up the cluster again."),
         choices: [[true, _("Yes")], [false, _("No")]],
@@ -69,7 +75,8 @@ export function view({ status }) {
         },
         {
             title: _("Encryption between hosts"), help: _("Chosen when the cluster was created."),
-            value: status.encryption === "tls" ? "TLS" : _("None"),
+            value: status.encryption !== "tls" ? _("None")
+                : status.volumes_over_iscsi || status.volumes_over_nvme ? _("TLS, except volumes over iSCSI or NVMe/TCP") : "TLS",
         },
     ];
     return [

@@ -162,6 +162,8 @@ ASKED: list[tuple[list[str], Record]] = [
      requests.SetCopiesApart(copies_apart=FailureDomain.HOST)),
     (["cluster", "set", "--copies-apart", "disk"],
      requests.SetCopiesApart(copies_apart=FailureDomain.DISK)),
+    (["cluster", "set", "--allow-unencrypted-transports"],
+     requests.SetUnencryptedTransports(allowed=True)),
     (["cluster", "set", "--trust-storage-hosts"], requests.SetStorageTrust(trusted=True)),
     (["cluster", "set", "--no-trust-storage-hosts"], requests.SetStorageTrust(trusted=False)),
     (["cluster", "token", "--valid", "30m"],

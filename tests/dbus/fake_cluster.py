@@ -419,6 +419,7 @@ class FakeCluster:
             requests.SetStorageTrust: requests.Done,
             requests.SetClusterCache: requests.Done,
             requests.SetKey: requests.Done,
+            requests.SetUnencryptedTransports: requests.Done,
             requests.SetClusterTransport: requests.Done,
             requests.ServeVolume: lambda: SERVED,
             requests.ServeMount: requests.Done,

@@ -107,6 +107,7 @@ ASKED: list[tuple[str, str, str, list[Any], str, dict[str, str]]] = [
     (ROOT, "LoadKey", "sa{sv}", ["key", {}], "manage-cluster", {}),
     (ROOT, "SetStorageTrust", "ba{sv}", [True, {}], "manage-cluster", {}),
     (ROOT, "Configure", "a{sv}", [{}], "change-cluster", {}),
+    (ROOT, "SetUnencryptedTransports", "ba{sv}", [True, {}], "change-cluster", {}),
     (ROOT, "SetDefaultCopies", "xa{sv}", [3, {}], "change-cluster", {}),
     (
         ROOT,

@@ -11,7 +11,7 @@ METHODS_BY_ANSWER = {
         cancel_job delete_snapshot fail_disk fail_node remove_backup_target remove_node
         discard_kept_legs rename_volume renew_ca replace_volume revoke_tokens set_smart_ignored
         resume_node roll_back_volume serve_mount set_backup_schedule
-        set_cluster set_cluster_copies
+        set_cluster set_cluster_copies set_unencrypted_transports
         set_cluster_cache set_cluster_transport set_copies_apart set_disk_class set_for_guest
         set_key set_labels
         create_policy delete_policy set_local_copy set_protected set_shared

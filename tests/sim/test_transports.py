@@ -6,8 +6,10 @@ import pytest
 
 from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.volumes import at_the_end, attached
 from tests.sim.shapes import simulated
+from vastskyd.cli.commands.status import _data_path
 from vastskyd.manager.commands import transports
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Encryption, Layout, Transport
@@ -141,6 +143,74 @@ async def test_volumes_keep_their_transport_when_the_records_are_rebuilt(
     await recover(cluster)
     await cluster.until("it is whole", 60, cluster.redundant)
     assert await by(cluster, transport)
+    await at_the_end(cluster, HEAD)
+
+
+ALLOW, FORBID = (requests.SetUnencryptedTransports(allowed=each) for each in (True, False))
+
+
+async def data_path(cluster: SimCluster) -> str:
+    return _data_path(await cluster.status())
+
+
+@pytest.mark.parametrize(
+    ("transport", "label"), [(Transport.ISCSI, "iSCSI"), (Transport.NVME, "NVMe/TCP")]
+)
+@simulated(lambda: SimCluster(12))
+async def test_permission_lasts_while_a_leg_is_unencrypted(cluster, transport, label):
+    await attached(cluster, 3, HEAD)
+    await cluster.ask(ALLOW)
+    assert await data_path(cluster) == "encrypted (TLS); unencrypted transports are allowed"
+    for wanted in (transport, Transport.NBD):
+        await cluster.ask(requests.SetVolumeTransport(volume="v", transport=wanted))
+        assert await data_path(cluster) == f"encrypted (TLS), except 1 volume over {label}"
+        with pytest.raises(ConflictError, match="still used by volume v"):
+            await cluster.ask(FORBID)
+        await cluster.until(f"it uses {wanted}", 60, lambda t=wanted: by(cluster, t))
+    await cluster.ask(FORBID)
+    assert await data_path(cluster) == "encrypted (TLS)"
+    await at_the_end(cluster, HEAD)
+
+
+@simulated(lambda: SimCluster(12))
+async def test_permission_and_default_change_in_one_request(cluster):
+    both = requests.SetCluster
+    await cluster.ask(both(allow_unencrypted_transports=True, transport=Transport.ISCSI))
+    with pytest.raises(ConflictError, match="the default transport is iSCSI"):
+        await cluster.ask(FORBID)
+    await cluster.ask(both(allow_unencrypted_transports=False, transport=Transport.NBD))
+    assert not (await cluster.status()).allow_unencrypted_transports
+
+
+@simulated(plain)
+async def test_cluster_without_tls_always_has_the_permission(cluster):
+    await cluster.ask(ALLOW)
+    with pytest.raises(ConflictError, match="no transport is encrypted"):
+        await cluster.ask(FORBID)
+
+
+@simulated(lambda: SimCluster(12))
+async def test_older_head_gets_no_unencrypted_volume(cluster, monkeypatch):
+    await cluster.ask(ALLOW)
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, transport=Transport.ISCSI))
+    run_older(monkeypatch, {"h2"}, "0.7.0")
+    await asyncio.sleep(40)
+    with pytest.raises(ConflictError, match="not supported on h2"):
+        await cluster.attach("v", "h2")
+    await cluster.ask(requests.SetVolumeTransport(volume="v", transport=Transport.NBD))
+    await cluster.ask(FORBID)
+    with pytest.raises(ConflictError, match="not supported on h2"):
+        await cluster.ask(ALLOW)
+
+
+@simulated(lambda: SimCluster(12))
+async def test_unencrypted_volume_is_reported_after_a_recovery(cluster):
+    await cluster.ask(ALLOW)
+    await cluster.ask(requests.SetClusterTransport(transport=Transport.ISCSI))
+    await attached(cluster, 2, HEAD)
+    await lose(cluster)
+    await recover(cluster)
+    assert await data_path(cluster) == "encrypted (TLS), except 1 volume over iSCSI"
     await at_the_end(cluster, HEAD)
 
 

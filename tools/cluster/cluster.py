@@ -9,13 +9,12 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from tools.cluster.checks import CheckError, require
-from tools.cluster.deviations import DEFAULTS, OTHER_TRANSPORTS, Deviations
+from tools.cluster.deviations import DEFAULTS, Deviations
 from tools.cluster.hosts import (
     DISKS,
     GENEROUS_TIMEOUTS,
@@ -561,11 +560,9 @@ def make_cluster(
     disks = [Disk(name, disk_mib * MIB, flush_ms=flush_ms, volatile=volatile) for name in DISKS]
     hosts.up(disks, debs, SETTINGS.format(rebuild_delay_s=rebuild_delay_s), generous_timeouts)
     cluster = Cluster(lab, hosts)
-    # Release 0.2.0 has no such option, and is upgraded in one of the tests.
-    transport = "" if TRANSPORT == "nbd" else f" --transport {TRANSPORT}"
-    if transport:
-        deviations = replace(deviations, no_tls=OTHER_TRANSPORTS.no_tls)
-    hosts.init(f"--name lab --role manager --role head{transport}", deviations)
+    hosts.init("--name lab --role manager --role head", deviations)
+    if TRANSPORT != "nbd":
+        cluster.ctl(f"cluster set --allow-unencrypted-transports --transport {TRANSPORT}")
     hosts.join_all(racks)
     cluster.await_managers()
     count = len(stores) * len(DISKS)

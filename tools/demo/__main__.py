@@ -26,7 +26,8 @@ def parse_arguments() -> argparse.Namespace:
     add(
         "--encryption",
         choices=["tls", "none"],
-        help="data encryption (default: tls with nbd, else none)",
+        default="tls",
+        help="data encryption of nbd (default: tls)",
     )
     add(
         "--transport",
@@ -40,10 +41,9 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def run(arguments: argparse.Namespace) -> None:
-    encryption = arguments.encryption or ("tls" if arguments.transport == "nbd" else "none")
     options = Options(
         arguments.deb,
-        for_option(encryption),
+        for_option(arguments.encryption),
         arguments.transport,
         arguments.disk_mib,
         arguments.volume_mib,

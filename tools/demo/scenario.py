@@ -75,9 +75,10 @@ class Scenario:
     def create_cluster(self) -> None:
         self.narrator.step("Create a cluster and enrol the disks")
         init = f"vastskyctl cluster init --name demo {self.hosts.addresses(MANAGER)}"
-        if self.options.transport != "nbd":
-            init += f" --transport {self.options.transport}"
         self.type(MANAGER, " ".join((init, *self.options.deviations.options())))
+        if self.options.transport != "nbd":
+            allow = "vastskyctl cluster set --allow-unencrypted-transports"
+            self.type(MANAGER, f"{allow} --transport {self.options.transport}")
         token = self.cluster.ctl("cluster token").stdout.strip()
         shown = f"{token[:12]}..."
         self.narrator.lines(f"{MANAGER}# vastskyctl cluster token\n{shown}")

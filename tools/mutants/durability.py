@@ -399,6 +399,13 @@ MUTANTS = (
         "tests/transports/test_iscsi_sessions.py::test_only_an_unused_target_is_not_replaced",
     ),
     mutant(
+        "unencrypted-legs-overlooked",
+        "the permission is withdrawn while a volume uses iSCSI",
+        "vastskyd/manager/commands/transports.py",
+        ("    if names:", "    if False:"),
+        "tests/sim/test_transports.py::test_permission_lasts_while_a_leg_is_unencrypted",
+    ),
+    mutant(
         "iscsi-requests-not-aborted",
         "a logout waits for the requests of a hung disk",
         "vastskyd/transports/iscsi/initiator.py",

@@ -170,6 +170,12 @@ MANAGER = Interface(
             raises=(ConflictError,),
         ),
         Method(
+            "SetUnencryptedTransports", requests.SetUnencryptedTransports,
+            "Permits iSCSI and NVMe/TCP in a cluster with TLS. The permission cannot be withdrawn"
+            " while a volume or the default transport needs it.",
+            Action.CHANGE_CLUSTER, raises=(ConflictError,),
+        ),
+        Method(
             "SetDefaultCache", requests.SetClusterCache,
             "Sets the default cache mode. Existing volumes keep theirs.",
             Action.CHANGE_CLUSTER,

@@ -102,8 +102,9 @@ def _encryption(request: InitCluster, config: Config) -> Encryption:
     if not request.transport.encrypts and encryption is not Encryption.NONE:
         raise InvalidError(
             f"{request.transport.label} does not encrypt the data between hosts",
-            hint="add --data-encryption none if the network is isolated or already encrypted,"
-            " for example by WireGuard",
+            hint="if the network is isolated or already encrypted, omit --transport and then run"
+            " `vastskyctl cluster set --allow-unencrypted-transports --transport"
+            " iscsi` (or nvme), or add --data-encryption none",
         )
     return encryption
 

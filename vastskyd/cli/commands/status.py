@@ -118,7 +118,7 @@ def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
         ),
         ("Allocated", _allocated(view)),
         ("Unusable", _unusable(view)),
-        ("Data path", "encrypted (TLS)" if view.encryption == "tls" else "not encrypted"),
+        ("Data path", _data_path(view)),
         ("Copies", f"on different {view.copies_apart}s"),
         ("Trust", "storage hosts may change the cluster" if view.trust_storage_hosts else ""),
         ("Jobs", f"{view.jobs_running} running"),
@@ -126,6 +126,18 @@ def _show(view: views.ClusterStatus, local: views.LocalView) -> None:
     )
     print_list("Problems", view.problems)
     print_list("Notes", view.notes)
+
+
+def _data_path(view: views.ClusterStatus) -> str:
+    if view.encryption != "tls":
+        return "not encrypted"
+    counts = {"iSCSI": view.volumes_over_iscsi, "NVMe/TCP": view.volumes_over_nvme}
+    exceptions = [f"{n} volume{'s' * (n != 1)} over {name}" for name, n in counts.items() if n]
+    if exceptions:
+        return f"encrypted (TLS), except {' and '.join(exceptions)}"
+    if view.allow_unencrypted_transports:
+        return "encrypted (TLS); unencrypted transports are allowed"
+    return "encrypted (TLS)"
 
 
 def _unusable(view: views.ClusterStatus) -> str:

@@ -162,6 +162,7 @@ def _of_cluster(cluster: Cluster) -> Settings:
     return {
         "failure domain": cluster.copies_apart,
         "transport": cluster.transport,
+        "unencrypted transports": cluster.allow_unencrypted,
         "default cache": cluster.cache,
         "default copies": cluster.copies,
         "trust in storage hosts": not cluster.sealing_key,

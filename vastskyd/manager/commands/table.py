@@ -85,6 +85,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.SetClusterCopies: nodes.set_cluster_copies,
         requests.SetClusterCache: caches.set_cluster_cache,
         requests.SetClusterTransport: transports.set_cluster_transport,
+        requests.SetUnencryptedTransports: transports.set_unencrypted_transports,
         requests.SetManagers: managers.set_managers,
         requests.SetKey: keys.set_key,
         requests.CancelJob: jobs.cancel_job,

@@ -1,13 +1,17 @@
-"""Sets the cluster's default transport, and checks the transport of a volume."""
+"""Sets the cluster's default and permitted transports, and checks the transport of a volume."""
 
 from vastskyd.manager.commands.nodes import set_cluster
+from vastskyd.manager.rules.legs.transport_changes import transports_of
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
-from vastskyd.model.api.requests import SetClusterTransport
+from vastskyd.manager.state.space.shortage import list_names
+from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts, reported_hosts
+from vastskyd.model.api.requests import SetClusterTransport, SetUnencryptedTransports
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.records import Encryption, Transport, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
 
 # How to add each transport to a head that lacks it.
 _MISSING = {
@@ -25,17 +29,52 @@ def set_cluster_transport(context: PlanningContext, request: SetClusterTransport
     set_cluster(context, "default-transport-set", message, transport=request.transport)
 
 
+def set_unencrypted_transports(context: PlanningContext, request: SetUnencryptedTransports) -> None:
+    if request.allowed == context.records.the_cluster().allows(Transport.ISCSI):
+        return
+    if request.allowed:
+        check_cluster(context, Capability.UNENCRYPTED_TRANSPORTS, also=all_managers(context))
+    else:
+        _check_all_encrypted(context)
+    message = f"volumes may {'now' if request.allowed else 'no longer'} use unencrypted transports"
+    set_cluster(context, "unencrypted-transports-set", message, allow_unencrypted=request.allowed)
+
+
+def _check_all_encrypted(context: PlanningContext) -> None:
+    cluster = context.records.the_cluster()
+    if cluster.encryption is Encryption.NONE:
+        raise ConflictError(
+            "no transport is encrypted in this cluster",
+            hint="it was created with `--data-encryption none`, which cannot be changed",
+        )
+    if not cluster.transport.encrypts:
+        raise ConflictError(
+            f"the default transport is {cluster.transport.label}, which does not encrypt",
+            hint="change it too: `vastskyctl cluster set --transport nbd`",
+        )
+    names = sorted(
+        volume.name
+        for volume in context.records.volumes.values()
+        if not all(each.encrypts for each in transports_of(context, volume))
+    )
+    if names:
+        raise ConflictError(
+            f"an unencrypted transport is still used by volume {list_names(names, 5)}",
+            hint="run `vastskyctl volume set NAME --transport nbd`, and wait until `vastskyctl"
+            " status` lists no exception under Data path",
+        )
+
+
 def check_transport(context: PlanningContext, transport: Transport) -> None:
     """Raises ConflictError if the cluster's volumes cannot use the transport: any of its storage
     hosts may get a leg."""
-    if not transport.encrypts and context.records.the_cluster().encryption is not Encryption.NONE:
+    if not context.records.the_cluster().allows(transport):
         raise ConflictError(
             f"{transport.label} does not encrypt, and this cluster encrypts the data between its"
             " hosts",
             hint=(
-                "keep using nbd; other transports require a cluster created with `vastskyctl "
-                "cluster init --data-encryption none`, on a network that is isolated or already "
-                "encrypted, for example by WireGuard"
+                "keep using nbd; or, if the network is isolated or already encrypted, run"
+                " `vastskyctl cluster set --allow-unencrypted-transports`"
             ),
         )
 
@@ -82,3 +121,5 @@ def check_initiators(context: PlanningContext, volume: Volume, *heads: NodeId) -
                 f"{volume.name}",
                 hint=f"on {head}: {_MISSING[volume.transport]}",
             )
+    if not volume.transport.encrypts and context.records.the_cluster().encryption is Encryption.TLS:
+        check_hosts(context, Capability.UNENCRYPTED_TRANSPORTS, reported_hosts(context, heads))

@@ -34,6 +34,7 @@ from vastskyd.manager.derived.volume_errors import faulty_volumes
 from vastskyd.manager.derived.volume_views import count_attached
 from vastskyd.manager.rules.hosts.disks import flush_notes
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenance_notes
+from vastskyd.manager.rules.legs.transport_changes import count_transports
 from vastskyd.manager.state import alignment
 from vastskyd.manager.state.context import PlanningContext, names_of, node_paths, placement_policy
 from vastskyd.manager.state.space.capacity import explain_volume
@@ -74,7 +75,7 @@ from vastskyd.model.api.views import (
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Node, Severity
+from vastskyd.model.cluster.records import Node, Severity, Transport
 from vastskyd.model.disk_selection import kernel_path
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import JobId, NodeId
@@ -99,6 +100,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
     ignored = frozenset(request.ignore)
     tolerated = cluster_tolerance(context)
     blocking = blocking_manager(context) if tolerated else ""
+    transports = count_transports(context)
     return ClusterStatus(
         cluster=cluster.id,
         name=cluster.name,
@@ -138,6 +140,9 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         tolerated_failures=tolerated,
         blocking_manager=blocking,
         managers_down=managers_down(context),
+        allow_unencrypted_transports=cluster.allows(Transport.ISCSI),
+        volumes_over_iscsi=transports[Transport.ISCSI],
+        volumes_over_nvme=transports[Transport.NVME],
     )
 
 

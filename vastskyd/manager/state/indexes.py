@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 from vastskyd.manager.state.layered_table import LayeredTable
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.labels import selectors
-from vastskyd.model.cluster.records import Layout, Volume
+from vastskyd.model.cluster.records import Layout, Transport, Volume
 from vastskyd.model.id_numbers import number_of
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record
@@ -118,6 +118,7 @@ class Indexes:
         self._index(Volume, volumes)
         self.named = {volume.name: volume.id for volume in volumes}
         self.single = self.without_backup = self.volume_bytes = self.deletions = 0
+        self.transports: Counter[Transport] = Counter()
         self.shapes: Counter[tuple[Layout, int]] = Counter()
         for volume in volumes:
             self._count(volume, 1)
@@ -209,6 +210,7 @@ class Indexes:
             if not (volume.origin or volume.deleting or volume.replaces):
                 self.without_backup += sign * (not any(p.last_backup for p in volume.backups))
             self.volume_bytes += sign * volume.usable_bytes
+            self.transports[volume.transport] += sign
             shape = volume.layout, volume.copies
             self.shapes[shape] += sign
             if not self.shapes[shape]:

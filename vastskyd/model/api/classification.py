@@ -63,6 +63,7 @@ _ROWS: Final[Mapping[tuple[type[Record], ...], RequestClass]] = {
         r.BeginRecovery, r.CreateToken, r.FinishRecovery, r.JoinCluster, r.LoadKey, r.Rebalance,
         r.RenewCa, r.RevokeTokens, r.SetClusterCache, r.SetClusterCopies, r.SetClusterTransport,
         r.SetCluster, r.SetCopiesApart, r.SetKey, r.SetManagers, r.SetStorageTrust, r.StopCluster,
+        r.SetUnencryptedTransports,
     ): RequestClass({}, _never),
     (
         r.AddBackupTarget, r.CreateShare, r.CreateStore, r.CreateVolume, r.DeletePolicy,

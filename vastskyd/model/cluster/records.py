@@ -136,6 +136,7 @@ class Cluster(SparseRecord):
         "departed_managers": 5,
         "history": 5,
         "forced_attaches": 5,
+        "allow_unencrypted": 6,
     }
 
     id: ClusterId
@@ -176,6 +177,11 @@ class Cluster(SparseRecord):
     """In order of precedence."""
     history: History = History()
     forced_attaches: tuple[ForcedAttach, ...] = ()
+    allow_unencrypted: bool = False
+    """Requests may choose a transport without encryption, although `encryption` is TLS."""
+
+    def allows(self, transport: Transport) -> bool:
+        return transport.encrypts or self.allow_unencrypted or self.encryption is Encryption.NONE
 
 
 class Node(SparseRecord):

@@ -143,6 +143,13 @@ class Capability(Enum):
         ),
         for_repair=False,
     )
+    UNENCRYPTED_TRANSPORTS = Row(
+        "iSCSI or NVMe/TCP in a cluster with TLS",
+        "0.8.0",
+        Scope.ALL,  # any head may have to repair a detached volume
+        roles=_MANAGER_AND_HEAD,
+        cluster=lambda cluster: cluster.allow_unencrypted,
+    )
     REPORTED = Row(
         "this kind of volume",
         roles=(Role.HEAD, Role.STORAGE),

@@ -86,7 +86,8 @@ def init(**fields: Any) -> None:
     \f
     Each address must belong to this host, and should be static. With --single, the default is the
     address of the default route, or the host's only address. A loopback address is accepted, but
-    then no other host can join. Transports other than `nbd` require `--data-encryption none`.
+    then no other host can join. Transports other than `nbd` require `--data-encryption none`;
+    otherwise choose them afterwards, with `cluster set --allow-unencrypted-transports`.
 
     The command waits up to 60 seconds for the node to become usable. Missing prerequisites are
     printed as warnings, also with --dry-run, and do not change the exit status; see vastskyd(8).
@@ -115,6 +116,8 @@ def init(**fields: Any) -> None:
 @option("--failure-domain", "copies_apart", old_name="--copies-apart",
         field=requests.SetCopiesApart.copies_apart, type=Choice(FailureDomain))  # fmt: skip
 @option("--transport", field=requests.SetClusterTransport.transport, type=Choice(Transport))
+@option("--allow-unencrypted-transports/--no-allow-unencrypted-transports", "unencrypted",
+        field=requests.SetUnencryptedTransports.allowed, default=None)  # fmt: skip
 @option("--default-cache", field=requests.SetClusterCache.cache, type=Choice(CacheMode))
 @option("--default-copies", field=requests.SetClusterCopies.copies, metavar="N",
         type=click.IntRange(1, COPIES_MAX))  # fmt: skip
@@ -126,6 +129,7 @@ def init(**fields: Any) -> None:
 def set_(
     copies_apart: FailureDomain | None,
     transport: Transport | None,
+    unencrypted: bool | None,
     default_cache: CacheMode | None,
     default_copies: int | None,
     trusted: bool | None,
@@ -145,7 +149,7 @@ def set_(
     \b
     Examples:
       vastskyctl cluster set --failure-domain host
-      vastskyctl cluster set --transport iscsi
+      vastskyctl cluster set --allow-unencrypted-transports --transport iscsi
       vastskyctl cluster set --default-cache write-back
       vastskyctl cluster set --manager head1 --manager head2 --manager store1
 
@@ -157,11 +161,12 @@ def set_(
         cache=default_cache,
         copies=default_copies,
         trusted=trusted,
+        allow_unencrypted_transports=unencrypted,
     )
     if bool(settings.parts()) == bool(managers):
         raise click.UsageError(
-            "specify --failure-domain, --transport, --default-cache, --default-copies or"
-            " --[no-]trust-storage-hosts, or --manager alone"
+            "specify --failure-domain, --transport, --default-cache, --default-copies,"
+            " --[no-]allow-unencrypted-transports or --[no-]trust-storage-hosts, or --manager alone"
         )
     with connect() as client:
         if managers:

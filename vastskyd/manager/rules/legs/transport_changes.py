@@ -1,5 +1,7 @@
 """Switches legs to their volume's transport, one at a time if the volume is attached."""
 
+from collections import Counter
+
 import msgspec
 
 from vastskyd.manager.state.clones import is_on_source
@@ -35,6 +37,20 @@ def _is_paused(context: PlanningContext) -> bool:
     cluster = context.records.the_cluster()
     node = None if cluster.managers else context.records.nodes.get(cluster.manager)
     return node is not None and node.maintenance is not None
+
+
+def transports_of(context: PlanningContext, volume: Volume) -> set[Transport]:
+    """Returns the volume's transport, and those that its legs still use."""
+    late = _late_legs(context, volume)
+    return {volume.transport, *(leg.transport for leg in _legs(volume) if leg.extent in late)}
+
+
+def count_transports(context: PlanningContext) -> Counter[Transport]:
+    """Returns how many volumes use each transport."""
+    counts = context.records.indexes.transports.copy()
+    for volume in context.volumes_to_show():
+        counts.update(transports_of(context, volume) - {volume.transport})
+    return counts
 
 
 def paused_change_notes(context: PlanningContext) -> tuple[str, ...]:

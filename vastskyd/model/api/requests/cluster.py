@@ -222,6 +222,14 @@ class SetClusterTransport(ChangeRequest):
     """The default transport for new volumes. Only `nbd` supports encryption."""
 
 
+class SetUnencryptedTransports(ChangeRequest):
+    """Sets whether the volumes of a cluster with TLS may use transports without encryption."""
+
+    allowed: bool
+    """Whether volumes may use `iscsi` and `nvme`, which send their data unencrypted. Volumes over
+    `nbd` keep TLS."""
+
+
 class SetClusterCache(ChangeRequest):
     """Sets the default cache mode."""
 
@@ -248,6 +256,8 @@ class SetStorageTrust(ChangeRequest):
 class SetCluster(ChangeRequest):
     """Changes several settings of the cluster, or none if one is refused. Omitted ones stay."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"allow_unencrypted_transports": 6}
+
     copies_apart: FailureDomain | None = None
     """The failure domain."""
     transport: Transport | None = None
@@ -258,14 +268,20 @@ class SetCluster(ChangeRequest):
     """The number of copies of new volumes."""
     trusted: bool | None = None
     """Whether hosts with only the storage role are trusted like heads."""
+    allow_unencrypted_transports: bool | None = None
+    """Whether volumes may use `iscsi` and `nvme` in a cluster with TLS."""
 
     def parts(self) -> dict[str, ChangeRequest]:
         """Returns the requests for the single settings. Their names extend idempotency keys."""
         parts: dict[str, ChangeRequest] = {}
         if apart := self.copies_apart:
             parts[f"--copies-apart {apart}"] = SetCopiesApart(copies_apart=apart)
+        if self.allow_unencrypted_transports:
+            parts["--allow-unencrypted"] = SetUnencryptedTransports(allowed=True)
         if self.transport:
             parts[f"--transport {self.transport}"] = SetClusterTransport(transport=self.transport)
+        if self.allow_unencrypted_transports is False:  # the old default may have needed it
+            parts["--no-allow-unencrypted"] = SetUnencryptedTransports(allowed=False)
         if self.cache:
             parts[f"--default-cache {self.cache}"] = SetClusterCache(cache=self.cache)
         if self.copies is not None:

@@ -133,6 +133,9 @@ class ClusterStatus(Record):
         "blocking_manager": 4,
         "volumes_without_backup": 4,
         "managers_down": 5,
+        "allow_unencrypted_transports": 6,
+        "volumes_over_iscsi": 6,
+        "volumes_over_nvme": 6,
     }
 
     cluster: ClusterId
@@ -214,6 +217,13 @@ class ClusterStatus(Record):
     managers_down: tuple[NodeId, ...] = ()
     """The managers that do not count towards their majority, because they are unreachable or their
     etcd member has failed."""
+    allow_unencrypted_transports: bool = False
+    """Whether volumes may use `iscsi` and `nvme`; always true if `encryption` is `none`."""
+    volumes_over_iscsi: int = 0
+    """The number of volumes with the transport `iscsi`, or a leg that still uses it. Their traffic
+    is not encrypted, whatever `encryption` says."""
+    volumes_over_nvme: int = 0
+    """The same for `nvme`."""
 
     def count_healthy(self) -> int:
         return self.volumes_redundant - (self.volume_healths.faulty if self.volume_healths else 0)
