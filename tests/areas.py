@@ -80,7 +80,7 @@ AREAS = {
     "failover": Area(
         "vastskyd/head/ attachment quorum.py kill_writers.py maintenance.py",
         "/test_matrix_head_ /test_full_head_ /test_matrix_two_ /test_matrix_maintenance_"
-        " /test_pause_table_ /test_overload_ /test_remedies_hosts_",
+        " /test_pause_table_ /test_overload_ /test_transport_pauses_ /test_remedies_hosts_",
     ),
     "managers": Area(
         "vastskyd/manager/ vastskyd/store/ vastsky-etcd",

@@ -81,6 +81,9 @@ class Run:
         self.attach()
         writer = Writer(self.head, DEVICE, "v", slots=load.WRITERS).begin()
         self.saturate()
+        with self.keeping_legs("network_cut"), self.pausing("network_cut"):
+            self.store.cut_silently("A")
+        self.store.restore("A")
         with self.pausing("power_cut"):
             self.store.kill()
         self.cluster.power_on(STORE)

@@ -11,13 +11,15 @@ import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 from vastskyd.head.planning.actions import Action, Connect
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.changes import without
+from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
-from vastskyd.model.errors import UnreachableError
+from vastskyd.model.errors import LateError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
 from vastskyd.model.state.desired_state import Endpoint
@@ -39,6 +41,8 @@ _END_PATHS_TIMEOUT_S = 8.0
 _BUSY_S = 3 * _END_PATHS_TIMEOUT_S
 # The limit of concurrent requests per storage host, so that a slow host does not delay others.
 _ASKED_AT_ONCE = 4
+# Likewise for iSCSI and NVMe logins, which would otherwise time out while waiting for each other.
+_LOGINS_AT_ONCE = 4
 # A host is probed when a connection has taken this long. TCP repeats its request after a second.
 _PROBE_AFTER_S, _PROBE_S = 0.4, 1.4
 _CACHE_ID = re.compile(r"[0-9a-f]{16}")
@@ -108,6 +112,9 @@ class Connections:
         self._lost: set[PathName] = set()
         self._asking: defaultdict[NodeId, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(_ASKED_AT_ONCE)
+        )
+        self._logins: defaultdict[NodeId, asyncio.Semaphore] = defaultdict(
+            lambda: asyncio.Semaphore(_LOGINS_AT_ONCE)
         )
 
     def first_attempts(self) -> frozenset[_LegKey]:
@@ -227,7 +234,7 @@ class Connections:
 
     def _is_busy(self, server: NodeId, error: Exception) -> bool:
         timed_out = isinstance(error.__cause__ or error.__context__, TimeoutError)
-        return timed_out and self._makes_progress(server)
+        return (timed_out or isinstance(error, LateError)) and self._makes_progress(server)
 
     def _makes_progress(self, server: NodeId) -> bool:
         return self._clock.monotonic_s() - self._connected_s.get(server, -math.inf) < _BUSY_S
@@ -249,6 +256,16 @@ class Connections:
             self._lost |= lost
             return
         cache = (cache or NO_CACHE) if action.write_back else ""
+        is_login = action.endpoints[0].transport is not Transport.NBD
+        async with self._logins[action.server] if is_login else nullcontext():
+            self._check_answers(action.server)
+            await self._connect_by_any(address, action, cache)
+
+    def _check_answers(self, server: NodeId) -> None:
+        if server in self.silent:
+            raise UnreachableError(f"{server} answers on no network")
+
+    async def _connect_by_any(self, address: str, action: Connect, cache: str) -> None:
         by_answer = sorted(action.endpoints, key=lambda endpoint: endpoint.address != address)
         for endpoint in by_answer:
             try:
@@ -270,8 +287,7 @@ class Connections:
         addresses = tuple(endpoint.address for endpoint in action.endpoints)
         port = action.port or self._port
         async with self._asking[action.server]:
-            if action.server in self.silent:
-                raise UnreachableError(f"{action.server} answers on no network")
+            self._check_answers(action.server)
             # A repeated request would only add to the load. A new leg has no queued I/O.
             is_patient = action.turn == 1 and self._makes_progress(action.server)
             if attempt := self._attempts.get((extent, epoch)):
