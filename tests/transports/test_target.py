@@ -6,7 +6,7 @@ import os
 import signal
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from unittest.mock import AsyncMock
 
@@ -17,13 +17,14 @@ from tests.contract.exports_world import QemuWorld, qemu_world
 from tests.free_port import free_port
 from tests.transports.authority import Authority
 from tests.transports.nbd_client import NbdClient, RefusedError
-from tests.waiting import until
+from tests.waiting import HANG_LIMIT_S, until
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.errors import DamagedError, DeviceError, InvalidError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.node.transports import HostTarget
 from vastskyd.ports.transport import Export, ExportServer
 from vastskyd.transports.nbd import qmp_commands, target
-from vastskyd.transports.nbd.qmp import connect
+from vastskyd.transports.nbd.qmp import Qmp, connect
 
 HEAD1 = NodeId("head1")
 UNIT = "vastsky-export@head1.service"
@@ -246,6 +247,41 @@ async def test_concurrent_operations(world: QemuWorld) -> None:
     assert set(await world.exports.exports()) == set(exports)
     await asyncio.gather(*(world.exports.remove(HEAD1, one.extent) for one in exports))
     assert await world.exports.exports() == ()
+
+
+async def test_changing_an_export_lists_no_others(world: QemuWorld, monkeypatch) -> None:
+    server = await served(world)
+    await world.exports.ensure_server(world.server(NodeId("head2")))
+    host = HostTarget(world.restarted(), {})
+    await host.exports()
+    commands, execute = [], Qmp.execute
+
+    async def recorded(qmp, command, *arguments, **named):
+        commands.append(command)
+        return await execute(qmp, command, *arguments, **named)
+
+    monkeypatch.setattr(Qmp, "execute", recorded)
+    monkeypatch.setattr(target, "_EVENT_WAIT_S", HANG_LIMIT_S)
+    for _ in range(2):
+        with closing(NbdClient(server.port, EXPORT.name)) as client:
+            ending = host.end_paths(HEAD1, EXPORT.extent, EXPORT.epoch)
+            await asyncio.gather(ending, host.add(EXPORT, world.devices()[0]))
+            with pytest.raises(RefusedError):
+                client.read(0, 512)
+        await host.remove(HEAD1, EXPORT.extent)
+        await host.add(EXPORT, world.devices()[0])
+    assert commands.count("block-export-del") == 4
+    assert not {"query-block-exports", "query-named-block-nodes"} & set(commands)
+
+
+async def test_fence_removes_an_export_that_was_never_listed(world: QemuWorld) -> None:
+    await world.exports.ensure_server(server := world.server(HEAD1))
+    unaware = world.exports
+    assert await unaware.exports() == ()
+    await world.restarted().add(EXPORT, world.devices()[0])
+    await unaware.remove(HEAD1, EXPORT.extent)
+    with pytest.raises(RefusedError):
+        NbdClient(server.port, EXPORT.name)
 
 
 async def test_foreign_export_is_reported(world: QemuWorld) -> None:

@@ -132,10 +132,24 @@ MUTANTS = (
         "a connection counts as ended while the disk still holds writes of it",
         "vastskyd/transports/nbd/target.py",
         (
-            "                await _cut(qmp, head, extent, END_PATHS_S)\n",
+            "                await _cut(qmp, head, extent, END_PATHS_S, export)\n",
             "                return\n",
         ),
         "tests/transports/test_end_paths.py",
+    ),
+    mutant(
+        "paths-end-without-the-event",
+        "an export counts as removed although QEMU has not said so",
+        "vastskyd/transports/nbd/qmp.py",
+        ("        return self._deleted == export_id\n", "        return True\n"),
+        "tests/transports/test_end_paths.py",
+    ),
+    mutant(
+        "exports-listing-outlives-an-error",
+        "an interrupted change leaves a device open for good",
+        "vastskyd/transports/nbd/target.py",
+        (".pop(head, None)\n        yield\n", ".get(head)\n        yield\n"),
+        "tests/transports/test_target.py::test_interrupted_removal_is_completed",
     ),
     mutant(
         "threads-in-old-qemu",

@@ -107,13 +107,13 @@ class HostTarget:
         self.ensure_server, self.stop_server = nbd.ensure_server, nbd.stop_server
         self._all: Mapping[Transport, ExtentTarget] = {Transport.NBD: nbd, **others}
 
-    async def exports(self) -> tuple[Export, ...]:
-        return tuple([export for each in self._all.values() for export in await each.exports()])
+    async def exports(self, extent: ExtentId | None = None) -> tuple[Export, ...]:
+        return tuple([found for each in self._all.values() for found in await each.exports(extent)])
 
     async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         for transport, each in self._all.items():
             if transport is not export.transport and export.extent in {
-                other.extent for other in await each.exports()
+                other.extent for other in await each.exports(export.extent)
             }:
                 raise ConflictError(
                     f"extent {export.extent} is still served by {transport}",
@@ -130,7 +130,8 @@ class HostTarget:
     ) -> None:
         """Closes the head's connections to the extent. If it is not exported at all, the NBD target
         raises NotFoundError."""
-        served = {export.extent: export.transport for export in await self.exports()}
+        others = (each for transport, each in self._all.items() if transport is not Transport.NBD)
+        served = {e.extent: e.transport for each in others for e in await each.exports(extent)}
         transport = served.get(extent, Transport.NBD)
         await self._all[transport].end_paths(head, extent, epoch, write_back=write_back)
 

@@ -108,8 +108,8 @@ class Runner(Protocol):
 class ExtentTarget(Protocol):
     """The storage host's side of one transport."""
 
-    async def exports(self) -> tuple[Export, ...]:
-        """Returns all exports."""
+    async def exports(self, extent: ExtentId | None = None) -> tuple[Export, ...]:
+        """Returns all exports. With `extent`, it may omit those of others."""
 
     async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         """Serves the block device to the head. Raises ConflictError if this host serves another

@@ -367,7 +367,7 @@ class StorageRole:
     async def find_bad_sectors(
         self, head: NodeId, extent: ExtentId, epoch: int, effort_s: float
     ) -> tuple[Range, ...]:
-        exports = await self._exports.exports()
+        exports = await self._exports.exports(extent)
         if (head, extent, epoch) not in ((e.head, e.extent, e.epoch) for e in exports):
             raise NotFoundError(f"extent {extent} is not exported to {head} in epoch {epoch}")
         return await self._kernel.dm.find_bad_sectors(extent, effort_s)

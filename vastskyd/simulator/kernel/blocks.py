@@ -237,6 +237,8 @@ class KernelState:
         self.logs_bad_blocks = True  # in the arrays that start from now on
         self.checks_alignment = True
         self.read_error_breaks_raid1 = False
+        # How long the change of an export takes, relative to its measured cost.
+        self.export_cost_factor = 0.0
         # The share of time that dm-mirror may spend copying.
         self.copy_percent = 100
         # The served volumes by id, with the steps and the clients of each.

@@ -119,6 +119,7 @@ class ServerProcess:
         self.encryption: Encryption = spec.encryption
         self.exports: dict[ExtentId, Served] = {}
         self.lock = asyncio.Lock()
+        self.main_thread = asyncio.Lock()
 
     def die(self) -> None:
         for served in self.exports.values():

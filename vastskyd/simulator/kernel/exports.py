@@ -26,6 +26,8 @@ from vastskyd.simulator.kernel.export_server import Machine, Served, ServerProce
 ENDED_LOOK_S = 60.0
 DRAIN_TIMEOUT_S = 10.0
 END_PATHS_S = 3.0
+# The CPU time of vastskyd and QEMU 10 for one change among 360 exports, on a 2.0 GHz Xeon.
+_ADD_COST_S, _REMOVE_COST_S, _END_PATHS_COST_S = 0.011, 0.004, 0.006
 
 
 def _is_slow(block: Block) -> bool:
@@ -51,12 +53,13 @@ class FakeExports:
         self._kernel = host.kernel
         self._door = door
 
-    async def exports(self) -> tuple[Export, ...]:
+    async def exports(self, extent: ExtentId | None = None) -> tuple[Export, ...]:
         async with self._door.step("exports.exports"):
             return tuple(
                 served.export
                 for server in self._host.servers.values()
                 for served in server.exports.values()
+                if extent in (None, served.export.extent)
             )
 
     async def servers(self) -> tuple[NodeId, ...]:
@@ -93,6 +96,7 @@ class FakeExports:
 
     async def add(self, export: Export, device: str, *, unaligned: bool = False) -> None:
         async with self._door.step("exports.add"):
+            await self._work(export.head, _ADD_COST_S)
             await self._kernel.latency()
             for running in (
                 served.export
@@ -116,7 +120,7 @@ class FakeExports:
             server.exports[export.extent] = Served(self._host, export, block, _is_slow)
 
     async def remove(self, head: NodeId, extent: ExtentId) -> None:
-        async with self._door.step("exports.remove"), self._server(head) as server:
+        async with self._door.step("exports.remove"), self._server(head, _REMOVE_COST_S) as server:
             served = None if server is None else server.exports.get(extent)
             if server is None or served is None:
                 return
@@ -129,7 +133,10 @@ class FakeExports:
     async def end_paths(
         self, head: NodeId, extent: ExtentId, epoch: int, *, write_back: bool = False
     ) -> None:
-        async with self._door.step("exports.end_paths"), self._server(head) as server:
+        async with (
+            self._door.step("exports.end_paths"),
+            self._server(head, _END_PATHS_COST_S) as server,
+        ):
             served = None if server is None else server.exports.get(extent)
             if server is None or served is None or served.export.epoch != epoch:
                 raise NotFoundError(f"{extent} is not served to {head} at epoch {epoch}")
@@ -148,12 +155,19 @@ class FakeExports:
             )
 
     @contextlib.asynccontextmanager
-    async def _server(self, head: NodeId) -> AsyncIterator[ServerProcess | None]:
+    async def _server(self, head: NodeId, cost_s: float) -> AsyncIterator[ServerProcess | None]:
         """Excludes other changes of the server's exports, like the real target's lock."""
+        await self._work(head, cost_s)
         await self._kernel.latency()
         server = self._host.servers.get(head)
         async with contextlib.nullcontext() if server is None else server.lock:
             yield self._host.servers.get(head)
+
+    async def _work(self, head: NodeId, cost_s: float) -> None:
+        """Occupies the server, which makes one change at a time."""
+        if self._kernel.export_cost_factor and (server := self._host.servers.get(head)):
+            async with server.main_thread:
+                await asyncio.sleep(self._kernel.export_cost_factor * cost_s)
 
     async def _forget(self, server: ServerProcess, served: Served) -> None:
         await self._left(served, None)

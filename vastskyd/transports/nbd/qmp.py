@@ -11,7 +11,7 @@ import os
 import socket
 import struct
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -63,6 +63,7 @@ class Qmp:
         self._reader = reader
         self._writer = writer
         self._number = 0
+        self._deleted = ""  # the export of the last BLOCK_EXPORT_DELETED since a command was sent
 
     async def execute(self, command: str, timeout_s: float, **arguments: Any) -> Any:
         """Runs a command and returns its result. Underscores in names of arguments become hyphens.
@@ -70,7 +71,7 @@ class Qmp:
         Raises QmpError if the server refuses the command. After an UnreachableError it is unknown
         whether the command was carried out.
         """
-        self._number += 1
+        self._number, self._deleted = self._number + 1, ""
         request: dict[str, Any] = {"execute": command, "id": self._number}
         if arguments:
             request["arguments"] = {key.replace("_", "-"): arguments[key] for key in arguments}
@@ -90,6 +91,15 @@ class Qmp:
         if "error" in answer:
             raise _refusal(command, answer["error"])
         return answer["return"]
+
+    async def is_deleted(self, export_id: str, within_s: float) -> bool:
+        """Waits for the event that follows the export's last request (blk_exp_delete_bh in
+        block/export/export.c). Returns False if it has not come since the last command."""
+        with suppress(OSError):  # includes the timeout; the next command reports other errors
+            async with asyncio.timeout(within_s):
+                while self._deleted != export_id:
+                    await self._message()
+        return self._deleted == export_id
 
     @property
     def pid(self) -> int:
@@ -146,6 +156,9 @@ class Qmp:
             raise QmpProtocolError(f"not JSON: {line[:200]!r}") from error
         if not isinstance(message, dict):
             raise QmpProtocolError(f"not a QMP message: {line[:200]!r}")
+        match message:
+            case {"event": "BLOCK_EXPORT_DELETED", "data": {"id": str(export_id)}}:
+                self._deleted = export_id
         return message
 
 

@@ -162,11 +162,21 @@ def add_node(export: Export, device: str) -> Command:
     return name, node | without_fua | {"file": node["file"] | {"aio": "threads"}}
 
 
+def read_devices(nodes: list[Any]) -> dict[ExtentId, str]:
+    """Decodes query-named-block-nodes, and returns the device that is open for each extent."""
+    named = ((str(item.get("node-name")), item) for item in nodes if isinstance(item, dict))
+    return {
+        ExtentId(name.removeprefix("x-")): device_of(str(item.get("file")))
+        for name, item in named
+        if name.startswith("x-")
+    }
+
+
 def device_of(filename: str) -> str:
     """Decodes a node's file name. For a threaded node, QEMU reports its options instead."""
     if not filename.startswith("json:"):
         return filename
-    return str(msgspec.json.decode(filename.removeprefix("json:"))["file"].get("filename"))
+    return str(msgspec.json.decode(filename.removeprefix("json:")).get("file", {}).get("filename"))
 
 
 def add_volume_node(export: Export, device: str) -> Command:

@@ -2,13 +2,17 @@
 
 vastskyd stores nothing about them. Their sockets show which servers run, and QMP shows what they
 export. The processes keep running when vastskyd stops.
+
+A listing takes time in proportion to a server's exports, so a change of one export relies on the
+last listing. After an error or a cancellation, the server is asked again.
 """
 
 import asyncio
 import contextlib
 import logging
 from collections import Counter, defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Container, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from socket import AF_UNIX, socket
 
@@ -48,6 +52,8 @@ END_PATHS_S = 3.0
 # The same timeout as for udev to create a volume's link.
 OPEN_TIMEOUT_S = 10.0
 _POLL_S = 0.02
+# A server that hangs sends no event, and only a command shows that.
+_EVENT_WAIT_S = 0.25
 _LAST_MAJOR_WITHOUT_GRAPH_LOCK = 7
 
 
@@ -55,6 +61,17 @@ def own_socket(runtime_dir: Path, node: NodeId) -> Path:
     """Returns where a host's server for its own head listens. Like the QMP socket beside it, it is
     accessible only to root and the group vastsky-export."""
     return runtime_dir / "export" / node / "nbd"
+
+
+@dataclass
+class _Listing:
+    """The exports of the server process `pid`, and the devices that it has open. If some exports
+    are `draining`, the devices are unknown, and the listing soon becomes outdated."""
+
+    pid: int
+    exports: dict[ExtentId, Export]
+    draining: tuple[Export, ...]
+    devices: dict[ExtentId, str]
 
 
 class QemuExports:
@@ -84,8 +101,8 @@ class QemuExports:
         self._deaths = ExitWatcher()
         # Counts starts of units that have not received a command yet.
         self._start_attempts: Counter[NodeId] = Counter()
-        # The servers that are known to have no device open without an export.
-        self._tidy: set[NodeId] = set()
+        # Of the servers that drain nothing, and have no device open without an export.
+        self._listings: dict[NodeId, _Listing] = {}
         self._decoders: dict[NodeId, Memo[..., tuple[Export, ...]]] = {}
 
     # --- queries --------------------------------------------------------------------------
@@ -98,13 +115,16 @@ class QemuExports:
         settings = [await self._settings(head) for head in await self.servers()]
         return tuple(each for each in settings if each is not None)
 
-    async def exports(self) -> tuple[Export, ...]:
-        """Returns the exports of all running servers. Raises UnreachableError if a server does not
-        answer in time."""
+    async def exports(self, extent: ExtentId | None = None) -> tuple[Export, ...]:
+        """Returns the exports of all running servers, or only the extent's. Raises
+        UnreachableError if a server does not answer in time."""
         found: list[Export] = []
         for head in self._running():
-            with contextlib.suppress(NotFoundError):  # its process has ended since
-                found += await self._exports_of(head)
+            known = self._listings.get(head)
+            if extent is None or known is None or extent in known.exports:
+                with contextlib.suppress(NotFoundError):  # its process has ended since
+                    async with self._server(head) as qmp:
+                        found += await self._exports_of(qmp, head, extent)
         return tuple(found)
 
     def _running(self) -> list[NodeId]:
@@ -118,14 +138,35 @@ class QemuExports:
         found = {path for path in listening() if path.startswith(ours) and path.endswith("/qmp")}
         return sorted(map(Path, found))
 
-    async def _exports_of(self, head: NodeId) -> tuple[Export, ...]:
-        async with self._server(head) as qmp:
-            answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
-            found = self._decoders.setdefault(head, Memo(qmp_commands.read_exports))(head, answer)
-            if head not in self._tidy and not qmp_commands.draining_exports(head, answer):
-                await _close_unexported(qmp, found)
-                self._tidy.add(head)
-        return found
+    async def _exports_of(self, qmp: Qmp, head: NodeId, extent: ExtentId | None) -> list[Export]:
+        if extent is None:
+            return list((await self._list(qmp, head)).exports.values())
+        export = (await self._listing(qmp, head)).exports.get(extent)
+        return [] if export is None else [export]
+
+    async def _list(self, qmp: Qmp, head: NodeId) -> _Listing:
+        known = self._listings.pop(head, None)
+        answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
+        found = self._decoders.setdefault(head, Memo(qmp_commands.read_exports))(head, answer)
+        exports = {export.extent: export for export in found}
+        if draining := qmp_commands.draining_exports(head, answer):
+            return _Listing(qmp.pid, exports, draining, {})
+        if known is None or (known.pid, known.exports) != (qmp.pid, exports):
+            known = _Listing(qmp.pid, exports, (), await _close_unexported(qmp, exports))
+        self._listings[head] = known
+        return known
+
+    async def _listing(self, qmp: Qmp, head: NodeId) -> _Listing:
+        known = self._listings.get(head)
+        return known if known and known.pid == qmp.pid else await self._list(qmp, head)
+
+    @contextlib.contextmanager
+    def _changing(self, head: NodeId) -> Iterator[None]:
+        """Keeps the server's listing only if the change, which must update it, succeeds."""
+        known = self._listings.pop(head, None)
+        yield
+        if known is not None:
+            self._listings[head] = known
 
     # --- servers --------------------------------------------------------------------------
 
@@ -155,6 +196,7 @@ class QemuExports:
     async def stop_server(self, head: NodeId) -> None:
         """Stops the server and all of its exports. When this returns, the process has ended."""
         self._deaths.forget(head)
+        self._listings.pop(head, None)
         del self._start_attempts[head]
         await self._run(("systemctl", "stop", export_unit(head)), STOP_TIMEOUT_S)
         if listens(self._socket(head)):
@@ -221,26 +263,29 @@ class QemuExports:
         """Serves the device to the head. Raises DeviceError if the head has no server, and
         BusyError while another of the server's disks hangs."""
         async with self._adding:
-            # All servers are asked: the extent must be served nowhere else on this host.
-            for other in await self.exports():
+            # The extent must be served nowhere else on this host.
+            for other in await self.exports(export.extent):
                 if other == export:
                     return
-                if other.extent == export.extent:
-                    raise ConflictError(
-                        f"extent {export.extent} is served to {other.head} at epoch {other.epoch}",
-                        hint="remove that export first",
-                    )
+                raise ConflictError(
+                    f"extent {export.extent} is served to {other.head} at epoch {other.epoch}",
+                    hint="remove that export first",
+                )
             has_aio = io_threads.has_aio_requests(self._threads_max, len(self._running()))
             threaded = unaligned or _is_clone_source(device) or not has_aio
             add_node = qmp_commands.add_node if threaded else qmp_commands.add_aio_node
             try:
                 await self._ensure_thread(export, io_threads.thread_id(device, export.extent))
                 async with self._server(export.head) as qmp:
-                    await _require_no_hung_disk(qmp, export)
-                    self._tidy.discard(export.head)
-                    await _delete_node(qmp, export.extent)  # left by an interrupted add
-                    await open_device(qmp, add_node(export, device))
-                    await _add_export(qmp, export, device)
+                    listing = await self._listing(qmp, export.head)
+                    await _require_no_hung_disk(qmp, listing, export)
+                    with self._changing(export.head):
+                        if listing.draining:
+                            await _delete_node(qmp, export.extent)  # left by an interrupted add
+                        await open_device(qmp, add_node(export, device))
+                        await _add_export(qmp, export, device)
+                        listing.exports[export.extent] = export
+                        listing.devices[export.extent] = device
             except NotFoundError as error:
                 raise DeviceError(f"no export server runs for {export.head}") from error
 
@@ -258,13 +303,13 @@ class QemuExports:
                     total += len(await _threads(qmp))
         if io_threads.may_create(wanted, existing, total, self._threads_max):
             async with self._server(export.head) as qmp:
-                await _require_no_hung_disk(qmp, export)
+                await _require_no_hung_disk(qmp, await self._listing(qmp, export.head), export)
                 await _execute(qmp, io_threads.add_thread(wanted))
                 if qmp_commands.major_version(version) == epoll.MAJOR:
-                    await self._use_epoll(qmp, export.head, wanted)
+                    with self._changing(export.head):
+                        await self._use_epoll(qmp, export.head, wanted)
 
     async def _use_epoll(self, qmp: Qmp, head: NodeId, thread: str) -> None:
-        self._tidy.discard(head)
         path = self._directories / head / "vu"
         # The client outlasts the export, whose removal would race with a disconnection
         # (util/vhost-user-server.c, vhost_user_server_stop).
@@ -287,9 +332,13 @@ class QemuExports:
         """
         try:
             async with self._server(head) as qmp:
-                self._tidy.discard(head)
-                await _cut(qmp, head, extent, DRAIN_TIMEOUT_S)
-                await _delete_node(qmp, extent)
+                listing = await self._listing(qmp, head)
+                with self._changing(head):
+                    listing.devices.pop(extent, None)
+                    known = listing.exports.pop(extent, None)
+                    await _cut(qmp, head, extent, DRAIN_TIMEOUT_S, known)
+                    # QEMU refuses this while any export uses the device, whatever was listed.
+                    await _delete_node(qmp, extent)
         except NotFoundError:
             return
         except UnreachableError:
@@ -303,18 +352,18 @@ class QemuExports:
         for the server's lock, and then removes what was added here. An earlier fence has left no
         export to add."""
         async with self._server(head) as qmp:
-            answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
-            served = qmp_commands.read_exports(head, answer)
-            export = next((e for e in served if (e.extent, e.epoch) == (extent, epoch)), None)
-            if export is None:
+            listing = await self._listing(qmp, head)
+            export = listing.exports.get(extent)
+            if export is None or export.epoch != epoch:
                 raise NotFoundError(f"extent {extent} is not served to {head} at epoch {epoch}")
-            await _require_no_hung_disk(qmp, export)
-            try:
-                await _cut(qmp, head, extent, END_PATHS_S)
-            except DeviceError as error:
-                self._tidy.discard(head)
-                raise BusyError(error.message, hint=error.hint) from error
-            await _add_export(qmp, export, await _device_of(qmp, extent), write_back=write_back)
+            await _require_no_hung_disk(qmp, listing, export)
+            with self._changing(head):
+                try:
+                    await _cut(qmp, head, extent, END_PATHS_S, export)
+                except DeviceError as error:
+                    raise BusyError(error.message, hint=error.hint) from error
+                device = (listing.devices or await _open_devices(qmp)).get(extent, "")
+                await _add_export(qmp, export, device, write_back=write_back)
 
     async def ended(self) -> NodeId:
         return await self._deaths.next()
@@ -344,15 +393,13 @@ async def _execute(qmp: Qmp, command: qmp_commands.Command) -> None:
     await qmp.execute(name, QMP_TIMEOUT_S, **arguments)
 
 
-async def _require_no_hung_disk(qmp: Qmp, changed: Export) -> None:
+async def _require_no_hung_disk(qmp: Qmp, listing: _Listing, changed: Export) -> None:
     """Raises BusyError if another export is cut off, but still waits for its disk.
 
     To add or remove any export, newer QEMU stops all of them until every request has completed
     (block/graph-lock.c, bdrv_graph_wrlock). Only fencing cannot be postponed.
     """
-    answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
-    exports = qmp_commands.draining_exports(changed.head, answer)
-    draining = [export.extent for export in exports if export.extent != changed.extent]
+    draining = [export.extent for export in listing.draining if export.extent != changed.extent]
     if draining and await _has_graph_lock(qmp):
         raise BusyError(
             f"the export server for {changed.head} waits for the disk of extent {draining[0]}",
@@ -379,13 +426,9 @@ async def _add_export(qmp: Qmp, export: Export, device: str, *, write_back: bool
     await _execute(qmp, io_threads.in_thread(command, wanted, io_threads.read_threads(objects)))
 
 
-async def _device_of(qmp: Qmp, extent: ExtentId) -> str:
-    """Returns the device that the server has open for the extent; empty if there is none."""
-    node = qmp_commands.node_name(extent)
-    for item in await qmp.execute("query-named-block-nodes", QMP_TIMEOUT_S, flat=True):
-        if isinstance(item, dict) and item.get("node-name") == node:
-            return qmp_commands.device_of(str(item.get("file")))
-    return ""
+async def _open_devices(qmp: Qmp) -> dict[ExtentId, str]:
+    nodes = await qmp.execute("query-named-block-nodes", QMP_TIMEOUT_S, flat=True)
+    return qmp_commands.read_devices(nodes)
 
 
 async def open_device(qmp: Qmp, command: qmp_commands.Command) -> None:
@@ -412,32 +455,40 @@ async def open_device(qmp: Qmp, command: qmp_commands.Command) -> None:
         await asyncio.sleep(_POLL_S)
 
 
-async def _cut(qmp: Qmp, head: NodeId, extent: ExtentId, within_s: float) -> None:
+async def _cut(
+    qmp: Qmp, head: NodeId, extent: ExtentId, within_s: float, known: Export | None = None
+) -> None:
     """Removes the extent's exports, and waits until their last request has left the disk. Until
     then QEMU lists them. It does not carry out requests that it had not read yet (nbd/server.c,
-    nbd_trip)."""
+    nbd_trip). If the `known` export goes promptly, nothing is listed."""
     try:
         async with asyncio.timeout(within_s):
+            with contextlib.suppress(QmpError):  # it is draining or gone
+                if known is not None and await _delete_export(qmp, known):
+                    return
             while True:
                 answer = await qmp.execute("query-block-exports", QMP_TIMEOUT_S)
                 ours = [e for e in qmp_commands.read_exports(head, answer) if e.extent == extent]
                 if not ours:
                     return
                 for export in ours:
-                    if export not in qmp_commands.draining_exports(head, answer):
-                        await qmp.execute(
-                            "block-export-del",
-                            QMP_TIMEOUT_S,
-                            id=qmp_commands.export_id(export),
-                            mode="hard",
-                        )
-                await asyncio.sleep(_POLL_S)
+                    if export in qmp_commands.draining_exports(head, answer):
+                        await qmp.is_deleted(qmp_commands.export_id(export), _EVENT_WAIT_S)
+                    else:
+                        await _delete_export(qmp, export)
     except TimeoutError as error:
         raise DeviceError(
             f"extent {extent} is cut off from {head}, but requests still wait on the disk after"
             f" {within_s:g} s",
             hint="if the disk does not answer any more, pull it or restart this host",
         ) from error
+
+
+async def _delete_export(qmp: Qmp, export: Export) -> bool:
+    """Cuts the export's connections. Returns whether its requests have ended promptly."""
+    export_id = qmp_commands.export_id(export)
+    await qmp.execute("block-export-del", QMP_TIMEOUT_S, id=export_id, mode="hard")
+    return await qmp.is_deleted(export_id, _EVENT_WAIT_S)
 
 
 async def _delete_node(qmp: Qmp, extent: ExtentId) -> None:
@@ -447,18 +498,18 @@ async def _delete_node(qmp: Qmp, extent: ExtentId) -> None:
         await qmp.execute("blockdev-del", QMP_TIMEOUT_S, node_name=node)
     except QmpError:
         # QEMU has one error class for "no such node" and for "in use": look which it was.
-        if await _device_of(qmp, extent):
+        if extent in await _open_devices(qmp):
             raise
 
 
-async def _close_unexported(qmp: Qmp, exports: tuple[Export, ...]) -> None:
-    """Closes the devices that an interrupted change has left open without an export. Nothing else
-    would, and their extents could never be removed."""
-    exported = {qmp_commands.node_name(each.extent) for each in exports}
-    nodes = await qmp.execute("query-named-block-nodes", QMP_TIMEOUT_S, flat=True)
-    for name in (str(item.get("node-name")) for item in nodes if isinstance(item, dict)):
-        if name.startswith(qmp_commands.node_name(ExtentId(""))) and name not in exported:
-            await qmp.execute("blockdev-del", QMP_TIMEOUT_S, node_name=name)
+async def _close_unexported(qmp: Qmp, exported: Container[ExtentId]) -> dict[ExtentId, str]:
+    """Closes the devices that an interrupted change has left open without an export, and returns
+    the others. Nothing else would close them, and their extents could never be removed."""
+    devices = await _open_devices(qmp)
+    for extent in [each for each in devices if each not in exported]:
+        await qmp.execute("blockdev-del", QMP_TIMEOUT_S, node_name=qmp_commands.node_name(extent))
+        del devices[extent]
+    return devices
 
 
 def _is_clone_source(device: str) -> bool:
