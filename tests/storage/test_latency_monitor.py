@@ -2,7 +2,7 @@
 
 from vastskyd.ports.disks import Activity
 from vastskyd.storage.latency_monitor import LatencyMonitor, is_slow, request_s
-from vastskyd.udev.discovery import parse_diskstats
+from vastskyd.udev.activity import parse_diskstats
 
 # Of a Linux 6.12 host: a disk, and a partition, which has the same fields.
 DISKSTATS = """\

@@ -20,7 +20,8 @@ from vastskyd.model.units import MIB
 from vastskyd.ports.disks import BlockDevice
 from vastskyd.udev import discovery as module
 from vastskyd.udev import removable_media, udev_names
-from vastskyd.udev.discovery import LinuxDisks, parse_diskstats
+from vastskyd.udev.activity import parse_diskstats
+from vastskyd.udev.discovery import LinuxDisks
 
 T = TypeVar("T")
 SIZE = 96 * MIB

@@ -15,7 +15,7 @@ from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper import rewrites
 from vastskyd.kernel.md import stored_log, superblock
 from vastskyd.model.device_names import ISCSI_VENDOR, MASK_FILE, NQN_PREFIX
-from vastskyd.model.errors import ConflictError, DeviceError, NotFoundError, VastskyError
+from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import (
     AREA_START_BYTES,
@@ -26,9 +26,9 @@ from vastskyd.model.ondisk.disk_metadata import (
 )
 from vastskyd.model.protocol.host_inventory import ArrayMember
 from vastskyd.model.protocol.peer_requests import ExtentRanges, StoredLog
-from vastskyd.model.units import MIB, SECTOR_BYTES, format_size
+from vastskyd.model.units import MIB, format_size
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
-from vastskyd.udev import parent_disk, removable_media, udev_names, write_cache
+from vastskyd.udev import activity, parent_disk, removable_media, udev_names, write_cache
 from vastskyd.udev.change_detection import WriteCounters, write_counters
 
 CALL_TIMEOUT_S = 20.0
@@ -49,7 +49,6 @@ _UNREADABLE = "unreadable"
 _PATH_OF_ANOTHER = "a path of multipathd"
 
 _CLASS = Path("/sys/class/block")
-_WAITING = 11  # index of the requests in flight
 
 _KINDS = {
     "gpt": "GPT partition table",
@@ -90,12 +89,12 @@ class LinuxDisks:
         return tuple(self._last.values())
 
     async def activity(self) -> dict[str, Activity]:
-        act = partial(_activity, tuple(self._last))
+        act = partial(activity.of_disks, tuple(self._last))
         return await self._calls.call(act, CALL_TIMEOUT_S, "read the counters of the disks")
 
     async def drive_activity(self, kernel_name: str) -> Activity:
         what = f"read the counters of {kernel_name}"
-        return await self._calls.call(partial(_drive_activity, kernel_name), CALL_TIMEOUT_S, what)
+        return await self._calls.call(partial(activity.of_drive, kernel_name), CALL_TIMEOUT_S, what)
 
     async def read_slots(self, path: str) -> SlotBytes:
         what = f"read the slots of {path}"
@@ -338,32 +337,6 @@ def _report_bug(what: str, error: Exception) -> None:
         asyncio.get_running_loop().call_exception_handler(
             {"message": f"{what}: unexpected error", "exception": error}
         )
-
-
-def parse_diskstats(text: str) -> dict[str, Activity]:
-    """Parses /proc/diskstats: Documentation/admin-guide/iostats.rst in the kernel."""
-    found = {}
-    for line in text.splitlines():
-        fields = line.split()
-        if len(fields) <= _WAITING or not all(map(str.isdigit, fields[3 : _WAITING + 1])):
-            continue
-        _, _, name, reads, _, read, read_ms, writes, _, written, write_ms, waiting, *_ = fields
-        took_s = (int(read_ms) + int(write_ms)) / 1000
-        moved_bytes = (int(read) + int(written)) * SECTOR_BYTES
-        found[name] = Activity(int(reads) + int(writes), took_s, int(waiting), moved_bytes)
-    return found
-
-
-def _activity(names: tuple[str, ...]) -> dict[str, Activity]:
-    # The attribute has the fields of a line of /proc/diskstats, from the fourth on.
-    lines = (f"0 0 {name} {sysfs.attribute(_CLASS / name / 'stat')}" for name in names)
-    return parse_diskstats("\n".join(lines))
-
-
-def _drive_activity(kernel_name: str) -> Activity:
-    for found in _activity((sysfs.whole(_CLASS / kernel_name).name,)).values():
-        return found
-    raise NotFoundError(f"there is no disk {kernel_name}")
 
 
 def describe_signatures(wipefs_json: str) -> str:
