@@ -129,6 +129,11 @@ async def test_only_the_requested_and_new_connections_are_read(
     assert len(await nbd.paths()) == connections
     left_by_earlier_daemon(monkeypatch, connections + 1)
     monkeypatch.setattr(initiator, "_backend", backend := Mock(wraps=initiator._backend))
+    with monkeypatch.context() as soon:
+        soon.setattr(initiator, "_LIST_AGAIN_S", HANG_LIMIT_S)
+        soon.setattr(sysfs, "names", Mock(side_effect=AssertionError("all devices are listed")))
+        assert [path.device for path in await nbd.paths({f"{3:016x}"})] == ["/dev/nbd3"]
+    monkeypatch.setattr(initiator, "_LIST_AGAIN_S", 0)
     found = await nbd.paths({f"{3:016x}"})
     assert [path.device for path in found] == ["/dev/nbd3", f"/dev/nbd{connections}"]
     assert {call.args[0] for call in backend.call_args_list} == {3, connections}

@@ -8,10 +8,12 @@ reading a block.
 
 import asyncio
 import errno
+import math
 import os
 import re
 import socket
 import ssl
+import time
 from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -56,6 +58,8 @@ _KEEPALIVE = (
 STEP_TIMEOUT_S = 5.0  # of each wait within the handshake
 CALL_TIMEOUT_S = 20.0
 PROBE_WAIT_S = 5.0
+# Only a call that has timed out, or whose vastskyd was killed, connects a device unannounced.
+_LIST_AGAIN_S = 1.0
 _GONE_TRIES = 40
 _GONE_RETRY_S = 0.05
 
@@ -85,6 +89,7 @@ class LinuxNbd:
         self._dead: set[int] = set()
         self._alive: dict[int, str] = {}
         self._owners: dict[int, str] = {}
+        self._listed_s = -math.inf
         self._probes = Queries()
 
     def close(self) -> None:
@@ -102,7 +107,7 @@ class LinuxNbd:
             None if owners is None else compress(known, map(owners.__contains__, known.values()))
         )
         others = without(known, asked)
-        found = _connected(others)
+        found = _connected(self._indexes(must_list=owners is None).difference(others))
         self._owners = others | {index: path.owner for index, _, path in found}
         # A new connection may reuse the index of an earlier one, and show up before `connect` has
         # returned.
@@ -122,6 +127,13 @@ class LinuxNbd:
             devices.append(LegPath(f"/dev/nbd{index}", path, alive, size_bytes=size_bytes))
         return tuple(devices)
 
+    def _indexes(self, *, must_list: bool) -> set[int]:
+        """Lists the host's block devices only now and then, not for each of many connections."""
+        if not must_list and time.monotonic() < self._listed_s + _LIST_AGAIN_S:
+            return set(self._owners)
+        self._listed_s = time.monotonic()
+        return _all_indexes()
+
     async def connect(
         self,
         path: PathName,
@@ -139,7 +151,12 @@ class LinuxNbd:
         to = _To(endpoint, export_name, encryption, server, source_address, timeout_s, *files)
         act = partial(_connect, self._ready(), path, to)
         what = f"connect {format_path(path)} to {endpoint.address}:{endpoint.port}"
-        index = await self._calls.call(partial(_translate_errors, what, act), CALL_TIMEOUT_S, what)
+        translated = partial(_translate_errors, what, act)
+        try:
+            index = await self._calls.call(translated, CALL_TIMEOUT_S, what)
+        except BaseException:
+            self._listed_s = -math.inf  # it may have left a device
+            raise
         self._dead.discard(index)
         self._alive[index], self._owners[index] = format_path(path), path.owner
         return f"/dev/nbd{index}"
@@ -224,7 +241,7 @@ class LinuxNbd:
 def shorten_timeouts(timeout_s: int) -> None:
     """Sets the request timeout of all devices. Call it through `call_client.py`."""
     SOCKETS.leave_to_kernel()
-    for index, _, _ in _connected(()):
+    for index, _, _ in _connected(_all_indexes()):
         with suppress(OSError):
             queue_settings.write(f"nbd{index}", "io_timeout", 1000 * timeout_s)
 
@@ -337,9 +354,12 @@ def _hand_over(
     )
 
 
-def _connected(skipped: Iterable[int]) -> list[tuple[int, str, PathName]]:
+def _all_indexes() -> set[int]:
+    return set(map(int, _INDEX.findall(" ".join(sysfs.names(sysfs.BLOCK)))))
+
+
+def _connected(indexes: Iterable[int]) -> list[tuple[int, str, PathName]]:
     """Returns the index, backend identifier and name of each device that vastskyd connected."""
-    indexes = set(map(int, _INDEX.findall(" ".join(sysfs.names(sysfs.BLOCK))))).difference(skipped)
     backends = ((index, _backend(index)) for index in sorted(indexes))
     return [(index, text, path) for index, text in backends if text and (path := parse_path(text))]
 
