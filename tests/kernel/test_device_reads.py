@@ -1,5 +1,6 @@
 """The real adapters read only the devices that are asked for, among thousands."""
 
+import errno
 import os
 import select
 import struct
@@ -11,6 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.instructions import Instructions
+from tests.waiting import until
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import device_mapper, ioctl
 from vastskyd.kernel.md import attributes
@@ -48,7 +50,10 @@ class Control:
         self.calls += 1
         sent, name = ioctl.decode(bytes(buffer[:512])), buffer[48:176].split(b"\0")[0].decode()
         if request == ioctl.request_number(ioctl.Command.DEV_STATUS):
-            minor, uuid = next((n, u) for n, (each, u) in enumerate(self.devices) if each == name)
+            found = [(n, *d) for n, d in enumerate(self.devices) if (name or sent.uuid) in d]
+            if not found:
+                raise OSError(errno.ENXIO, "No such device or address")
+            ((minor, name, uuid),) = found
             buffer[:HEADER_BYTES] = ioctl.encode(name, uuid=uuid, buffer_bytes=0)
             struct.pack_into("=Q", buffer, 40, _number(minor))
             return
@@ -101,7 +106,7 @@ def test_a_device_is_read_by_its_exact_uuid(control: Control) -> None:
     control.devices.append(("later", leg(300, epoch=10).dm_uuid()))
     (found,) = device_mapper._devices({leg(300).dm_uuid(), leg(5000).dm_uuid()})
     assert (found.name, found.device) == (leg(300).dm_name(), "/dev/dm-300")
-    assert control.calls == 4
+    assert control.calls == 2
 
 
 def test_arrays_are_found_by_their_legs(control: Control, tmp_path: Path) -> None:
@@ -145,11 +150,29 @@ def test_an_event_of_a_new_member_is_counted_for_its_array(
     events._watch_md(ALL_DEVICES)
     add_array(tmp_path, "md2", "dm-7")
     events._handle_uevents(Mock(devices={"/dev/md2", "/dev/nbd4"}))
-    assert [len(events._md[name]) for name in ("md1", "md2")] == [3, 4]
+    assert [len(events._md[name]) for name in ("md1", "md2")] == [4, 5]
     (fd,) = (fd for fd in events._md["md2"] if "dm-7" in os.readlink(f"/proc/self/fd/{fd}"))
     events._epoll.poll.return_value = [(fd, select.EPOLLPRI)]  # type: ignore[union-attr]
     assert events.counts() == {ALL_DEVICES: 1, "/dev/md2": 2, "/dev/nbd4": 1}
-    assert len(events._handlers) == 7
+    assert len(events._handlers) == 9
+
+
+@pytest.mark.parametrize("last", ["broken", "write-pending"])
+async def test_only_a_broken_array_state_is_an_event(events, tmp_path, last) -> None:
+    """md does not signal the end of "write-pending"."""
+    add_array(tmp_path, "md1", "dm-1")
+    events._watch_md(ALL_DEVICES)
+    state = tmp_path / "md1/md/array_state"
+    (fd,) = (fd for fd in events._md["md1"] if os.readlink(f"/proc/self/fd/{fd}") == str(state))
+    events._epoll.poll.return_value = [(fd, select.EPOLLPRI)]
+    for value in ("write-pending", "active", "clean", last):
+        assert not events._changed.is_set()
+        state.write_text(f"{value}\n")
+        events._handle_events()
+    events._epoll.poll.return_value = []
+    state.write_text("broken\n")
+    await until(events._changed.is_set)
+    assert events.counts()["/dev/md1"] == 1
 
 
 def test_without_an_event_source_all_devices_count_as_changed() -> None:
@@ -174,7 +197,8 @@ async def test_only_devices_with_new_activity_are_returned(
     await host.device_activity()
     write(dm1="10 0 80 5 5 0 40 3 0", dm2="9 0 72 4 6 0 48 4 0", dm1999="9 0 72 4 5 0 40 3 2")
     with Instructions() as work:
-        assert await host.device_activity() == {"/dev/dm-2": (6, 0), "/dev/dm-1999": (5, 2)}
+        found = await host.device_activity()
+    assert found == {"/dev/dm-1": (10, 5, 0), "/dev/dm-2": (9, 6, 0), "/dev/dm-1999": (9, 5, 2)}
     assert work.count < 2000
 
 

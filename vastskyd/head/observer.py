@@ -61,7 +61,7 @@ from vastskyd.ports.devicemapper import (
     MultipathStatus,
     PathCondition,
 )
-from vastskyd.ports.host import ALL_DEVICES, Clock, Kernel
+from vastskyd.ports.host import ALL_DEVICES, Clock, DeviceActivity, Kernel
 from vastskyd.ports.md import MdArray, MemberState
 from vastskyd.ports.thin_pools import STATUS_WAIT_S, PoolStatus
 from vastskyd.ports.transport import LegPath
@@ -105,6 +105,8 @@ class Observer:
         self.specs: dict[VolumeId, VolumeSpec] = {}
         self.changes = DeviceChanges(kernel, clock)
         self._poll_s = 0.0
+        self._activity: dict[str, DeviceActivity] = {}
+        self._busy: set[str] = set()  # had requests in flight, but had also completed some
         self._is_tested = False
         self.kernel_lacks: tuple[str, ...] = ()
 
@@ -160,12 +162,22 @@ class Observer:
         return self._poll_s if self._poll_s > now_s else math.inf
 
     async def _poll(self) -> None:
-        """Marks the devices whose I/O may be stuck, and the pools that were written to."""
-        if self._clock.monotonic_s() >= self._poll_s:
-            self._poll_s = self._clock.monotonic_s() + _POLL_S
-            for device, (_, in_flight) in (await self._kernel.device_activity()).items():
-                if in_flight or device in self._pool_parts:
-                    self.changes.marked.add(device)
+        """Marks the devices that have requests but complete none, and the pools that were written
+        to. A device that stays stuck is marked only once."""
+        if self._clock.monotonic_s() < self._poll_s:
+            return
+        self._poll_s = self._clock.monotonic_s() + _POLL_S
+        changed, marked = await self._kernel.device_activity(), self.changes.marked
+        marked.update(self._busy - changed.keys())
+        self._busy = set()
+        for device, now in changed.items():
+            before, self._activity[device] = self._activity.get(device), now
+            has_written = before is None or now.writes != before.writes
+            if device in self._pool_parts and has_written:
+                marked.add(device)
+            if now.in_flight:
+                has_progress = before is not None and (has_written or now.reads != before.reads)
+                (self._busy if has_progress else marked).add(device)
 
 
 async def observe(kernel: Kernel) -> ObservedDevices:
@@ -254,56 +266,26 @@ def _combine(shown: _Shown) -> ObservedDevices:
     masks = {each: mask for each in shown.devices if (mask := MaskName.parse(each.uuid))}
     connections = _connections(paths, splits, masks)
     legs: dict[ExtentId, ObservedLeg] = {}
-    volumes: dict[VolumeId, ObservedVolume] = {}
-    stale_devices: list[ObservedVolume] = []
-    snapshots: dict[VolumeId, dict[int, str]] = {}
-    snapshot_devices: dict[str, str] = {}
+    tops = _TopDevices()
     for device in shown.devices:
-        extent = parse_extent_uuid(device.uuid)
-        if extent is not None:
+        if (extent := parse_extent_uuid(device.uuid)) is not None:
             paths.append(LegPath(device.device, PathName(extent, LOCAL, LOCAL), alive=True))
-        elif (name := VolumeDeviceName.parse(device.uuid)) is not None:
-            if is_abandoned(device.name):
-                stale_devices.append(_volume(name, device))
-            else:
-                volumes[name.volume] = _volume(name, device)
-        elif (base := BaseName.parse(device.uuid)) is not None:
-            if device.slaves:
-                volumes[base.volume] = _volume(base, device)
-            else:
-                stale_devices.append(_volume(base, device))
-        elif (use := UseName.parse(device.uuid)) is not None and is_abandoned(device.name):
-            stale_devices.append(_top(use, device))
-        elif (snapshot := SnapshotDeviceName.parse(device.uuid)) is not None:
-            if is_abandoned(device.name):
-                of_volume = VolumeDeviceName(snapshot.volume, snapshot.epoch)
-                stale_devices.append(_volume(of_volume, device))
-            else:
-                snapshots.setdefault(snapshot.volume, {})[snapshot.device] = device.name
-                snapshot_devices[device.name] = device.device
-        elif (leg := LegName.parse(device.uuid)) is not None and device.uuid in shown.legs:
+        elif device.uuid in shown.legs and (leg := LegName.parse(device.uuid)) is not None:
             legs[leg.extent] = _leg(leg, device, shown, connections)
-    mirrors = {
-        (name.volume, name.segment): ObservedMirror(name, status)
-        for name, status in shown.mirrors.items()
-    }
-    copies = {
-        (name.volume, name.segment): ObservedCopy(name, status)
-        for name, status in shown.copies.items()
-    }
-    arrays = {parse_array_uuid(array.uuid): array for array in shown.arrays}
+        else:
+            tops.add(device)
     return ObservedDevices(
         legs,
-        arrays,
-        volumes,
+        {parse_array_uuid(array.uuid): array for array in shown.arrays},
+        tops.volumes,
         tuple(paths),
-        tuple(stale_devices),
-        mirrors,
-        copies,
+        tuple(tops.stale),
+        {(n.volume, n.segment): ObservedMirror(n, status) for n, status in shown.mirrors.items()},
+        {(n.volume, n.segment): ObservedCopy(n, status) for n, status in shown.copies.items()},
         {name.volume: ObservedPool(name, status) for name, status in shown.pools.items()},
-        snapshots,
+        tops.snapshots,
         _clone_sources(shown.devices),
-        snapshot_devices,
+        tops.snapshot_devices,
         uses=_uses(shown),
         ciphers=_ciphers(shown.devices),
         splits=splits,
@@ -311,6 +293,37 @@ def _combine(shown: _Shown) -> ObservedDevices:
         suspended_above=_suspended_above(shown),
         scope=shown.scope,
     )
+
+
+class _TopDevices:
+    """Collects the devices of volumes and snapshots, and the `stale` ones that await removal."""
+
+    def __init__(self) -> None:
+        self.volumes: dict[VolumeId, ObservedVolume] = {}
+        self.stale: list[ObservedVolume] = []
+        self.snapshots: dict[VolumeId, dict[int, str]] = {}
+        self.snapshot_devices: dict[str, str] = {}
+
+    def add(self, device: DmDevice) -> None:
+        if (name := VolumeDeviceName.parse(device.uuid)) is not None:
+            self._add_volume(_volume(name, device), is_stale=is_abandoned(device.name))
+        elif (base := BaseName.parse(device.uuid)) is not None:
+            self._add_volume(_volume(base, device), is_stale=not device.slaves)
+        elif (use := UseName.parse(device.uuid)) is not None and is_abandoned(device.name):
+            self.stale.append(_top(use, device))
+        elif (snapshot := SnapshotDeviceName.parse(device.uuid)) is not None:
+            if is_abandoned(device.name):
+                of_volume = VolumeDeviceName(snapshot.volume, snapshot.epoch)
+                self.stale.append(_volume(of_volume, device))
+            else:
+                self.snapshots.setdefault(snapshot.volume, {})[snapshot.device] = device.name
+                self.snapshot_devices[device.name] = device.device
+
+    def _add_volume(self, seen: ObservedVolume, *, is_stale: bool) -> None:
+        if is_stale:
+            self.stale.append(seen)
+        else:
+            self.volumes[seen.volume] = seen
 
 
 def _suspended_above(shown: _Shown) -> dict[VolumeId, str]:

@@ -16,6 +16,7 @@ from vastskyd.kernel.md.arrays import LinuxMd
 from vastskyd.model.ids import NodeId
 from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.node.transports import CREDENTIALS, HostInitiator
+from vastskyd.ports.host import DeviceActivity
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.nbd.use_servers import QemuUseServers
 from vastskyd.transports.queue_monitor import QueueMonitor
@@ -25,8 +26,8 @@ from vastskyd.transports.served.target import ServedVolumes
 _NOBODY = NodeId("")
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _DISKSTATS = Path("/proc/diskstats")
-# The name, writes and requests in flight: Documentation/admin-guide/iostats.rst in the kernel.
-_ACTIVITY = re.compile(r" (dm-\d+)(?: \d+){4} (\d+)(?: \d+){3} (\d+)")
+# The name and the fields of DeviceActivity: Documentation/admin-guide/iostats.rst in the kernel.
+_ACTIVITY = re.compile(r" (dm-\d+) (\d+)(?: \d+){3} (\d+)(?: \d+){3} (\d+)")
 _RUNTIME = Path("/run/vastsky")
 
 
@@ -52,7 +53,7 @@ class HostKernel:
         self.statistics = LinuxBlockStatistics(calls)
         self._queues = QueueMonitor(calls)
         self._events = KernelEvents(self.initiator)
-        self._activity: set[tuple[str, str, str]] = set()
+        self._activity: set[tuple[str, ...]] = set()
 
     def _note(self, device: str) -> None:
         self._events.note(device)
@@ -66,11 +67,11 @@ class HostKernel:
     async def device_events(self) -> Mapping[str, object]:
         return {**await self.dm.ask("list events", ioctl.event_numbers), **self._events.counts()}
 
-    async def device_activity(self) -> Mapping[str, tuple[int, int]]:
+    async def device_activity(self) -> Mapping[str, DeviceActivity]:
         text = await self.dm.ask(f"read {_DISKSTATS}", _DISKSTATS.read_text)
         before, self._activity = self._activity, set(_ACTIVITY.findall(text))
         changed = self._activity - before
-        return {f"/dev/{name}": (int(writes), int(busy)) for name, writes, busy in changed}
+        return {f"/dev/{name}": DeviceActivity(*map(int, counts)) for name, *counts in changed}
 
     def disks_changed(self) -> bool:
         return self._events.disks_changed()

@@ -20,8 +20,10 @@ from vastskyd.ports.host import ALL_DEVICES
 from vastskyd.ports.transport import Initiator
 from vastskyd.udev.uevents import Uevents
 
-# array_state is left out, because it changes with every pause in the writes.
 _MD_ATTRIBUTES = ("degraded", "sync_action")
+# This one changes with every pause in the writes, so only its value "broken" counts.
+_ARRAY_STATE = "array_state"
+_PENDING_S = 0.5
 
 
 class KernelEvents:
@@ -35,6 +37,7 @@ class KernelEvents:
         self._uevents: Uevents | None = None
         self._control: int | None = None
         self._md: dict[str, list[int]] = {}
+        self._rereads: dict[str, asyncio.TimerHandle] = {}
         self._counts: Counter[str] = Counter()
         self._initiator_fd: int | None = None
         self._error: Exception | None = None
@@ -131,13 +134,45 @@ class KernelEvents:
             states = (f"dev-{member}/state" for member in attributes.members(array))
             for attribute in (*_MD_ATTRIBUTES, *states):
                 with suppress(OSError):  # the array is being started or stopped
-                    fd = os.open(attributes.directory(array) / attribute, os.O_RDONLY)
-                    self._md.setdefault(array, []).append(fd)
+                    fd = self._open_md(array, attribute)
                     os.read(fd, 4096)  # an unread attribute counts as changed
                     self._watch(fd, select.EPOLLPRI, partial(self._watch_md, f"/dev/{array}"))
+            with suppress(OSError):
+                fd = self._open_md(array, _ARRAY_STATE)
+                self._is_broken(array, fd)
+                self._watch(fd, select.EPOLLPRI, partial(self._handle_state, array, fd))
         return True
 
+    def _open_md(self, array: str, attribute: str) -> int:
+        fd = os.open(attributes.directory(array) / attribute, os.O_RDONLY)
+        self._md.setdefault(array, []).append(fd)
+        return fd
+
+    def _is_broken(self, array: str, fd: int) -> bool:
+        """An array that refuses writes shows that only while it is clean. md signals when it
+        becomes clean (set_in_sync in drivers/md/md.c), but not the end of "write-pending"."""
+        self._cancel_reread(array)
+        state = os.pread(fd, 4096, 0).strip()
+        if state == b"write-pending":
+            loop = asyncio.get_running_loop()
+            self._rereads[array] = loop.call_later(_PENDING_S, self._handle_state, array, fd)
+        return state == b"broken"
+
+    def _handle_state(self, array: str, fd: int) -> bool:
+        try:
+            if not self._is_broken(array, fd):
+                return False
+        except OSError:  # the array is gone, and the file would be ready for ever
+            self._watch_md(f"/dev/{array}")
+        self.note(f"/dev/{array}")
+        return True
+
+    def _cancel_reread(self, array: str) -> None:
+        if timer := self._rereads.pop(array, None):
+            timer.cancel()
+
     def _unwatch_md(self, array: str) -> None:
+        self._cancel_reread(array)
         for fd in self._md.pop(array, ()):
             self._handlers.pop(fd, None)
             os.close(fd)  # also removes it from the epoll

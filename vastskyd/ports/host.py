@@ -1,7 +1,7 @@
 """Defines the ports for the host's kernel, IP addresses and clock."""
 
 from collections.abc import Mapping
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.block_counters import BlockStatistics
@@ -14,6 +14,14 @@ from vastskyd.ports.use_servers import UseServers
 from vastskyd.ports.volume_target import VolumeTarget
 
 ALL_DEVICES = "*"
+
+
+class DeviceActivity(NamedTuple):
+    """A device's completed requests, and those in flight."""
+
+    reads: int
+    writes: int
+    in_flight: int
 
 
 class Kernel(Protocol):
@@ -54,9 +62,9 @@ class Kernel(Protocol):
         """Returns a value that changes with each event of a device, by its path. Each device-mapper
         device has another by its UUID. That of ALL_DEVICES changes when events were lost."""
 
-    async def device_activity(self) -> Mapping[str, tuple[int, int]]:
-        """Returns the completed writes and the requests in flight of the device-mapper devices for
-        which these have changed since the last call, by path."""
+    async def device_activity(self) -> Mapping[str, DeviceActivity]:
+        """Returns the counters of the device-mapper devices for which they have changed since the
+        last call, by path."""
 
     def disks_changed(self) -> bool:
         """Returns whether, since the last call, a disk was added, removed or changed, or may have

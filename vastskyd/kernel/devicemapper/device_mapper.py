@@ -385,20 +385,31 @@ def _remove(name: str) -> None:
 
 
 def _devices(uuids: Collection[str] | None) -> tuple[DmDevice, ...]:
-    found = (
-        _device(*each) for each in ioctl.list_devices([UUID_PREFIX] if uuids is None else uuids)
-    )
+    found = _listed(UUID_PREFIX) if uuids is None else [d for u in uuids for d in _by_uuid(u)]
     ours = (each for each in found if each is not None and (uuids is None or each.uuid in uuids))
     return tuple(sorted(ours, key=lambda device: device.device))
 
 
-def _device(name: str, minor: int) -> DmDevice | None:
+def _listed(uuid_prefix: str) -> list[DmDevice | None]:
+    return [_device(*each) for each in ioctl.list_devices([uuid_prefix])]
+
+
+def _by_uuid(uuid: str) -> list[DmDevice | None]:
+    """The kernel finds a UUID in a tree, whereas even a filtered list visits all devices."""
+    try:
+        answer = ioctl.call(Command.DEV_STATUS, "", uuid=uuid)
+    except OSError as error:
+        return [] if error.errno == errno.ENXIO else _listed(uuid)
+    return [_device(answer.name, answer.minor, answer)]
+
+
+def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevice | None:
     """Returns the device's description, or None if it is not vastskyd's or was just removed.
 
     `minor` is its number when it was listed; another device may have taken its name since.
     """
     try:
-        answer = ioctl.call(Command.DEV_STATUS, name)
+        answer = answer or ioctl.call(Command.DEV_STATUS, name)
         uuid, minor = answer.uuid, answer.minor
         open_count, suspended = answer.open_count, bool(answer.flags & Flag.SUSPEND)
     except OSError as error:

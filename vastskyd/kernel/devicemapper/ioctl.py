@@ -109,6 +109,7 @@ class Answer(msgspec.Struct, frozen=True):
     minor: int
     uuid: str
     targets: tuple[Target, ...]
+    name: str = ""
 
 
 def udev_flags(uuid: str) -> UdevFlag:
@@ -191,6 +192,7 @@ def decode(message: bytes) -> Answer:
         minor=_minor(fields[10]),
         uuid=_text(fields[12]),
         targets=_decode_targets(message[data_start:], target_count),
+        name=_text(fields[11]),
     )
 
 

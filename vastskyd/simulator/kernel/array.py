@@ -159,9 +159,10 @@ class FakeArray(Block):
         self._schedule_super_write()
 
     def _now_clean(self, clean: bool) -> None:
-        """Marks the array clean without an event, since this happens at every pause between
-        writes."""
+        """Only a broken array raises an event, since this happens at every pause between writes."""
         self.clean = clean
+        if clean and self.broken:
+            self.kernel.notify()
         self._schedule_super_write()
 
     def _schedule_super_write(self) -> None:

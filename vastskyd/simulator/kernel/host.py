@@ -12,6 +12,7 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.device_names import snapshot_dm_name, volume_dm_name
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import NodeId
+from vastskyd.ports.host import DeviceActivity
 from vastskyd.simulator.backup_targets import FakeRun
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.array import FakeArray
@@ -251,7 +252,7 @@ class FakeKernel:
         self._door = door
         self._seen = self._state.changes
         self._seen_disks = self._state.disk_changes
-        self._activity: Mapping[str, tuple[int, int]] = {}
+        self._activity: Mapping[str, DeviceActivity] = {}
         self.disks = FakeDisks(host.kernel, door)
         self.smart = FakeSmart(host.kernel, door)
         self.exports = FakeExports(host, door)
@@ -289,6 +290,7 @@ class FakeKernel:
                 events[each.path] = (
                     each.sync_action,
                     each.broken,
+                    each.broken and each.clean,
                     [m.state for m in each.devices()],
                     each.log_events,
                 )
@@ -296,9 +298,10 @@ class FakeKernel:
                 events[each.path] = (each.path_name, each.alive)
         return events
 
-    async def device_activity(self) -> Mapping[str, tuple[int, int]]:
+    async def device_activity(self) -> Mapping[str, DeviceActivity]:
         blocks = (each for each in self._state.blocks.values() if isinstance(each, DmBlock))
-        before, now = self._activity, {b.path: (b.io.writes, b.io.in_flight) for b in blocks}
+        before = self._activity
+        now = {b.path: DeviceActivity(b.io.reads, b.io.writes, b.io.in_flight) for b in blocks}
         self._activity = now
         return {path: now[path] for path in now if before.get(path) != now[path]}
 
