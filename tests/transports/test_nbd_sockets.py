@@ -60,6 +60,35 @@ def test_packet_loss_is_tolerated_longer_while_the_server_answers(connect, monke
     assert not is_cut(other, 0)
 
 
+def polls_until_cut(monkeypatch, is_answered):
+    """Sends a request on the last of 80 connections just before the first poll. The others are
+    idle. Returns the number of polls, and of the connections that were read and cut."""
+    connections, reads = [sockets._Kept(None, server="s") for _ in range(80)], []
+
+    def read(kept):
+        reads.append(kept)
+        is_last = kept is connections[-1]
+        quiet_ms = 0 if is_answered and not is_last else 250 * poll + 1
+        kept.update(sockets.TCP_INFO.pack(0, is_last, quiet_ms, quiet_ms, quiet_ms, 1))
+
+    monkeypatch.setattr(sockets._Kept, "read", read)
+    for poll in range(100):
+        if cut := sockets.to_cut(sockets._read_enough(connections, poll % sockets._TURNS)):
+            break
+    return poll, len(reads), len(cut)
+
+
+def test_reading_few_connections_does_not_delay_the_cut_of_a_silent_server(monkeypatch):
+    polls, _, cut = polls_until_cut(monkeypatch, is_answered=False)
+    assert (polls * sockets.POLL_S, cut) == (sockets.SILENT_S, 80)
+
+
+def test_one_dead_connection_is_found_by_reading_few(monkeypatch):
+    polls, reads, cut = polls_until_cut(monkeypatch, is_answered=True)
+    assert 10 <= polls * sockets.POLL_S <= 12
+    assert (reads <= 12 * polls, cut) == (True, 1)
+
+
 def test_disconnect_ends_a_blocked_send(connect):
     (client, _), kept = connect(), sockets.Sockets()
     kept.keep("nbd0", client.fileno())

@@ -30,6 +30,13 @@ MUTANTS = (
         "tests/transports/test_nbd_devices.py::test_refused_probe_is_repeated",
     ),
     mutant(
+        "connection-sample-decides",
+        "only some connections to a silent server are examined and cut",
+        "vastskyd/transports/nbd/sockets.py",
+        ("if any(each.quiet_s < POLL_S for each in some):", "if some:"),
+        "tests/transports/test_nbd_sockets.py",
+    ),
+    mutant(
         "connection-new-keys",
         "an encrypted connection ends after 2^24 records",
         "vastskyd/transports/nbd/tls.py",

@@ -14,6 +14,7 @@ import socket
 import struct
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -21,6 +22,8 @@ from dataclasses import dataclass
 from vastskyd.kernel.systemd_notify import store_descriptor, stored_descriptors
 from vastskyd.transports.silence import POLL_S, SILENT_S, TCP_INFO, Watched, to_cut
 
+# While a server answers, a poll reads only one in so many of its connections.
+_TURNS = 8
 _DISCONNECT_S = 0.2
 UNWATCHED_TIMEOUT_S = 3
 _SEND_TIMEOUT = struct.pack("ll", UNWATCHED_TIMEOUT_S, 0)
@@ -31,6 +34,9 @@ class _Kept(Watched):
     """`server` is None for a Unix socket."""
 
     connection: socket.socket
+
+    def read(self) -> None:
+        self.update(self.connection.getsockopt(socket.SOL_TCP, socket.TCP_INFO, TCP_INFO.size))
 
     def cut(self) -> None:
         with suppress(OSError):
@@ -44,6 +50,8 @@ class Sockets:
 
     def __init__(self) -> None:
         self._kept: dict[str, _Kept] = {}
+        self._hangups = select.poll()
+        self._turn = 0
         self._lock = threading.Lock()
         self._is_watched = False
 
@@ -53,8 +61,8 @@ class Sockets:
         for descriptor, device in stored_descriptors():
             self._add(device, socket.socket(fileno=descriptor))
         yield
-        while self._kept:
-            self._kept.popitem()[1].connection.close()
+        for device in list(self._kept):
+            self._close(device)
 
     def keep(self, device: str, descriptor: int) -> None:
         with self._lock:
@@ -65,12 +73,19 @@ class Sockets:
     def _add(self, device: str, connection: socket.socket) -> None:
         with suppress(OSError):
             server = None if connection.family == socket.AF_UNIX else connection.getpeername()
-            if not _ended([connection]):
-                if device in self._kept:
-                    self._kept[device].connection.close()
+            alone = select.poll()
+            alone.register(connection, 0)
+            if not _ended(alone):
+                self._close(device)
+                self._hangups.register(connection, 0)
                 self._kept[device] = _Kept(connection, server=server)
                 return
         connection.close()
+
+    def _close(self, device: str) -> None:
+        if kept := self._kept.pop(device, None):
+            self._hangups.unregister(kept.connection)
+            kept.connection.close()
 
     @contextmanager
     def disconnecting(self, device: str) -> Iterator[None]:
@@ -115,23 +130,34 @@ class Sockets:
                     return
 
     def _poll(self) -> None:
-        if ended := _ended([kept.connection for kept in self._kept.values()]):
-            for device in [
-                d for d, kept in self._kept.items() if kept.connection.fileno() in ended
-            ]:
-                self._kept.pop(device).connection.close()
-        remote = [kept for kept in self._kept.values() if kept.server is not None]
-        for kept in remote:
-            kept.update(kept.connection.getsockopt(socket.SOL_TCP, socket.TCP_INFO, TCP_INFO.size))
-        for kept in to_cut(remote):
-            kept.cut()
+        if ended := _ended(self._hangups):
+            for device in [d for d, k in self._kept.items() if k.connection.fileno() in ended]:
+                self._close(device)
+        by_server = defaultdict(list)
+        for kept in self._kept.values():
+            by_server[kept.server].append(kept)
+        by_server.pop(None, None)
+        self._turn = (self._turn + 1) % _TURNS
+        for connections in by_server.values():
+            for kept in to_cut(_read_enough(connections, self._turn)):
+                kept.cut()
 
 
-def _ended(connections: list[socket.socket]) -> set[int]:
-    """Returns the descriptors of those that were shut down or reset."""
-    poll = select.poll()
-    for connection in connections:
-        poll.register(connection, 0)
+def _read_enough(connections: list[_Kept], turn: int) -> list[_Kept]:
+    """Reads and returns some connections to one server, or all unless these show a packet since the
+    last poll. A silence thus goes uncounted for one poll, which does not delay its verdict."""
+    some = {*connections[turn::_TURNS], *(each for each in connections if each.unanswered)}
+    for each in some:
+        each.read()
+    if any(each.quiet_s < POLL_S for each in some):
+        return list(some)
+    for each in set(connections) - some:
+        each.read()
+    return connections
+
+
+def _ended(poll: "select.poll") -> set[int]:
+    """Returns the descriptors of the sockets that were shut down or reset."""
     return {descriptor for descriptor, events in poll.poll(0) if events & select.POLLHUP}
 
 
