@@ -30,6 +30,7 @@ from vastskyd.model.cluster.records import (
     FailureDomain,
     Layout,
     Role,
+    Transport,
     Volume,
     VolumeState,
 )
@@ -161,6 +162,7 @@ class SimCluster(DaemonCluster):
     more than one copy get the `layout`. `changes`: how often the administrator of a random run asks
     for another layout or number of copies, and `with_parity`: whether mostly for raid5 or raid6.
     With `write_back`, that is the default of volumes, and programs flush each write.
+    `transport` is the default of volumes too.
     With `encrypted`, all heads have the key, and all new volumes and shares use it.
     Unless `auto_managers` is given, the managers of three or more heads count as chosen."""
 
@@ -169,6 +171,7 @@ class SimCluster(DaemonCluster):
     with_parity = False
     encrypted = False
     write_back = False
+    transport = Transport.NBD
 
     def __init__(
         self,
@@ -363,6 +366,9 @@ class SimCluster(DaemonCluster):
             await self.load_key(head)
         if self.write_back:
             await self.ask(requests.SetClusterCache(cache=CacheMode.WRITE_BACK))
+        if self.transport is not Transport.NBD:
+            await self.ask(requests.SetUnencryptedTransports(allowed=True))
+            await self.ask(requests.SetClusterTransport(transport=self.transport))
 
     async def load_key(self, head: str, key: str = KEY) -> None:
         load = self.members[head].load_key(requests.LoadKey(key=key))

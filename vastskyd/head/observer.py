@@ -2,7 +2,7 @@
 
 import asyncio
 import math
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 
 import msgspec
@@ -143,9 +143,12 @@ class Observer:
             self.changes.relate(spec.id, *(extent for extent, _ in leg_keys([spec])))
         return specs
 
-    async def look(self) -> ObservedDevices:
+    async def look(self, notice: Callable[[set[str]], None] | None = None) -> ObservedDevices:
+        """`notice` gets the devices that have raised an event, before any is read."""
         await self._poll()
         scope = await self.changes.take()
+        if notice is not None:
+            notice(self.changes.signalled)
         if scope is None or scope:
             shown = await _read(self._kernel, await self.changes.devices(scope), scope)
             for path in shown.paths:

@@ -29,20 +29,18 @@ from vastskyd.head.planning.actions import (
     DeviceAction,
     Disconnect,
     FillMirror,
-    MapThinVolume,
-    MapVolume,
     SetUpMultipath,
     StopQueueing,
     UnmapSnapshot,
     UnmapVolume,
 )
 from vastskyd.head.planning.assembly import Plan, plan_leg_repairs, plan_volume
-from vastskyd.head.planning.encryption import MapCrypt
+from vastskyd.head.planning.exposure import exposes_volume, snapshot_of
 from vastskyd.head.planning.leg_paths import free_releases, leg_keys, legs_changed, new_paths
 from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import StartParity
-from vastskyd.head.planning.pool_actions import CloneOverflowError, MapSnapshot, TakeStep
+from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
 from vastskyd.head.planning.rest import not_at_rest, only_connecting
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
@@ -61,7 +59,7 @@ from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.changes import without
 from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.device_names import LegName, SnapshotDeviceName
+from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.memo import Memo
@@ -83,6 +81,8 @@ DEAD_AFTER_S = 6.0
 _TICK_S = 1.0
 # Clocks are rounded, and a pause of zero would repeat the pass at once.
 _REST_MIN_S = 0.01
+# A disconnect has failed its requests by then, even if its logout takes longer.
+_CUT_S = 0.3
 
 
 class _Act(msgspec.Struct, frozen=True):
@@ -159,6 +159,7 @@ class HeadRole:
         self._desired: HeadDesiredState | None = None
         self._observed: ObservedDevices | None = None
         self._statuses: dict[VolumeId, VolumeStatus] = {}
+        self._result = HeadReportedState(), 0
         self._copies = False
         self._is_first_look = True
         self._began_s = 0.0  # the last pass may have missed the timers that expired after this
@@ -204,7 +205,7 @@ class HeadRole:
             most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
         timers = (self._waits, self._monitor, self._server, self._observer, self._recovery)
-        left_s = min(each.next_s(self._began_s) for each in timers) - now_s
+        left_s = min(each.next_s(self._began_s) for each in (*timers, self._legs.pacing)) - now_s
         return min(most_s, max(_REST_MIN_S, left_s))
 
     async def converge(
@@ -231,15 +232,18 @@ class HeadRole:
         if self._memory is not None and desired is not self._remembered:
             self._memory.write(desired)
             self._remembered = desired
+        if self._legs.pacing.awaits_manager(desired, self._began_s):
+            return self._result
         busy = self._begin_pass(desired)
         await self._server.check_host()
         changes.marked.update(self._waits.expired(self._clock.monotonic_s()))
-        observed = await self._observer.look()
+        observed = await self._legs.observe(self._observer)
         if not changes.is_routine or observed is not self._observed:
             await self._examine(self._observer.desired_for(observed), observed, busy, revision)
             self._observed = observed
         changes.finish()
-        return self._report(), min([revision, *(act.revision for act in busy.values())])
+        self._result = self._report(), min([revision, *(act.revision for act in busy.values())])
+        return self._result
 
     def _begin_pass(self, desired: HeadDesiredState) -> dict[VolumeId, _Act]:
         """Forgets finished work, and returns the actions that are still running."""
@@ -262,7 +266,7 @@ class HeadRole:
 
     async def _repair_legs(self, last: HeadDesiredState) -> None:
         self._begin_pass(last)
-        observed = await self._observer.look()
+        observed = await self._legs.observe(self._observer)
         failures = self._watch_legs(last, observed)
         for spec in last.volumes:
             plan = Plan(plan_leg_repairs(spec, observed, failures), None)
@@ -280,8 +284,9 @@ class HeadRole:
             self._cut(Disconnect(device))
         for leg in decided.retry:
             self._start(leg.dm_name(), partial(self._kernel.dm.retry_leg, leg))
-        for leg in decided.suspend:
-            self._start(leg.dm_name(), partial(self._suspend, leg))
+        for leg, devices in decided.suspend.items():
+            cuts = [self._background[each] for each in devices if each in self._background]
+            self._start(leg.dm_name(), partial(self._suspend, leg, cuts))
         return decided.failures
 
     async def _examine(
@@ -322,6 +327,7 @@ class HeadRole:
                 status = self._exports.with_revoked(spec, self._lost.look(spec, status, observed))
                 status = self._salvages.look(spec, status, observed)
                 self._statuses[spec.id] = self._server.with_report(spec, status)
+        self._legs.pacing.note_report(map(self._statuses.get, plans), self._clock.monotonic_s())
         marked = self._observer.changes.marked
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
         waiting = self._waits.expiry_s.keys() & plans.keys()
@@ -461,7 +467,7 @@ class HeadRole:
                 batch.append(action)
         if batch and volume not in self._acts:
             task = self._run(volume, batch, releases)
-            exposes, snapshots = any(map(_exposes, batch)), frozenset(map(_snapshot_of, batch))
+            exposes, snapshots = any(map(exposes_volume, batch)), frozenset(map(snapshot_of, batch))
             self._acts[volume] = _Act(task, revision, legs_changed(batch), exposes, snapshots)
 
     def _unblock(self, volume: VolumeId, plan: Plan, observed: ObservedDevices) -> None:
@@ -527,7 +533,9 @@ class HeadRole:
         self._observer.changes.marked.add(action.device)
         self._start(action.device, lambda: action.run(self._kernel))
 
-    async def _suspend(self, leg: LegName) -> None:
+    async def _suspend(self, leg: LegName, cuts: list[asyncio.Task[None]]) -> None:
+        if cuts:
+            await asyncio.wait(cuts, timeout=_CUT_S)
         if leg not in self._releases.running:
             with suppress(NotFoundError):
                 await self._kernel.dm.suspend_leg(leg)
@@ -574,16 +582,3 @@ class HeadRole:
             self._cut(action)
         for volume, actions in plan_stale_devices(observed).items():
             self._begin(volume, actions, revision)
-
-
-def _exposes(action: DeviceAction) -> bool:
-    if isinstance(action, MapCrypt):
-        return action.table.writable  # else it is a snapshot's
-    return isinstance(action, MapVolume | MapThinVolume)
-
-
-def _snapshot_of(action: DeviceAction) -> int | None:
-    """Returns the thin device id of the snapshot whose device the action creates."""
-    if isinstance(action, MapCrypt) and (name := SnapshotDeviceName.parse(action.uuid)):
-        return name.device
-    return action.name.device if isinstance(action, MapSnapshot) else None

@@ -22,7 +22,7 @@ _ID = re.compile(r"[0-9a-f]{16,24}")
 class DeviceChanges:
     """Tracks the changes for one role. `marked` are the keys that its next pass must cover, and
     `_taken` those of the current one, which are repeated if it ends without `finish`. `is_routine`:
-    no event or mark has caused the current pass."""
+    no event or mark has caused the current pass. `signalled` are the keys with a new event."""
 
     def __init__(self, kernel: Kernel, clock: Clock) -> None:
         self._kernel = kernel
@@ -33,6 +33,7 @@ class DeviceChanges:
         self.marked: set[str] = set()
         self._taken: set[str] = set()
         self.is_routine = False
+        self.signalled: set[str] = set()
 
     def relate(self, *keys: str) -> None:
         """Makes each pass cover all of these keys or none."""
@@ -49,7 +50,8 @@ class DeviceChanges:
             self._related.clear()
             self._events, self._forget_s = {}, now_s + _FORGET_S
             self.marked.add(ALL_DEVICES)
-        for key in changed_keys(self._events, events):
+        self.signalled = set(changed_keys(self._events, events))
+        for key in self.signalled:
             self.relate(key, *_ID.findall(key))
             self.marked.add(key)
         pending = self.marked | self._taken

@@ -22,7 +22,7 @@ from vastskyd.model.device_names import NO_CACHE, PathName, write_back_name
 from vastskyd.model.errors import LateError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.protocol.peer_requests import EndPaths, Flushed, FlushPaths
-from vastskyd.model.state.desired_state import Endpoint
+from vastskyd.model.state.desired_state import Endpoint, LegSpec
 from vastskyd.ports.host import ALL_DEVICES, Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.route_monitor import Route, RouteMonitor
@@ -83,8 +83,9 @@ class Connections:
     """Tracks each leg's connection.
 
     `addresses` are this host's, by network, and `port` is its vastskyd's. `changed` is called with
-    an extent when its attempt ends, and with ALL_DEVICES when `silent` changes. Those hosts answer
-    on no network since the given time, and are probed instead of being asked for each leg.
+    an extent when its attempt ends or its host becomes `silent`, and with ALL_DEVICES when a host
+    no longer is. Those hosts have answered on no network since the given time, and are probed
+    instead of being asked for each leg.
     """
 
     def __init__(
@@ -107,7 +108,10 @@ class Connections:
         self._attempts: dict[_LegKey, _Attempt] = {}
         self.silent: dict[NodeId, float] = {}
         self._probes: dict[NodeId, asyncio.Task[None]] = {}
-        self._latest: dict[NodeId, Connect] = {}
+        self.probed_s: dict[NodeId, float] = {}
+        """Since when the hosts that may turn out to be silent have been probed."""
+        self._latest: dict[NodeId, Route] = {}
+        self._suspects: dict[NodeId, LegSpec] = {}
         self._connected_s: dict[NodeId, float] = {}
         self._lost: set[PathName] = set()
         self._asking: defaultdict[NodeId, asyncio.Semaphore] = defaultdict(
@@ -161,9 +165,10 @@ class Connections:
     def begin(self, action: Connect) -> None:
         """Starts an attempt, unless one is running."""
         key, server = (action.extent, action.epoch), action.server
-        before, self._latest[server] = self._attempts.get(key), action
-        self._routes.suspect(self._route(action))
-        if server in self.silent or (before is not None and not before.task.done()):
+        before, self._latest[server] = self._attempts.get(key), self._route(server, action)
+        self._routes.suspect(self._latest[server])
+        is_known = server in self.silent and server not in self._suspects  # attempts keep it probed
+        if is_known or (before is not None and not before.task.done()):
             return
         connect = self._connect(key, action)
         task = asyncio.create_task(connect, name=f"connect {action.extent}")
@@ -171,34 +176,48 @@ class Connections:
         if before is not None:
             attempt.failures, attempt.message = before.failures, before.message
             attempt.is_busy = before.is_busy
+        self._begin_probe(server)
+
+    def suspect(self, legs: Iterable[LegSpec]) -> None:
+        """Probes the hosts of these legs, whose attempts may begin before the next call."""
+        self._suspects = {leg.node: leg for leg in legs}
+        for server, leg in self._suspects.items():
+            self._latest[server] = self._route(server, leg)
+            self._begin_probe(server)
+
+    def _begin_probe(self, server: NodeId) -> None:
         if server not in self._probes or self._probes[server].done():
             self._probes[server] = asyncio.create_task(self._probe(server))
 
-    def _route(self, action: Connect, data_port: int = 0) -> Route:
-        by_network = sorted(action.endpoints, key=lambda endpoint: endpoint.network)
+    def _route(self, server: NodeId, to: Connect | LegSpec, data_port: int = 0) -> Route:
+        by_network = sorted(to.endpoints, key=lambda endpoint: endpoint.network)
         addresses = tuple(endpoint.address for endpoint in by_network)
-        return Route(action.server, addresses, action.port or self._port, data_port)
+        return Route(server, addresses, to.port or self._port, data_port)
 
     async def _probe(self, server: NodeId) -> None:
         """Probes the host until it answers, or none of its legs needs a connection."""
-        since_s = self._clock.monotonic_s()
+        since_s = self.probed_s[server] = self._clock.monotonic_s()
         await self._clock.sleep(_PROBE_AFTER_S)
         try:
-            while any(attempt.server == server for attempt in self._attempts.values()):
-                action = self._latest[server]
-                self._routes.suspect(self._route(action))
-                addresses = tuple(endpoint.address for endpoint in action.endpoints)
-                if not await self._peers.is_silent(addresses, action.port or self._port, _PROBE_S):
+            while server in {*self._suspects, *(each.server for each in self._attempts.values())}:
+                route = self._latest[server]
+                self._routes.suspect(route)
+                if not await self._peers.is_silent(route.addresses, route.port, _PROBE_S):
                     break
                 self._set_silent(self.silent | {server: since_s})
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.warning("%s", as_vastsky_error(f"probe {server}", raised).message)
+        del self.probed_s[server]
         self._set_silent(without(self.silent, [server]))
 
     def _set_silent(self, hosts: dict[NodeId, float]) -> None:
-        if hosts != self.silent:
-            self.silent = hosts
+        before, self.silent = self.silent, hosts
+        if before.keys() - hosts.keys():
             self._changed(ALL_DEVICES)
+        elif hosts != before:
+            for (extent, _), attempt in self._attempts.items():
+                if attempt.server in hosts:
+                    self._changed(extent)
 
     def _until_retry_s(self, failures: int) -> float:
         """Returns the time until the next attempt.
@@ -269,7 +288,7 @@ class Connections:
         by_answer = sorted(action.endpoints, key=lambda endpoint: endpoint.address != address)
         for endpoint in by_answer:
             try:
-                with self._routes.connecting(self._route(action, endpoint.port)):
+                with self._routes.connecting(self._route(action.server, action, endpoint.port)):
                     await self._connect_by(endpoint, action, cache)
             except UnreachableError:
                 if endpoint is by_answer[-1]:

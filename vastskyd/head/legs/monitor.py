@@ -46,6 +46,7 @@ class Signals(msgspec.Struct, frozen=True, kw_only=True):
     stalls: Mapping[ExtentId, Stall] = {}
     searches: Mapping[ExtentId, Search] = {}
     idle: Container[ExtentId] = ()
+    unreachable: Container[ExtentId] = ()
     silent: Mapping[NodeId, float] = {}
     served_s: Mapping[ExtentId, float] = {}
 
@@ -57,7 +58,8 @@ class Decisions(msgspec.Struct, frozen=True):
     cut: list[ExtentId] = []
     search: list[ExtentId] = []
     retry: list[LegName] = []
-    suspend: list[LegName] = []
+    suspend: dict[LegName, list[str]] = {}
+    """With the connections whose requests must fail first."""
     disconnect: list[str] = []
 
 
@@ -134,15 +136,17 @@ class LegMonitor:
                 search=signals.searches.get(extent, Search.IMPOSSIBLE),
                 need=Need.LAST if extent in last else Need.REDUNDANT,
                 is_idle=extent in signals.idle,
+                is_unreachable=extent in signals.unreachable,
                 served_s=signals.served_s.get(extent, NEVER),
                 is_refused=seen is not None and is_refused_again(known, seen, observed, now_s),
                 fault=find_fault(known, spec, seen, observed, signals.lost_caches),
             )
             watched.facts = _with_role(facts, want, observed, signals.silent) if want else facts
-            self._apply(extent, self._advance(watched, facts.stall, now_s), seen, decided)
+            step = self._advance(watched, facts.stall, now_s)
+            self._apply(extent, step, seen, decided)
             if seen and known.skipped and facts.fault:
                 self.may_break[seen.name.volume] = now_s + VERDICT_S
-            if seen and (facts.path is not Path.WORKS or watched.dead):
+            if seen and (facts.path is not Path.WORKS or watched.dead or step.command):
                 _quiesce(watched, want, seen, observed, decided, now_s)
         return decided
 
@@ -262,11 +266,16 @@ def _quiesce(
     """Closes a leg's dead connections, whose requests would wait for the kernel's timeout. Suspends
     it if dm-multipath resubmits its I/O in a busy loop. A shared volume's leg must be disconnected
     for that, so that its link can tell the disk's errors from failed read-ahead."""
-    dead = tuple(path.device for path in observed.paths_of(seen) if not path.alive)
-    decided.disconnect.extend(device for device in dead if device not in watched.dead)
-    watched.dead = dead
-    spins = seen.queues_io and not seen.suspended and seen.failed.issuperset(seen.paths)
+    paths = observed.paths_of(seen)
+    dead = tuple(path.device for path in paths if not path.alive)
+    ending, watched.dead = [device for device in dead if device not in watched.dead], dead
+    decided.disconnect.extend(ending)
+    if seen.name.extent in decided.cut:
+        ending = [path.device for path in paths]
     is_safe = (want and not want.volume.shared) or observed.is_disconnected(seen)
-    if spins and is_safe and now_s >= watched.suspended_s + _SUSPEND_AGAIN_S:
-        watched.suspended_s = now_s
-        decided.suspend.append(seen.name)
+    if seen.suspended or not (seen.queues_io and is_safe):
+        return
+    if ending:
+        decided.suspend[seen.name] = ending
+    elif seen.failed.issuperset(seen.paths) and now_s >= watched.suspended_s + _SUSPEND_AGAIN_S:
+        watched.suspended_s, decided.suspend[seen.name] = now_s, []

@@ -4,10 +4,14 @@ import asyncio
 import logging
 from collections.abc import Callable, Container
 
+from vastskyd.head.legs.address_probes import AddressProbes
 from vastskyd.head.legs.connections import Connections
 from vastskyd.head.legs.masks import Masks
 from vastskyd.head.legs.monitor import Decisions, LegMonitor, Signals
+from vastskyd.head.legs.pacing import Pacing
 from vastskyd.head.legs.stalls import Stalls
+from vastskyd.head.observer import Observer
+from vastskyd.head.planning.backlogs import SAMPLE_S
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import HeadDesiredState
@@ -37,13 +41,35 @@ class LegWatch:
         self._clock = clock
         self._changed = changed
         self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._sampled)
+        self._probes = AddressProbes(self._stalls.backlogs, port, peers, changed)
+        self.pacing = Pacing()
         self.masks = Masks(port, kernel, peers, clock, changed)
         self.connections = Connections(
             addresses, port, kernel.initiator, peers, clock, changed, routes
         )
 
     async def stop(self) -> None:
-        await asyncio.gather(self.connections.stop(), self.masks.stop(), self._stalls.stop())
+        await asyncio.gather(
+            self.connections.stop(), self.masks.stop(), self._stalls.stop(), self._probes.stop()
+        )
+
+    async def observe(self, observer: Observer) -> ObservedDevices:
+        """Reads the devices. Returns a little later if a silent host's legs are about to fail."""
+        began_s = self._clock.monotonic_s()
+        observed = await observer.look(self._notice)
+        now_s, timeout_s = self._clock.monotonic_s(), self._monitor.timeouts.silent_s
+        deadlines = (at_s + timeout_s for at_s in self.connections.probed_s.values())
+        if delay_s := self.pacing.delay_s(now_s - began_s, deadlines, now_s):
+            await self._clock.sleep(delay_s)
+        return observed
+
+    def _notice(self, devices: Container[str]) -> None:
+        """Takes the devices with an event, before a pass reads them. A connection's event usually
+        means that it has died, so its host is probed meanwhile."""
+        paths = (
+            each for each in self._stalls.backlogs.paths.values() if each.path.device in devices
+        )
+        self.connections.suspect(each.leg for each in paths if each.leg and each.leg.endpoints)
 
     def look(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[ExtentId]
@@ -57,6 +83,7 @@ class LegWatch:
             stalls=stalls.waiting,
             searches=self.masks.look(desired, observed, busy),
             idle=stalls.idle,
+            unreachable=self._probes.unreachable(),
             silent=self.connections.silent,
             served_s=self.connections.served_s(),
         )
@@ -73,6 +100,8 @@ class LegWatch:
         return decided
 
     def _sampled(self) -> None:
-        affected = self._monitor.affected(self._stalls.waiting, self._clock.monotonic_s())
-        for extent in (*affected, *self._stalls.stuck.values()):
+        waiting, now_s = self._stalls.waiting, self._clock.monotonic_s()
+        overdue = (extent for extent, stall in waiting.items() if stall.sent_s < stall.at_s)
+        self._probes.check(overdue, now_s - SAMPLE_S / 2)
+        for extent in (*self._monitor.affected(waiting, now_s), *self._stalls.stuck.values()):
             self._changed(extent)

@@ -89,6 +89,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     in_maintenance: bool = False
     is_idle: bool = False
     """Only a scrub waits for it."""
+    is_unreachable: bool = False
+    """The address of its connection is silent, which the transport has not noticed."""
     is_departing: bool = False
     """Its host is shutting down, and the other legs work."""
     silent_s: float | None = None
@@ -116,6 +118,10 @@ class Timeouts(NamedTuple):
         """The limit for all extensions of one wait together."""
         return 2 * self.leg_s + SEARCH_S
 
+    @property
+    def silent_s(self) -> float:
+        return _SILENT_FACTOR * self.leg_s
+
     def of(self, facts: Facts) -> float:
         if facts.in_maintenance and facts.need is Need.REDUNDANT:
             return min(self.leg_s, _MAINTENANCE_S)
@@ -123,7 +129,7 @@ class Timeouts(NamedTuple):
         if facts.has_parity:
             longer_s = 0.0 if is_silent else min(_PARITY_FACTOR * self.leg_s, _PARITY_MAX_S)
             return max(self.leg_s, self.parity_s or longer_s)
-        return self.leg_s * (_SILENT_FACTOR if is_silent else 1)
+        return self.silent_s if is_silent else self.leg_s
 
 
 class Wait(msgspec.Struct, frozen=True):
@@ -177,6 +183,8 @@ def advance(leg: Leg, facts: Facts, timeouts: Timeouts, now_s: float) -> Step:
         step = Step(_with_path(leg, facts, now_s))
     else:
         step = _without_path(leg, facts, timeouts, now_s)
+    if facts.is_unreachable:
+        step = Step(step.leg, Command.CUT)
     # After an error, a cut would cancel the search and repeat the request.
     if facts.stall and not (step.command or (facts.path is Path.ERROR and facts.queues_io)):
         step = _with_stall(step.leg, facts, facts.stall, timeouts, now_s)
