@@ -5,6 +5,9 @@ packet, or when a request times out. New I/O on it then fails. I/O in flight fai
 timeout, or when the device is disconnected (drivers/block/nbd.c: recv_work ends no request,
 nbd_xmit_timeout and nbd_clear_que do). A dead connection never recovers. Requests that the server
 has already read are still executed, late and in any order.
+
+iSCSI and NVMe/TCP fail their requests as soon as the connection dies. An iSCSI connection does not
+notice silence while the target has one of its requests, behind which its ping may wait.
 """
 
 import asyncio
@@ -28,6 +31,8 @@ from vastskyd.transports.nbd.queue_limits import REQUESTS
 
 CONNECT_TIMEOUT_S = 3.0
 LINK_DEAD_S = 1.6
+# An NVMe disconnect relies on a request's timeout, which the block layer rounds up.
+_NVME_ABORT_S = 1.0
 
 
 class LinkLostError(IoError):
@@ -58,6 +63,7 @@ class NbdBlock(Block):
         self._network = path_name.network
         self._timeout_s = timeout_s or math.inf
         self._changed = Signal()
+        self._at_target = 0
         self._slots = asyncio.Semaphore(REQUESTS)
         self._transport = served.export.transport
         size_bytes = self.size_bytes if UseName.of_path(path_name) else 0
@@ -93,6 +99,10 @@ class NbdBlock(Block):
         try:
             return await self._carry(bio)
         except LinkLostError:
+            if self._transport is Transport.NVME and not self.connected:
+                await asyncio.sleep(_NVME_ABORT_S)
+            if self._transport is not Transport.NBD:
+                raise
             while self.connected and (left_s := deadline_s - self.kernel.loop.time()) > 0:
                 await self._wait(left_s)
             raise
@@ -103,7 +113,11 @@ class NbdBlock(Block):
         if self._served.closed:
             raise LinkLostError(f"{self.name}: the export is gone")
         if self._served.takes_time():
-            result = await self._answer(self._served.take(bio))
+            self._at_target += 1
+            try:
+                result = await self._answer(self._served.take(bio))
+            finally:
+                self._at_target -= 1
         else:
             result = await self._served.submit(bio)
         await self.kernel.latency()
@@ -124,6 +138,8 @@ class NbdBlock(Block):
         if self._served.closed and UseName.of_path(self.path_name):
             raise LinkLostError(f"{self.name}: the server no longer answers")
         if taken.cancelled():
+            while self._transport is Transport.ISCSI and self.alive:
+                await self._wait(math.inf)
             raise IoError(f"{self.name}: the server lost power")
         return taken.result()
 
@@ -150,7 +166,9 @@ class NbdBlock(Block):
                 raise LinkLostError(f"{self.name}: connection lost")
             if self._reachable() and not self._served.closed:
                 return
-            await self._changed.wait()
+            await (
+                self._changed.wait() if self._transport is Transport.NBD else self._wait(math.inf)
+            )
 
     async def _watch(self) -> None:
         net = self._host.network
@@ -160,10 +178,14 @@ class NbdBlock(Block):
                     break
                 await net.changed.wait()
                 self._changed.fire()
-            elif not await self._back_within(LINK_DEAD_S):
+            elif not await self._back_within(self._silent_s()):
                 break
         if self.alive:
             self._lose()
+
+    def _silent_s(self) -> float:
+        is_blind = self._transport is Transport.ISCSI and self._at_target
+        return REQUEST_TIMEOUT_S if is_blind else LINK_DEAD_S
 
     async def _back_within(self, limit_s: float) -> bool:
         loop = asyncio.get_running_loop()
