@@ -12,6 +12,7 @@ from tests.contract.md_fixtures import (
     FAR,
     LEG_SIZE,
     OTHER,
+    PAUSE_S,
     SIZE,
     UUID,
     Stack,
@@ -274,6 +275,28 @@ async def test_without_a_log_the_target_shows_the_unreadable_block(stack: Stack)
     assert shown.members[target] is not MemberState.FAULTY
     assert "write_error" in attribute(stack, f"dev-{target}/state").read_text()
     assert is_broken or not os.uname().release.startswith("7.3.")
+
+
+async def test_a_pause_in_the_writes_is_an_event_only_if_the_array_is_broken(stack: Stack) -> None:
+    kernel = stack.world.kernel
+
+    async def pause_is_an_event(state: str) -> bool:
+        await aside("udevadm settle")
+        before = (await kernel.device_events()).get(stack.array)
+        assert attribute(stack, "array_state").read_text().strip() != state
+        async with asyncio.timeout(2 * PAUSE_S):
+            while attribute(stack, "array_state").read_text().strip() != state:
+                await kernel.wait_change(0.2)
+        return (await kernel.device_events()).get(stack.array) != before
+
+    await kernel.wait_change(0)
+    await stack.create(1, 2)
+    await stack.world.write(stack.array, 0, BLOCK)
+    assert not await pause_is_an_event("clean")
+    await stack.world.write(stack.array, 0, BLOCK)
+    with pytest.raises(OSError, match="busy"):  # md keeps its last leg
+        attribute(stack, f"dev-{Path(stack.legs[0]).name}/state").write_text("faulty")
+    assert await pause_is_an_event("broken")
 
 
 async def test_without_a_log_a_returning_leg_shows_it_too(stack: Stack) -> None:

@@ -124,7 +124,7 @@ MUTANTS = (
         "disks-refused-for-ever",
         "a rebuild is retried indefinitely on a disk that rejects the same write",
         "vastskyd/head/planning/leg_faults.py",
-        ("not known.aborted or now_s - known.refused_s >= VERDICT_S", "False"),
+        ("not known.aborted or now_s - known.refused_s >= _VERDICT_S", "False"),
         "tests/sim/test_cluster.py::test_bad_block_fails_only_its_extent",
     ),
     # --- volumes that a pass skips ---------------------------------------------------------

@@ -335,7 +335,7 @@ class HeadRole:
         idle = only_connecting(assembling, observed, plans, self._connections.is_running)
         marked.update(self._assemblies.to_examine({*restless, *waiting} - idle))
         marked.update(self._monitor.restless, self._acts)
-        marked.update(self._scrubber.ending, self._server.stalls, self._monitor.may_break)
+        marked.update(self._scrubber.ending, self._server.stalls)
 
     def _follow_uses(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[VolumeId]

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from vastskyd.head.planning.backlogs import STALL_S, Stall
-from vastskyd.head.planning.leg_faults import VERDICT_S, Evidence, find_fault, is_refused_again
+from vastskyd.head.planning.leg_faults import Evidence, find_fault, is_refused_again
 from vastskyd.head.planning.leg_needs import is_assembled, last_of_their_set, others_work
 from vastskyd.head.planning.leg_wait import (
     NEVER,
@@ -30,7 +30,7 @@ from vastskyd.model.changes import without
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName
-from vastskyd.model.ids import ExtentId, NodeId, VolumeId
+from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
 
 K = TypeVar("K")
@@ -95,8 +95,6 @@ class LegMonitor:
         self._spared_s: dict[str, float] = {}
         self.restless: dict[ExtentId, float] = {}
         """The legs that the next pass must examine, and when it is due for each."""
-        self.may_break: dict[VolumeId, float] = {}
-        """Until when a volume's array may turn out to refuse writes, which raises no event."""
 
     def next_s(self, now_s: float) -> float:
         return min((due_s for due_s in self.restless.values() if due_s > now_s), default=math.inf)
@@ -144,15 +142,12 @@ class LegMonitor:
             watched.facts = _with_role(facts, want, observed, signals.silent) if want else facts
             step = self._advance(watched, facts.stall, now_s)
             self._apply(extent, step, seen, decided)
-            if seen and known.skipped and facts.fault:
-                self.may_break[seen.name.volume] = now_s + VERDICT_S
             if seen and (facts.path is not Path.WORKS or watched.dead or step.command):
                 _quiesce(watched, want, seen, observed, decided, now_s)
         return decided
 
     def _begin_pass(self, observed: ObservedDevices, now_s: float) -> None:
         self._legs, self.restless = without(self._legs, observed.scope), {}
-        self.may_break = _after(self.may_break, now_s)
         self._spared_s = _after(self._spared_s, now_s - STALL_MEMORY_S)
         self._searched_s = _after(self._searched_s, now_s - STALL_MEMORY_S)
         self._searched_s |= dict.fromkeys(self._searching, now_s)

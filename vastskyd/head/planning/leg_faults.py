@@ -19,7 +19,7 @@ from vastskyd.model.state.desired_state import LegSpec
 from vastskyd.ports.md import MemberState
 
 # Longer than md's safe_mode_delay, after which an array shows that it refuses writes.
-VERDICT_S = 7.0
+_VERDICT_S = 7.0
 _UNREADABLE = LegFailure(
     False, "the source of its rebuild has an unreadable sector", source_unreadable=True
 )
@@ -129,7 +129,7 @@ def is_refused_again(
         known.aborted = known.whole_s is None and sources == 1
         if known.refused_s is None:
             known.refused_s = now_s
-        elif not known.aborted or now_s - known.refused_s >= VERDICT_S:
+        elif not known.aborted or now_s - known.refused_s >= _VERDICT_S:
             is_again = True
     known.refused = refused
     if state is not MemberState.IN_SYNC:
