@@ -164,6 +164,16 @@ def test_ctrl_c_while_modules_are_loaded(module: str) -> None:
     assert (done.returncode, done.stdout, done.stderr) == (130, "", "")
 
 
+@pytest.mark.parametrize("command", ["volume create data 1G", "volume set data"])
+def test_only_a_terminal_is_told_the_limits_of_a_mirror(cluster, run, command) -> None:
+    words = f"{command} --layout mirror --no-wait".split()
+    with Terminal(*words) as terminal:
+        assert terminal.finish() == 0
+        assert terminal.said.count("--layout raid1") == 1
+    in_script = run(*words)
+    assert "raid1" not in in_script.stdout + in_script.stderr
+
+
 def test_colours_are_for_terminals(cluster: FakeCluster) -> None:
     with Terminal("volume", "list") as terminal:
         assert terminal.finish() == 0

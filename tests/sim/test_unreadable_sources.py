@@ -15,6 +15,7 @@ from vastskyd.head.observer import observe
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import FailureDomain, Layout, Role
 from vastskyd.model.units import MIB
+from vastskyd.ports import device_changes
 
 BAD = 3
 
@@ -95,14 +96,17 @@ async def test_a_rebuild_that_md_resumes_beyond_the_sector_does_not_count(
 
 @simulated(lambda: parity_cluster(0, 2))
 async def test_a_write_error_on_the_last_copy_is_reported_and_suspends_no_rebuild(
-    cluster: SimCluster,
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(device_changes, "CHECK_MIN_S", 600.0)  # as on a head with many volumes
     head, other = await degrade(cluster)
     media = cluster.world.hosts[head].media[0]
+    await asyncio.sleep(20)
+    assert await cluster.checker.write(head, "v", 0)
     refuse_writes(media, 0)
     assert not await cluster.checker.write(head, "v", BAD)
     media.unwritable.clear()
-    await cluster.until("it is reported", 60, lambda: shows(cluster, "refuses writes"))
+    await cluster.until("it is reported", 12, lambda: shows(cluster, "refuses writes"))
     cluster.power_on(other)
     await cluster.detach()
     await cluster.attach("v", head)

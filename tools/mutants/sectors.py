@@ -149,4 +149,32 @@ MUTANTS = (
         (("in scrub.gaps]", "in ()]"), ("_without_logged(found, offset, array)", "found")),
         (_LOST + "a_scrub_never_spreads_a_logged_block",),
     ),
+    mutant(
+        "blocking-sector-stays",
+        "a sector is named although it is readable again",
+        "vastskyd/head/legs/blocking_sectors.py",
+        ("known.found, await self._search(", "known.found, known.found or await self._search("),
+        "tests/sim/test_blocking_sectors.py",
+    ),
+    mutant(
+        "blocking-sector-with-redundancy",
+        "the advice destroys a block that other legs can supply",
+        "vastskyd/manager/derived/blocking_sectors.py",
+        ("if is_last and is_data and", "if is_data and"),
+        "tests/sim/test_blocking_sectors.py",
+    ),
+    mutant(
+        "mirror-rebuilds-from-a-mask",
+        "a mirror's rebuild turns a prompt read error into a hang",
+        "vastskyd/head/planning/layouts/dm_mirror.py",
+        (" and not any(leg.masked for leg in whole)", ""),
+        "tests/sim/test_blocking_sectors.py",
+    ),
+    mutant(
+        "mirror-source-is-masked",
+        "a mirror with several legs gets a mask, which fails the leg",
+        "vastskyd/head/planning/masks.py",
+        ("mirror.legs == (kernel_name(seen.device),)", "True"),
+        "tests/sim/test_blocking_sectors.py",
+    ),
 )

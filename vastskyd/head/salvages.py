@@ -33,6 +33,7 @@ from vastskyd.ports.host import Clock
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
+_LIFT_S, _LIFT_POLL_S = 5.0, 0.25
 # A block is overwritten on its disk only if it still fails after this time.
 CONFIRM_S = 10.0
 _UNREADABLE_MAX_BYTES = 16 * MIB
@@ -131,6 +132,7 @@ class _Run:
         leg = only_leg(self.spec.segments[index])
         if leg is not None and self._sources(index) != [leg]:
             await self._repair_disk(index, self._located(index, leg))
+            await self._lift_mask(index, leg)
         if self.spec.layout_of(self.spec.segments[index]) is not Layout.RAID1:
             return
         for source in self._sources(index):
@@ -140,6 +142,19 @@ class _Run:
                     self.spec.id, index, partial(self._fetch, index, source)
                 )
                 self._report(copied_bytes=self.progress.copied_bytes + count)
+
+    async def _lift_mask(self, index: int, leg: ExtentId) -> None:
+        """A mirror's rewritten blocks count as lost until its mask has gone."""
+
+        def is_masked() -> bool:
+            seen = self.seen.leg(leg, self.spec.epoch)
+            return seen is not None and bool(seen.masked)
+
+        if self.spec.layout_of(self.spec.segments[index]) is Layout.MIRROR and is_masked():
+            await self._recover(self.spec.id, index, partial(self._fetch, index, leg))
+            end_s = self._clock.monotonic_s() + _LIFT_S
+            while is_masked() and self._clock.monotonic_s() < end_s:
+                await self._clock.sleep(_LIFT_POLL_S)
 
     async def _fetch(self, index: int, extent: ExtentId, start: int, end: int) -> ExtentData:
         """Reads a source, without what may be garbage."""

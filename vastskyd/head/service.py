@@ -325,6 +325,7 @@ class HeadRole:
                 status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
                 status = self._masks.with_counts(self._recovery.with_holders(status), observed)
                 status = self._exports.with_revoked(spec, self._lost.look(spec, status, observed))
+                status = self._legs.blocking.with_sectors(spec, status)
                 status = self._salvages.look(spec, status, observed)
                 self._statuses[spec.id] = self._server.with_report(spec, status)
         self._legs.pacing.note_report(map(self._statuses.get, plans), self._clock.monotonic_s())

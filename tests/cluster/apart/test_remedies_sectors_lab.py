@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from tests.cluster.apart.block_fixtures import blocks, lost
 from tests.cluster.apart.remedy_fixtures import (
     FIRST,
     HANG_S,
@@ -70,6 +71,61 @@ def test_block_of_a_kept_replica_completes_a_mirrors_rebuild(debs):
         cluster[SECOND].run(f"dmsetup suspend {extents} && systemctl restart vastskyd", 60)
         is_active = f"! dmsetup info {extents} | grep SUSPENDED"
         eventually("an interrupted rewrite ends", lambda: cluster[SECOND].run(is_active), 30)
+
+
+def test_block_that_stalls_a_parity_volume_is_given_up(debs):
+    with small_cluster(debs, {FIRST: 3, SECOND: 0}) as cluster:
+        head, store, disks = cluster[FIRST], cluster[SECOND], ScsiDisks(cluster[SECOND])
+        cluster.ctl("cluster set --failure-domain disk")
+        enrol(head, "d0", "d1")
+        cluster.ctl("volume create data 8M --layout raid5 --legs 3 --attach")
+        head.run(FILL)
+        head.unplug_disk("d1")
+        head.run(WRITE, 60)
+        cluster.healthy("data", "degraded", 20)
+        cluster.ctl("volume detach data")  # empties the journal and the stripe cache
+        cluster.ctl("volume attach data")
+        head.run("udevadm settle")
+        disks.damage("<block", offset_on(cluster, SECOND) + (5388 << 10))
+        read = head.begin(COMPARE.replace("cmp", "cmp -l"), HANG_S, check=False)
+        eventually("it is named", lambda: cluster.volume("data").errors, 40)
+        named = rf"block (\d+) of {SECOND}:(\S+), affecting 128.0 KiB at byte (\d+)"
+        ((block, path, start),) = set(re.findall(named, show(head, "vastskyctl status")))
+        assert int(block) == disks.block
+
+        def step(first_words):
+            return from_guide(first_words).replace("2469", block).replace("/dev/sdb", path)
+
+        assert "Input/output error" in show(store, step("dd if=/dev/sdb"))
+        store.run(step("dd of=/dev/sdb"))
+        assert disks.remap()
+        wrong = [int(line.split()[0]) - 1 for line in read.result(30).stdout.splitlines()]
+        assert int(start) <= min(wrong) <= max(wrong) < int(start) + (128 << 10)
+        eventually("it is no longer named", lambda: not cluster.volume("data").errors, 30)
+        enrol(head, "d2")
+        cluster.healthy("data", limit_s=60)
+        at = f"bs=128K count=1 skip={start}B seek={start}B"
+        head.run(f"dd if=/run/original of={DEVICE} {at} oflag=direct conv=fsync && {COMPARE}")
+        assert "no difference" in show(head, "vastskyctl volume scrub data")
+
+
+def test_mirror_with_one_replica_fails_only_the_bad_block(debs):
+    with small_cluster(debs, {FIRST: 2, SECOND: 0}) as cluster:
+        head, disks = cluster[FIRST], ScsiDisks(cluster[SECOND])
+        enrol(head, "d0")
+        cluster.ctl("volume create data 8M --layout mirror --attach")
+        blocks(cluster, "data", "write")
+        head.unplug_disk("d0")
+        head.run(WRITE, 60)
+        disks.damage("<data 37>", offset_on(cluster, SECOND))
+        assert blocks(cluster, "data") == [37]
+        eventually("it is listed", lambda: lost(cluster, "data") == ["4.0 KiB at byte 151552"], 10)
+        enrol(head, "d1")
+        stays("no rebuild stalls it", lambda: cluster.volume("data").health == "degraded")
+        head.run(from_guide("dd if=/dev/zero"))
+        assert disks.remap()
+        cluster.healthy("data", limit_s=40)
+        eventually("nothing is lost", lambda: not lost(cluster, "data"), 10)
 
 
 def test_unreported_bad_sector_is_found_and_overwritten(debs):

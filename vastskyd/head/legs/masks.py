@@ -299,7 +299,7 @@ class Masks:
             async with asyncio.timeout(SEARCH_TIMEOUT_S):
                 while held and not await self._kernel.dm.is_drained(held):
                     await self._clock.sleep(_DRAIN_POLL_S)
-                found = await self._ask(leg, path, SEARCH_EFFORTS_S[: count + 1][-1])
+                found = await self.find(leg, path, SEARCH_EFFORTS_S[: count + 1][-1])
         except (TimeoutError, InvalidError):  # an older release does not know the request
             return ()
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
@@ -315,7 +315,8 @@ class Masks:
             log.warning("leg %s on %s has %s", leg.extent, leg.node, what)
         return found
 
-    async def _ask(self, leg: LegSpec, path: LegPath, effort_s: float) -> tuple[Range, ...]:
+    async def find(self, leg: LegSpec, path: LegPath, effort_s: float) -> tuple[Range, ...]:
+        """Asks the leg's host for the bad sectors behind its latest read errors."""
         if path.name.network < 0:
             return await self._kernel.dm.find_bad_sectors(leg.extent, effort_s)
         paths = await self._kernel.initiator.paths({leg.extent})

@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Container
 
 from vastskyd.head.legs.address_probes import AddressProbes
+from vastskyd.head.legs.blocking_sectors import BlockingSectors
 from vastskyd.head.legs.connections import Connections
 from vastskyd.head.legs.masks import Masks
 from vastskyd.head.legs.monitor import Decisions, LegMonitor, Signals
@@ -12,6 +13,7 @@ from vastskyd.head.legs.pacing import Pacing
 from vastskyd.head.legs.stalls import Stalls
 from vastskyd.head.observer import Observer
 from vastskyd.head.planning.backlogs import SAMPLE_S
+from vastskyd.head.planning.leg_wait import Search
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.desired_state import HeadDesiredState
@@ -44,13 +46,18 @@ class LegWatch:
         self._probes = AddressProbes(self._stalls.backlogs, port, peers, changed)
         self.pacing = Pacing()
         self.masks = Masks(port, kernel, peers, clock, changed)
+        self.blocking = BlockingSectors(self.masks.find, clock, changed)
         self.connections = Connections(
             addresses, port, kernel.initiator, peers, clock, changed, routes
         )
 
     async def stop(self) -> None:
         await asyncio.gather(
-            self.connections.stop(), self.masks.stop(), self._stalls.stop(), self._probes.stop()
+            self.connections.stop(),
+            self.masks.stop(),
+            self.blocking.stop(),
+            self._stalls.stop(),
+            self._probes.stop(),
         )
 
     async def observe(self, observer: Observer) -> ObservedDevices:
@@ -91,6 +98,9 @@ class LegWatch:
         for extent in decided.search:
             if extent not in busy:
                 self.masks.search(extent)
+        retried = (leg.extent for leg in decided.retry)
+        if unmasked := {e for e in retried if signals.searches.get(e) is Search.IMPOSSIBLE}:
+            self.blocking.follow(desired.volumes, observed, unmasked)
         for extent in decided.cut:
             if (stall := stalls.waiting.pop(extent, None)) and stall.is_checked:
                 log.warning("leg %s: no progress for %.0f s", extent, now_s - stall.since_s)

@@ -1,16 +1,17 @@
 """Finds the blocks that a leg lacks, and those that no leg of a segment has."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import reduce
 
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name, member_state
 from vastskyd.model.cluster.lost_ranges import IN_METADATA, IN_POOL, IN_VOLUME, Located
-from vastskyd.model.cluster.records import LegState
+from vastskyd.model.cluster.parity import CHUNK_BYTES, is_journal
+from vastskyd.model.cluster.records import Layout, LegState
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range, difference, intersection, merged, shifted, without_ranges
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
-from vastskyd.model.units import MD_DATA_OFFSET_BYTES
+from vastskyd.model.units import MD_DATA_OFFSET_BYTES, align_down, align_up
 from vastskyd.ports.md import MdArray, MemberState
 
 Gaps = dict[ExtentId, tuple[Range, ...]]
@@ -22,7 +23,10 @@ def gaps(volume: VolumeSpec, segment: SegmentSpec, observed: ObservedDevices) ->
     for leg in segment.legs:
         if (seen := observed.leg(leg.extent, volume.epoch)) is None:
             continue
-        if array is None:
+        if volume.layout_of(segment) is Layout.MIRROR:
+            if leg.state is LegState.IN_SYNC:
+                found[leg.extent] = shifted(seen.masked, -GUARD_BYTES - MD_DATA_OFFSET_BYTES)
+        elif array is None:
             found[leg.extent] = shifted(seen.masked, -GUARD_BYTES)
         elif kernel_name(seen.device) in observed.members_without_io(array):
             continue
@@ -73,10 +77,29 @@ def common(found: Gaps) -> tuple[Range, ...]:
 
 def lost_ranges(volume: VolumeSpec, observed: ObservedDevices) -> Iterator[Located]:
     """Yields the ranges that no leg has, without consulting a pool's mappings."""
+    return _located(volume, lambda segment: common(gaps(volume, segment, observed)))
+
+
+def affected_by(volume: VolumeSpec, segment: SegmentSpec, bad: Range) -> tuple[Located, ...] | None:
+    """Returns what depends on a range of an array's leg, as in BlockingSector. With parity, the
+    blocks of missing legs are computed from it, so whole stripes count."""
+    start, end = (each - MD_DATA_OFFSET_BYTES for each in bad)
+    if start < 0 or is_journal(segment.index):
+        return None
+    if segment.parity is not None:
+        start = align_down(start, CHUNK_BYTES) * segment.parity.data_legs
+        end = align_up(end, CHUNK_BYTES) * segment.parity.data_legs
+    ranges = shifted(((start, end),), -GUARD_BYTES)
+    return tuple(_located(volume, lambda each: ranges if each.index == segment.index else ()))
+
+
+def _located(
+    volume: VolumeSpec, ranges_of: Callable[[SegmentSpec], tuple[Range, ...]]
+) -> Iterator[Located]:
     place = IN_POOL if volume.pool is not None and volume.pool.mapped else IN_VOLUME
     data_at = map_at = 0
     for segment in volume.segments:
-        lost, map_bytes = common(gaps(volume, segment, observed)), segment.map_bytes
+        lost, map_bytes = ranges_of(segment), segment.map_bytes
         for each in shifted(difference((0, map_bytes), lost, ()), map_at):
             yield IN_METADATA, *each
         data = difference((map_bytes, segment.length_bytes), lost, ())

@@ -74,10 +74,12 @@ def may_mask(
     other legs cannot supply a block, md needs its log, or fails legs or the whole array."""
     if volume.layout_of(segment) is Layout.LINEAR:
         return segment.change is None
+    if ranges and ranges[0][0] < MD_DATA_OFFSET_BYTES:
+        return False
+    if volume.layout_of(segment) is Layout.MIRROR:
+        return segment.change is None and _is_mirrors_only_leg(volume, segment, extent, observed)
     array = observed.array(volume.id, segment)
     if array is None or not array.running or array.read_only:
-        return False
-    if ranges and ranges[0][0] < MD_DATA_OFFSET_BYTES:
         return False
     if array.logs_bad_blocks:
         return True
@@ -87,3 +89,13 @@ def may_mask(
         if leg.queues_io and leg.name.extent != extent and leg.name.extent not in failed
     )
     return sources >= needed_members(array)
+
+
+def _is_mirrors_only_leg(
+    volume: VolumeSpec, segment: SegmentSpec, extent: ExtentId, observed: ObservedDevices
+) -> bool:
+    """Its table is then linear. dm-mirror would fail the whole leg at a read error, even as the
+    source of a rebuild (recovery_complete in drivers/md/dm-raid1.c)."""
+    mirror = observed.mirrors.get((volume.id, segment.index))
+    seen = observed.leg(extent, volume.epoch)
+    return mirror is not None and seen is not None and mirror.legs == (kernel_name(seen.device),)

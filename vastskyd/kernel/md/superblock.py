@@ -8,7 +8,8 @@ import struct
 
 import msgspec
 
-from vastskyd.model.units import KIB, SECTOR_BYTES
+from vastskyd.model.cluster.parity import CHUNK_BYTES
+from vastskyd.model.units import SECTOR_BYTES
 from vastskyd.ports.md import ParityGeometry, Superblock
 
 OFFSET_BYTES = 4096
@@ -59,7 +60,6 @@ _ROLE_SPECIAL = 0xFFFD
 JOURNAL = 0xFFFD
 _SPARE = 0xFFFF
 
-CHUNK_BYTES = 64 * KIB
 _LEFT_SYMMETRIC = 2  # the default layout of mdadm
 _PARITY_LEGS = {5: 1, 6: 2}
 

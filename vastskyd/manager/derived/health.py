@@ -35,7 +35,14 @@ from vastskyd.manager.state.uses import stalled_users
 from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.pools import PoolCondition
-from vastskyd.model.cluster.records import AttachmentState, FailureDomain, LegState, Segment, Volume
+from vastskyd.model.cluster.records import (
+    AttachmentState,
+    FailureDomain,
+    Layout,
+    LegState,
+    Segment,
+    Volume,
+)
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.quorum import has_all_writes, stale_leg_advice
@@ -225,6 +232,8 @@ def _segment_health(
         return Health.REBUILDING, f"{where}: rebuilding on {_names(context, filling)}"
     lost = lacks_rebuild_space(context, volume, segment)
     spare = f"; {_rebuild_obstacle(context, volume, segment)}" if lost else ""
+    if volume.lost_ranges and volume.layout_of(segment) is Layout.MIRROR:
+        spare += "; a segment with lost blocks is not rebuilt"
     return (
         Health.DEGRADED,
         f"{where}: {len(good)} of {len(of_segment)} legs;"

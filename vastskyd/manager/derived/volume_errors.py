@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from itertools import islice
 
+from vastskyd.manager.derived.blocking_sectors import blocking_sectors
 from vastskyd.manager.derived.health import Health, Healths, volume_health
 from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.rules.legs.scrub import undecided
@@ -40,6 +41,8 @@ def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]
         yield _error(other, "split-brain", split_brain(records, other), hint)
     if volume.lost_ranges:
         yield _error(volume, "data-lost", lost_note(volume), lost_hint(context, volume))
+    for message, hint in blocking_sectors(context, volume):
+        yield _error(volume, "sector-unreadable", message, hint)
     if error := copy_error(context, volume):
         yield _error(volume, "data-lost", error.message, error.hint)
     if difference := undecided(volume):

@@ -40,6 +40,17 @@ class LostRange(Record):
         return f"{format_size(self.length_bytes)} at byte {self.offset_bytes}{where}"
 
 
+class BlockingSector(SparseRecord):
+    """Unreadable blocks of an indispensable leg, whose reads are retried instead of failing."""
+
+    extent: ExtentId
+    start: int
+    """In bytes of the extent, like `end`."""
+    end: int
+    affected: tuple[Located, ...] | None = None
+    """What depends on them; None if they hold the array's own metadata or a journal."""
+
+
 class SalvageOrder(SparseRecord):
     """Tells a head to copy lost blocks from other replicas."""
 

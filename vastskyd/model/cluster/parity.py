@@ -5,7 +5,10 @@ from itertools import chain
 from typing import Final
 
 from vastskyd.model.record import SparseRecord
-from vastskyd.model.units import MIB, align_up
+from vastskyd.model.units import KIB, MIB, align_up
+
+CHUNK_BYTES: Final = 64 * KIB
+"""How much of each leg belongs to one stripe."""
 
 JOURNAL_INDEXES: Final = range(5000, 10_000)
 """The segment indexes of journals. Data segments stay below, and device names allow four digits."""

@@ -8,7 +8,12 @@ from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.cluster.flushes import FlushProfile
-from vastskyd.model.cluster.lost_ranges import Located, SalvageStatus, SegmentHolders
+from vastskyd.model.cluster.lost_ranges import (
+    BlockingSector,
+    Located,
+    SalvageStatus,
+    SegmentHolders,
+)
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.cluster.smart import SmartReading
@@ -348,6 +353,7 @@ class VolumeStatus(SparseRecord):
         "lost": 5,
         "holders": 6,
         "salvage": 6,
+        "blocking": 6,
     }
 
     id: VolumeId
@@ -375,11 +381,12 @@ class VolumeStatus(SparseRecord):
     holders: tuple[SegmentHolders, ...] = ()
     """One for each `raid1` segment whose legs may lack blocks."""
     salvage: SalvageStatus | None = None
+    blocking: tuple[BlockingSector, ...] = ()
 
     @property
     def has_bad_sectors(self) -> bool:
         counts = (leg.bad_sectors for segment in self.segments for leg in segment.legs)
-        return self.lacks_blocks or bool(self.holders) or any(counts)
+        return self.lacks_blocks or bool(self.holders or self.blocking) or any(counts)
 
     @property
     def lacks_blocks(self) -> bool:

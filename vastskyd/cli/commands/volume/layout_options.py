@@ -1,6 +1,7 @@
 """Defines the options that choose a volume's layout and its number of copies or legs."""
 
 import re
+import sys
 from collections.abc import Callable
 from functools import wraps
 from typing import Final, TypedDict
@@ -8,10 +9,15 @@ from typing import Final, TypedDict
 import click
 
 from vastskyd.cli.options import Choice, option
+from vastskyd.cli.outcome import wants_json
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import COPIES_MAX, Layout
 
+_MIRROR_LIMITS: Final = (
+    "note: layout mirror has no scrub, no partial resync and no repair of bad sectors;"
+    " `vastskyctl volume set NAME --layout raid1` converts it online"
+)
 _AUTO: Final = "auto"
 _LEGS: Final = sorted({legs for traits in LAYOUTS.values() for legs in traits.legs})
 
@@ -79,6 +85,12 @@ def check_count(layout: Layout, copies: int | None, legs: Legs) -> None:
         raise click.UsageError(f"layout {layout} has N+{parity} legs: change --legs or --layout")
 
 
+def note_limits(layout: Layout | None) -> None:
+    """Only a terminal gets the note, so that the output of scripts stays the same."""
+    if layout is Layout.MIRROR and sys.stderr and sys.stderr.isatty() and not wants_json():
+        click.echo(_MIRROR_LIMITS, err=True)
+
+
 def layout_options(command: Callable[..., None]) -> Callable[..., None]:
     """Adds --copies, --layout and --legs for a new volume, which the command gets as `shape`."""
 
@@ -90,6 +102,7 @@ def layout_options(command: Callable[..., None]) -> Callable[..., None]:
     @wraps(command)
     def with_shape(copies: int | None, layout: Layout, legs: Legs, **others: object) -> None:
         check_count(layout, copies, legs)
+        note_limits(layout)
         copies = copies or (0 if LAYOUTS[layout].redundant else 1)
         command(shape=Shape(layout=layout, copies=copies, **legs), **others)
 

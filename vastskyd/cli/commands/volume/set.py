@@ -8,7 +8,13 @@ import msgspec
 from msgspec.structs import replace
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, name_argument
-from vastskyd.cli.commands.volume.layout_options import NO_LEGS, Legs, check_count, legs_option
+from vastskyd.cli.commands.volume.layout_options import (
+    NO_LEGS,
+    Legs,
+    check_count,
+    legs_option,
+    note_limits,
+)
 from vastskyd.cli.completion import class_names, standby_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, change_settings, send_settings, start_job
@@ -99,6 +105,7 @@ def set_(
         if reshaped:
             chosen = layout or ask_volume(client, name).layout
             check_count(chosen, request.copies, legs)
+            note_limits(layout)
             request = replace(request, layout=chosen)
         if scheduled:
             request = _with_schedule(client, request, every_s, keep)

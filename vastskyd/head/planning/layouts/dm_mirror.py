@@ -103,7 +103,7 @@ class Mirror(SegmentLayout):
         elif mirror.status.unfinished:
             table = _table(draft, segment, whole, _filled(mirror, observed))
             draft.actions.append(SetUpMirror(mirror.name, table))
-        elif not mirror.status.filled:
+        elif not mirror.status.filled and not any(leg.masked for leg in whole):  # see may_mask
             waiting = legs_to_rebuild(draft, segment, segment.array)
             # A leg whose failure still counts would be dropped again at once.
             for new in [leg for leg in waiting if leg.name.extent not in draft.failures][:1]:

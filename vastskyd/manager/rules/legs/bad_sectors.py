@@ -53,7 +53,7 @@ def follow_bad_sectors(context: PlanningContext) -> None:
         _follow_legs(context, volume, status)
         if status.lost is None or not (status.lost or volume.lost_ranges):
             continue
-        lost = tuple(found for each in status.lost for found in _ranges(volume, each))
+        lost = tuple(found for each in status.lost for found in shown_ranges(volume, each))
         if lost == volume.lost_ranges:
             continue
         after = context.records.update(volume, lost_ranges=lost)
@@ -118,7 +118,7 @@ def _follow_legs(context: PlanningContext, volume: Volume, status: VolumeStatus)
             )
 
 
-def _ranges(volume: Volume, located: Located) -> Iterator[LostRange]:
+def shown_ranges(volume: Volume, located: Located) -> Iterator[LostRange]:
     """Leaves out the devices that only backups and clones use."""
     device, start, end = located
     header = HEADER_BYTES if volume.key_id else 0
@@ -153,7 +153,7 @@ def lost_hint(context: PlanningContext, volume: Volume, last_resort: str = "") -
     """Returns the remedies for lost blocks, those that preserve their data first."""
     attach = "" if volume.user_attachment() else ", after an attach"
     steps = ["the blocks return automatically if their disk can read them again"]
-    if not (volume.deleting or volume.origin):  # these cannot be scrubbed on request
+    if not (volume.deleting or volume.origin or volume.layout is Layout.MIRROR):  # no scrubs
         steps[0] += f" (`vastskyctl volume scrub {volume.name}` retries at once{attach})"
     if disks := sorted(map(disk_name, last_copy_disks(context, volume))):
         command = salvage_command(volume.name)
