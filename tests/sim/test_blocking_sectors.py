@@ -2,10 +2,11 @@
 
 import asyncio
 import re
+from functools import partial
 
 import pytest
 
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import APART, SimCluster
 from tests.sim.fixtures.losses import BAD, NAMED, until_lost
 from tests.sim.fixtures.replicas import (
     GRAINS,
@@ -17,9 +18,11 @@ from tests.sim.fixtures.replicas import (
     unreadable,
 )
 from tests.sim.shapes import simulated
+from vastskyd.manager.rules.legs import redundancy
 from vastskyd.manager.state.context import disk_name
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
+from vastskyd.model.units import MIB
 
 LONG = pytest.mark.long
 
@@ -158,3 +161,29 @@ async def test_a_mirror_with_one_leg_loses_only_the_block(cluster, remedy) -> No
     await cluster.until("it is rebuilt", 330 if remedy == "none" else 60, cluster.redundant)
     assert not await unreadable(cluster)
     assert not (await cluster.volume("v")).errors
+
+
+@simulated(lambda: SimCluster(1, {name: APART[name] for name in ("h1", "s1", "s2")}))
+async def test_a_mirror_with_lost_blocks_delays_no_other_rebuild(cluster) -> None:
+    names = [f"w{number}" for number in range(4)]
+    for name in names:
+        await cluster.create(name, 8 * MIB)
+        await cluster.attach(name, "h1")
+    lost, _ = await degraded(cluster, Layout.MIRROR)
+    assert await unreadable(cluster) == {BAD}
+    for name in names:
+        assert await cluster.checker.write("h1", name, 0)
+    cluster.power_on(lost.disk.node)
+    for name in names:
+        await cluster.until("it is rebuilt", 60, partial(cluster.redundant, name))
+
+
+@simulated(apart)
+async def test_a_head_starts_no_rebuild_from_a_mask(cluster, monkeypatch) -> None:
+    """The manager may have admitted it before it has heard of the mask."""
+    monkeypatch.setattr(redundancy, "mirror_obstacle", lambda *_: "")
+    lost, _ = await degraded(cluster, Layout.MIRROR)
+    assert await unreadable(cluster) == {BAD}
+    cluster.power_on(lost.disk.node)
+    await asyncio.sleep(30)
+    assert await unreadable(cluster, limit_s=1) == {BAD}

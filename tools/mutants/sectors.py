@@ -171,6 +171,13 @@ MUTANTS = (
         "tests/sim/test_blocking_sectors.py",
     ),
     mutant(
+        "mirror-with-a-mask-takes-the-budget",
+        "a rebuild that cannot start blocks all others on its disks",
+        "vastskyd/manager/rules/legs/redundancy.py",
+        ("        and not mirror_obstacle(context, volume, segment)\n", ""),
+        "tests/sim/test_blocking_sectors.py",
+    ),
+    mutant(
         "mirror-source-is-masked",
         "a mirror with several legs gets a mask, which fails the leg",
         "vastskyd/head/planning/masks.py",

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from vastskyd.head.planning.lost_blocks import common, gaps, lost_ranges, needlessly_protected
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.model.cluster.lost_ranges import IN_POOL, IN_VOLUME, LOST_RANGES_MAX, Located
-from vastskyd.model.cluster.records import LegState
+from vastskyd.model.cluster.records import Layout, LegState
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.ranges import Range
@@ -95,6 +95,8 @@ class LostBlocks:
         status: SegmentStatus,
         observed: ObservedDevices,
     ) -> SegmentStatus:
+        if volume.layout_of(spec) is Layout.MIRROR:
+            return replace(status, has_gaps=bool(common(gaps(volume, spec, observed))))
         array = observed.array(volume.id, spec)
         if array is None or array.read_only or not array.running:
             return status

@@ -6,6 +6,7 @@ from vastskyd.manager.derived.fault_tolerance import needed_legs
 from vastskyd.manager.rules.attachment import detached_repair
 from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_health import disk_warnings
+from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
 from vastskyd.manager.rules.legs.hung_disks import blocking_legs, can_leave_head
 from vastskyd.manager.rules.legs.redundancy import is_lost, unstable_disks
 from vastskyd.manager.rules.legs.scrub import undecided
@@ -35,14 +36,7 @@ from vastskyd.manager.state.uses import stalled_users
 from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.pools import PoolCondition
-from vastskyd.model.cluster.records import (
-    AttachmentState,
-    FailureDomain,
-    Layout,
-    LegState,
-    Segment,
-    Volume,
-)
+from vastskyd.model.cluster.records import AttachmentState, FailureDomain, LegState, Segment, Volume
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.quorum import has_all_writes, stale_leg_advice
@@ -232,8 +226,8 @@ def _segment_health(
         return Health.REBUILDING, f"{where}: rebuilding on {_names(context, filling)}"
     lost = lacks_rebuild_space(context, volume, segment)
     spare = f"; {_rebuild_obstacle(context, volume, segment)}" if lost else ""
-    if volume.lost_ranges and volume.layout_of(segment) is Layout.MIRROR:
-        spare += "; a segment with lost blocks is not rebuilt"
+    if obstacle := mirror_obstacle(context, volume, segment):
+        spare += f"; {obstacle}"
     return (
         Health.DEGRADED,
         f"{where}: {len(good)} of {len(of_segment)} legs;"

@@ -13,6 +13,7 @@ from vastskyd.manager.rules.attachment.attach import is_interrupted
 from vastskyd.manager.rules.attachment.states import awaited_source, fenced_legs
 from vastskyd.manager.rules.hosts.maintenance import awaited_return
 from vastskyd.manager.rules.hosts.switch_off import legs_of, obstacles
+from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
 from vastskyd.manager.rules.legs.balance import moves_of
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes, wait_for_space
 from vastskyd.manager.rules.legs.migration import read_obstacle
@@ -241,6 +242,9 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):
         return waiting_for_head(context, volume, "confirm the new set of legs")
+    for segment in volume.segments:
+        if obstacle := mirror_obstacle(context, volume, segment):
+            return Obstacle(f"segment {segment.index}: {obstacle}")
     if slow := [disk for disk in map(context.records.disk_of, extents) if disk and disk.slow]:
         return Obstacle(f"waiting for {disk_name(slow[0])}, which is slow")
     return waiting_for_head(context, volume, f"start copying; {_rebuild_limit(context)}")

@@ -12,8 +12,9 @@ from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.model.api.requests import SalvageVolume
 from vastskyd.model.cluster.disks import Extent
 from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.lost_ranges import Salvage, SalvageOrder
-from vastskyd.model.cluster.records import Layout, Segment, Volume
+from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.segment_layout import extent_length
 from vastskyd.model.state.capabilities import Capability
@@ -57,7 +58,7 @@ def _has_gaps(context: PlanningContext, volume: Volume, segment: Segment) -> boo
     status = volume_status(context, volume)
     if status is None or status.condition is not VolumeCondition.ACTIVE:
         return volume.lacks_blocks
-    if volume.layout_of(segment) in (Layout.LINEAR, Layout.MIRROR):
+    if not LAYOUTS[volume.layout_of(segment)].has_array:
         return bool(volume.lost_ranges)
     return any(each.has_gaps for each in status.segments if each.index == segment.index)
 

@@ -167,6 +167,18 @@ def lost_advice(context: PlanningContext, volume: Volume) -> str:
     return f"{lost_note(volume)}; {lost_hint(context, volume)}"
 
 
+def mirror_obstacle(context: PlanningContext, volume: Volume, segment: Segment) -> str:
+    """Returns why a head does not rebuild this segment, whose copy would stall at a bad sector."""
+    if volume.layout_of(segment) is not Layout.MIRROR:
+        return ""
+    status = volume_status(context, volume)
+    if not (status and any(s.has_gaps and s.index == segment.index for s in status.segments)):
+        return ""
+    if volume.lost_ranges:
+        return "it is not rebuilt until its lost blocks have returned or are overwritten"
+    return "it is not rebuilt because of an unused bad sector; attach it again to locate that"
+
+
 def check_readable(context: PlanningContext, volume: Volume, layout: Layout, copies: int) -> None:
     """Refuses to convert lost blocks, and to drop a leg while another lacks blocks."""
     if volume.lost_ranges and all(volume.layout_of(s) is not layout for s in volume.segments):

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
+from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.hung_disks import GIVE_UP_S, blocking_legs, hung_s
 from vastskyd.manager.state.cluster_state import ClusterState
@@ -458,6 +459,7 @@ def admitted_rebuilds(context: PlanningContext) -> dict[ExtentId, set[DiskId]]:
         if volume.attachment is not None
         and _can_be_rebuilt(context, leg)
         and not segment.unreadable
+        and not mirror_obstacle(context, volume, segment)
     }
     left_to_do = Counter(disk for _, _, _, disks in waiting.values() for disk in disks)
 
