@@ -186,4 +186,5 @@ async def test_a_head_starts_no_rebuild_from_a_mask(cluster, monkeypatch) -> Non
     assert await unreadable(cluster) == {BAD}
     cluster.power_on(lost.disk.node)
     await asyncio.sleep(30)
+    assert masks(cluster)
     assert await unreadable(cluster, limit_s=1) == {BAD}

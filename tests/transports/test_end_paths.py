@@ -10,7 +10,7 @@ from tests.transports.holding_disk import HoldingDisk
 from tests.transports.nbd_client import NbdClient, RefusedError
 from tests.transports.socket_fixtures import over_socket, send_write
 from tests.waiting import HANG_LIMIT_S
-from vastskyd.model.errors import BusyError
+from vastskyd.model.errors import BusyError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.ports.transport import Export
 from vastskyd.transports.nbd import qmp_commands
@@ -50,8 +50,9 @@ async def test_no_old_write_arrives_after_end_paths(
         send_write(old, b"1" * BLOCK)
     assert await asyncio.to_thread(disk.taken.acquire, timeout=HANG_LIMIT_S)
     old.close()
-    with pytest.raises(BusyError):
+    with pytest.raises(VastskyError) as refusal:
         await world.exports.end_paths(HEAD, EXPORT.extent, EXPORT.epoch)
+    assert isinstance(refusal.value, BusyError)
     with pytest.raises(RefusedError):
         NbdClient(server.port, EXPORT.name)
 

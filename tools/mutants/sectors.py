@@ -2,6 +2,7 @@
 
 from tools.mutants.mutant import Mutant, mutant
 
+_BLOCKING = "tests/sim/test_blocking_sectors.py"
 _LOST = "tests/sim/test_lost_blocks.py::test_"
 _LOGS = "tests/kernel/test_md_logs.py::test_"
 _RECOVERY = "tests/sim/test_block_recovery.py::test_"
@@ -154,34 +155,34 @@ MUTANTS = (
         "a sector is named although it is readable again",
         "vastskyd/head/legs/blocking_sectors.py",
         ("known.found, await self._search(", "known.found, known.found or await self._search("),
-        "tests/sim/test_blocking_sectors.py",
+        f"{_BLOCKING}::test_a_parity_sector_is_named_until_it_is_readable",
     ),
     mutant(
         "blocking-sector-with-redundancy",
         "the advice destroys a block that other legs can supply",
         "vastskyd/manager/derived/blocking_sectors.py",
         ("if is_last and is_data and", "if is_data and"),
-        "tests/sim/test_blocking_sectors.py",
+        f"{_BLOCKING}::test_a_block_that_parity_still_covers_is_not_to_be_given_up",
     ),
     mutant(
         "mirror-rebuilds-from-a-mask",
         "a mirror's rebuild turns a prompt read error into a hang",
         "vastskyd/head/planning/layouts/dm_mirror.py",
         (" and not any(leg.masked for leg in whole)", ""),
-        "tests/sim/test_blocking_sectors.py",
+        f"{_BLOCKING}::test_a_head_starts_no_rebuild_from_a_mask",
     ),
     mutant(
         "mirror-with-a-mask-takes-the-budget",
         "a rebuild that cannot start blocks all others on its disks",
         "vastskyd/manager/rules/legs/redundancy.py",
         ("        and not mirror_obstacle(context, volume, segment)\n", ""),
-        "tests/sim/test_blocking_sectors.py",
+        f"{_BLOCKING}::test_a_mirror_with_lost_blocks_delays_no_other_rebuild",
     ),
     mutant(
         "mirror-source-is-masked",
         "a mirror with several legs gets a mask, which fails the leg",
         "vastskyd/head/planning/masks.py",
         ("mirror.legs == (kernel_name(seen.device),)", "True"),
-        "tests/sim/test_blocking_sectors.py",
+        f"{_BLOCKING}::test_the_source_of_a_mirrors_rebuild_is_named_and_not_masked",
     ),
 )
