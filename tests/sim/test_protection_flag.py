@@ -20,6 +20,7 @@ from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.units import MIB
+from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 
 DELETE = requests.DeleteVolume(volume="v")
 FORMAT = requests.ServeMount(volume="v", mkfs=True)
@@ -86,6 +87,27 @@ async def test_only_a_new_or_blank_volume_is_formatted(cluster: SimCluster) -> N
     await cluster.attach(head="n1")
     await cluster.until("it is formatted", 60, lambda: cluster.state_of("v").serving.mount.created)
     assert not cluster.state_of("v").serving.mount.if_blank
+
+
+def test_an_encrypted_volume_is_checked_below_dm_crypt(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await create(cluster, protected=True, encrypt=True)
+        await cluster.attach(head="n1")
+        await cluster.ask(FORMAT)
+        await cluster.until("formatted", 60, lambda: cluster.state_of("v").serving.mount.created)
+        assert started[0].serving.mount.if_blank
+        assert started[0].cipher_device not in ("", started[0].device)
+
+    def encrypted() -> SimCluster:
+        cluster = SimCluster(1, all_roles(2))
+        cluster.encrypted = True
+        return cluster
+
+    started, serve = [], FakeVolumeTarget.serve
+    monkeypatch.setattr(
+        FakeVolumeTarget, "serve", lambda *both: started.append(both[1]) or serve(*both)
+    )
+    simulate(body, encrypted)
 
 
 def test_an_older_head_is_not_asked_to_format(monkeypatch: pytest.MonkeyPatch) -> None:

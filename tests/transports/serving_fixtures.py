@@ -40,7 +40,7 @@ class Host:
         target.interfaces = lambda: self.addresses
         return asyncio.run(getattr(target, method)(*arguments))
 
-    async def job(self, verb, units):
+    async def job(self, verb, units, extra_s=0.0):
         names = [short(each) for each in units]
         if verb == "start":
             names = [each for each in names if each not in self.running]

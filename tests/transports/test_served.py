@@ -314,3 +314,11 @@ def test_clients_are_the_peers_of_listening_ports(tmp_path):
     (tmp_path / "7/net/tcp").write_text("\n".join(["sl local_address rem_address st", *table]))
     assert clients.of_process(7, tmp_path) == ("192.0.2.5", "192.0.2.7")
     assert clients.of_process(8, tmp_path) == ()
+
+
+def test_steps_of_an_older_release_do_not_format_a_protected_volume(host):
+    host.do("serve", SERVICE)
+    (host.directory / "steps").write_text("# 0.7.0")
+    serving = replace(SERVICE.serving, mount=Mount(create=True, if_blank=True))
+    host.do("serve", replace(SERVICE, serving=serving))
+    assert "check_blank" in (host.directory / "steps").read_text()

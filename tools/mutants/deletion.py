@@ -130,6 +130,14 @@ MUTANTS = (
         "tests/sim/test_protection_flag.py::test_a_replacement_inherits_no_pending_mkfs",
     ),
     mutant(
+        "older-steps-format-protected-data",
+        "after an upgrade, --mkfs runs steps that do not check a protected volume",
+        "vastskyd/transports/served/plan.py",
+        ("if checks_blank(new) and not checks_blank(old):", "if False:"),
+        "tests/transports/test_served.py"
+        "::test_steps_of_an_older_release_do_not_format_a_protected_volume",
+    ),
+    mutant(
         "protected-data-is-formatted",
         "--mkfs overwrites a protected volume that has no signature",
         "vastskyd/manager/commands/mounts.py",

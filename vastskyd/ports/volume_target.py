@@ -38,6 +38,8 @@ class ServedVolume(msgspec.Struct, frozen=True):
     """Set for a volume of an object store. Its floating address is in the host's namespace."""
     encrypted: bool = False
     """If so, unwritten blocks do not read as zeros."""
+    cipher_device: str = ""
+    """The device below dm-crypt, while `Mount.if_blank` needs it."""
 
 
 class ServiceStatus(msgspec.Struct, frozen=True):

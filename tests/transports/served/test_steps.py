@@ -593,3 +593,25 @@ def test_a_protected_volume_is_formatted_only_if_it_is_blank(head, device):
     assert "is protected" in head.step("mount_start")
     head.sh(f"head -c 5 /dev/zero | {write}")
     assert head.step("mount_start") == ""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("offset", [MIB, 141 * MIB - 1], ids=["first", "last"])
+def test_a_protected_volume_is_formatted_only_without_ciphertext(head, tmp_path_factory, offset):
+    """Two loop devices stand for dm-crypt and the device below it."""
+    with (
+        loop_device(tmp_path_factory.mktemp("plain"), 140 * MIB) as plain,
+        loop_device(tmp_path_factory.mktemp("cipher"), 141 * MIB) as cipher,
+    ):
+        serving = replace(NEW.serving, mount=Mount(create=True, if_blank=True))
+        head.configure(replace(NEW, serving=serving, cipher_device=cipher), plain)
+        for path in (plain, cipher):  # decrypted zeros, and the header
+            head.sh(f"head -c 1M /dev/zero | tr '\\0' x | dd of={path} bs=1M conv=fsync")
+        write = f"dd of={cipher} bs=1 seek={offset} count=1 conv=fsync"
+        head.sh(f"echo | {write}")
+        assert "is protected" in head.step("mount_start")
+        assert "is protected" in head.step("mount_start")
+        head.sh(f"{write} if=/dev/zero")
+        unreadable = f'dd() {{ [[ $1 != if={cipher} ]] && command dd "$@"; }}'
+        assert "cannot read" in head.step("mount_start", unreadable)
+        assert head.step("mount_start") == head.step("mount_stop") == ""

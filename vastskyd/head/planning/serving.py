@@ -54,6 +54,7 @@ def service_goal(
     if serving.mount is None:
         return ServiceGoal(ServedVolume(spec.id, device.device, serving), settings=settings)
     unlisted = ", ".join(unit for unit in serving.units if unit not in allowed_units)
+    cipher = observed.ciphers.get(spec.id, {}).get(None) if serving.mount.if_blank else None
     # Until the manager has cleared `create`, another head could overwrite what clients write.
     objects = None if serving.mount.create else spec.objects
     if unlisted or serving.mount.create:
@@ -70,6 +71,7 @@ def service_goal(
         versions=_versions(spec, observed) if serving.share and serving.share.smb else (),
         objects=objects,
         encrypted=bool(spec.crypt),
+        cipher_device="" if cipher is None else cipher.device,
     )
     refusal = unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
     digest = "" if objects is None else objects.digest()

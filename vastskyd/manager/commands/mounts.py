@@ -39,9 +39,8 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     context.event(Severity.INFO, "volume-served", volume.id, message)
 
 
-def can_check_blank(context: PlanningContext, volume: Volume) -> bool:
-    """The unwritten blocks of an encrypted volume do not read as zeros."""
-    return not (volume.key_id or hosts_without(context, Capability.BLANK_CHECK))
+def can_check_blank(context: PlanningContext) -> bool:
+    return not hosts_without(context, Capability.BLANK_CHECK)
 
 
 def restrict_mkfs(context: PlanningContext, volume: Volume) -> None:
@@ -50,7 +49,7 @@ def restrict_mkfs(context: PlanningContext, volume: Volume) -> None:
     if serving is None or serving.kind is not ServiceKind.MOUNT or serving.mount is None:
         return
     if serving.mount.create and volume.epoch and not (volume.protected or volume.user_attachment()):
-        stays = can_check_blank(context, volume)
+        stays = can_check_blank(context)
         mount = msgspec.structs.replace(serving.mount, create=stays, if_blank=stays)
         context.records.update(volume, serving=msgspec.structs.replace(serving, mount=mount))
         if not stays:

@@ -78,7 +78,7 @@ def _is_harmless(context: PlanningContext, request: r.ChangeRequest, volume: Vol
         old = context.records.volume(request.volume)
         inherits_mkfs = old.serving and old.serving.mount and old.serving.mount.create
         return volume.id != old.id and not (inherits_mkfs or loses_own_settings(volume, old))
-    return isinstance(request, r.ServeMount) and can_check_blank(context, volume)
+    return isinstance(request, r.ServeMount) and can_check_blank(context)
 
 
 def _endangered(context: PlanningContext, request: r.ChangeRequest) -> Iterator[Volume]:

@@ -50,7 +50,7 @@ class Mount(SparseRecord):
     owner: str = ""
     """The user who owns the mount point on every head, whatever its uid is there."""
     if_blank: bool = False
-    """Whether `create` also requires that the volume begins with zeros, since it is protected."""
+    """Whether `create` also requires that the volume has only zeros, since it is protected."""
 
 
 class NfsNetwork(SparseRecord):
@@ -195,6 +195,11 @@ def repr_without(record: Record, *secrets: str) -> str:
     shown = (name for name in record.__struct_fields__ if name not in secrets)
     members = ", ".join(f"{name}={getattr(record, name)!r}" for name in shown)
     return f"{type(record).__name__}({members})"
+
+
+def blank_check_s(size_bytes: int) -> float:
+    """Returns how long a head may take to read a volume for `Mount.if_blank`, at 10 MB/s."""
+    return size_bytes / 10e6
 
 
 def mount_point(volume_name: str) -> str:

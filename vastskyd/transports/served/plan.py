@@ -3,6 +3,7 @@
 import re
 from typing import Final
 
+from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import MOUNT_ROOT, Mount, Share, mount_point
 from vastskyd.model.errors import InvalidError
@@ -69,7 +70,13 @@ def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
         owner = (volume.serving.mount or Mount()).owner
         return volume.device, volume.name, volume.history, owner, volume.serving.share is None
 
+    if checks_blank(new) and not checks_blank(old):
+        return True  # the present steps may be those of 0.7.0, which would format without a check
     return identity(old) != identity(new) or _member(old) != _member(new)
+
+
+def checks_blank(volume: ServedVolume) -> bool:
+    return (volume.serving.mount or Mount()).if_blank
 
 
 def _member(volume: ServedVolume) -> tuple[str, str]:
@@ -143,4 +150,13 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "IN_NAMESPACE": "yes" if has_namespace(volume) else "",
         "ISCSI_PORT": str(SERVED_PORT),
         "S3_PORT": "" if volume.objects is None else str(volume.objects.s3_port),
-    } | ({"CREATE_IF_BLANK": "yes"} if mount.if_blank else {})
+    } | (_blank_check(volume) if mount.if_blank else {})
+
+
+def _blank_check(volume: ServedVolume) -> dict[str, str]:
+    """The unwritten blocks of an encrypted volume are zeros only below dm-crypt."""
+    return {
+        "CREATE_IF_BLANK": "yes",
+        "STORED_DEVICE": volume.cipher_device or volume.device,
+        "STORED_OFFSET": str(HEADER_BYTES if volume.cipher_device else 0),
+    }

@@ -113,11 +113,26 @@ prepare_file_system() {
     ((status < 4)) || fail "cannot check the file system: $output"
 }
 
-# The range includes ext4's first backup superblock, in case a file system's start was erased.
+# A retry begins where data was found. The start is read again, in case it was formatted meanwhile.
 check_blank() {
+    local at_mib size_bytes
+    must "flush the volume" sync "$DEVICE"
+    size_bytes=$(blockdev --getsize64 "$DEVICE") || fail "cannot read the volume's size"
+    [[ ! -s $SETTINGS/data-at ]] || check_zeros "$(<"$SETTINGS/data-at")"
+    for ((at_mib = 0; at_mib << 20 < size_bytes; at_mib += 128)); do
+        check_zeros "$at_mib"
+    done
+    check_zeros 0
+}
+
+# check_zeros OFFSET-MIB: reads 128 MiB. dm-crypt's writes bypass the page cache of STORED_DEVICE.
+check_zeros() {
     local count
-    count=$(head -c 129M "$DEVICE" | tr -d '\0' | wc -c) || fail "cannot read the volume"
-    ((count == 0)) || fail "the volume is protected, and has data of an unknown format; to erase it," \
+    count=$(dd "if=$STORED_DEVICE" iflag=direct,skip_bytes "skip=$((STORED_OFFSET + ($1 << 20)))" \
+        bs=8M count=16 status=none | tr -d '\0' | wc -c) || fail "cannot read the volume"
+    ((count)) || return 0
+    echo "$1" >"$SETTINGS/data-at"
+    fail "the volume is protected, and has data of an unknown format; to erase it," \
         "run \`vastskyctl volume set $NAME --no-protect\`, and repeat --mkfs"
 }
 

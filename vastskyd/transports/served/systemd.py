@@ -25,11 +25,12 @@ class UnitState(msgspec.Struct, frozen=True):
 
 
 class Systemd:
-    async def job(self, verb: str, units: Sequence[str]) -> None:
+    async def job(self, verb: str, units: Sequence[str], extra_s: float = 0.0) -> None:
         """Starts, reloads or stops the units and waits. Raises DeviceError if one fails."""
         if units:
             ok = (0, 5) if verb == "stop" else (0,)  # 5: no such unit
-            await subprocesses.run(("systemctl", verb, "--", *units), _JOB_TIMEOUT_S, ok=ok)
+            command = ("systemctl", verb, "--", *units)
+            await subprocesses.run(command, _JOB_TIMEOUT_S + extra_s, ok=ok)
 
     async def kill(self, units: Sequence[str]) -> None:
         """Kills the units' processes so that they are not restarted, without waiting for them."""

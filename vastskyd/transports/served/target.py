@@ -14,6 +14,7 @@ import msgspec
 from vastskyd.kernel.networks import Interface, interfaces, networks
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
+from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
@@ -228,6 +229,8 @@ class ServedVolumes:
         job, mount = self.systemd.job, plan.foundations(volume)[:1]
         directory, failures = self._directory(volume.volume), []
         directory.mark_started(started=False)
+        if plan.checks_blank(volume):
+            await job("start", mount, blank_check_s(volume.size_bytes))
         # Our own servers are ordered after them; a user's units only once the mount has started.
         if old is not None or volume.serving.units:
             await job("start", plan.foundations(volume))

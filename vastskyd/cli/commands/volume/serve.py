@@ -13,7 +13,7 @@ from vastskyd.cli.options import RequestOptions, change_options, option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import print_json, print_properties, say
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.cluster.serving import ServiceState, blank_check_s
 from vastskyd.model.errors import BusyError, ConflictError, FailedError
 
 START_WAIT_S = 300.0
@@ -121,6 +121,8 @@ def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
         return
     deadline_s = time.monotonic() + START_WAIT_S
     view, service = _service(client, request.volume)
+    if request.mkfs and view.protected:
+        deadline_s += blank_check_s(view.size_bytes)
     while wait and service.state is ServiceState.STARTING and time.monotonic() < deadline_s:
         time.sleep(_PAUSE_S)
         view, service = _service(client, view.id)
