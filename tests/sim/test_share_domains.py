@@ -116,3 +116,13 @@ def test_an_older_host_prevents_it(monkeypatch: pytest.MonkeyPatch) -> None:
     for request in (member(), RENEWAL):
         with pytest.raises(ConflictError, match="older vastskyd"):
             adapt_request(request, 4)
+
+
+@simulated(lambda: SimCluster(1))
+async def test_status_asks_for_the_reset_of_old_acls(cluster: SimCluster) -> None:
+    await cluster.do(member(head="h2"))
+    for is_old in (False, True, False):
+        cluster.world.hosts["h2"].kernel.steps[cluster.state_of("docs").id].old_acls = is_old
+        await asyncio.sleep(30)
+        problems = (await cluster.ask(requests.ShowStatus())).worst_problems
+        assert [p.about for p in problems if p.kind == "share-acls-outdated"] == ["docs"] * is_old

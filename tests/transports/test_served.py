@@ -88,9 +88,13 @@ def test_a_domain_members_result_is_reported_without_a_restart(host, monkeypatch
         publish("ok")
         status = host.do("status", ID)
         assert (status.ready, status.problem) == (True, "")
+    assert host.do("status", ID).old_acls
+    (host.directory / "acls-inherited").touch()
+    assert not host.do("status", ID).old_acls
     assert (host.directory / "domain.json").stat().st_mode & 0o077 == 0
     host.do("serve", SHARE)
     assert not (host.directory / "member").exists()
+    assert not host.do("status", ID).old_acls
 
 
 def test_one_failed_server_does_not_keep_the_other_from_its_clients(host):

@@ -131,6 +131,7 @@ class VolumeServices:
             foreign=foreign_cause(self.problem) if self._goal.objects else None,
             used_bytes=self._space[0],
             free_bytes=self._space[1],
+            old_acls=self._status.old_acls,
         )
 
     def set_goal(self, goal: ServiceGoal) -> None:

@@ -54,6 +54,8 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     """Set while the volume's gateway runs."""
     space: tuple[int, int] = (0, 0)
     """The used and available bytes of a mounted file system, except an object store's."""
+    old_acls: bool = False
+    """Whether 0.7.0 has created this share in a domain, and its ACLs have not been reset."""
 
 
 class VolumeTarget(Protocol):

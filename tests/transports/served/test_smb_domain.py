@@ -150,7 +150,9 @@ def test_revoked_access_ends_below_the_folder(dc: Controller, device: str) -> No
         dc.ntlm("Administrator", "rm hr/pay; put /etc/hosts hr/pay")
         dc.host.sh(documented("--set"))
         assert readable() == 1
+        server.host.sh(f"rm {FILES}/../state/acls-inherited")
         server.host.sh(documented("setfattr"))
+        server.host.sh(f"test -e {FILES}/../state/acls-inherited")
         assert readable() == 0
         dc.host.sh(grant)
         assert "NT_STATUS" not in dc.ntlm("alice", "rm hr/pay; put /etc/hosts hr/pay")

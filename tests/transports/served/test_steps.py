@@ -10,13 +10,15 @@ from msgspec.structs import replace
 
 from tests.kernel.ext4_fixtures import write_fast_commits
 from tests.kernel.loops import loop_device
+from tests.model.join_fixtures import TEXT
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
 from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE
 from tests.units.unit_fixtures import UNITS
 from vastskyd.model.cluster.network import SERVED_PORT
-from vastskyd.model.cluster.serving import Mount
+from vastskyd.model.cluster.serving import Domain, Mount, Share
 from vastskyd.model.cluster.stores import StorePart, foreign_cause
+from vastskyd.model.join_file import secret_of
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import PreviousVersion
 from vastskyd.transports.served import file_system, host_state, plan, tickle
@@ -615,3 +617,16 @@ def test_a_protected_volume_is_formatted_only_without_ciphertext(head, tmp_path_
         unreadable = f'dd() {{ [[ $1 != if={cipher} ]] && command dd "$@"; }}'
         assert "cannot read" in head.step("mount_start", unreadable)
         assert head.step("mount_start") == head.step("mount_stop") == ""
+
+
+@pytest.mark.long
+def test_a_domain_share_of_0_7_0_is_recognized(head, device):
+    share = Share(smb=True, domain=Domain(secret_of(TEXT), ("192.0.2.2",), 0.0))
+    volume = replace(SHARE, serving=replace(SHARE.serving, mount=Mount(create=True), share=share))
+    for is_marked, change in ((True, "rm"), (False, "touch"), (True, "ls")):
+        head.directory.remove()
+        head.configure(volume, device)
+        assert head.step("mount_start") == ""
+        assert head.directory.has("acls-inherited") == is_marked
+        head.sh(f"{change} {MOUNT}/state/acls-inherited")
+        assert head.step("mount_stop") == ""

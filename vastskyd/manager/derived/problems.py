@@ -403,6 +403,12 @@ def volume_problems(
         grow = f"enlarge it with `vastskyctl volume grow {volume.name} SIZE`"
         message = f"the file system of volume {volume.name} is over 90% full; {grow}"
         yield problem("service-lacks-space", Severity.WARNING, message)
+    if report and report.old_acls:
+        message = (
+            f"share {volume.name} has ACLs from release 0.7.0, so revoking access to a folder may"
+            ' not reach its files; follow "Resetting all permissions" in the manual'
+        )
+        yield problem("share-acls-outdated", Severity.WARNING, message)
     yield from (each for each in volume_errors(context, volume) if each.subject == volume.id)
     for each in damage_notes(context, volume):
         yield problem("leg-damaged", Severity.WARNING, each)

@@ -280,7 +280,7 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
 
 def _needs_attention(serving: Serving, report: ServiceReport | None) -> bool:
     mount = serving.mount
-    has_problem = report is None or bool(report.problem) or report.is_nearly_full
+    has_problem = report is None or bool(report.problem or report.is_nearly_full or report.old_acls)
     return mount is not None and (mount.create or has_problem)
 
 

@@ -302,7 +302,12 @@ class PoolReport(SparseRecord):
 class ServiceReport(SparseRecord):
     """The services of a served volume, as its head sees them."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3, "foreign": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "used_bytes": 3,
+        "free_bytes": 3,
+        "foreign": 4,
+        "old_acls": 6,
+    }
 
     mounted: bool = False
     ready: bool = False
@@ -330,6 +335,8 @@ class ServiceReport(SparseRecord):
     used_bytes: int = 0
     free_bytes: int = 0
     """As `space` in ServiceStatus."""
+    old_acls: bool = False
+    """As in ServiceStatus."""
 
     @property
     def is_nearly_full(self) -> bool:

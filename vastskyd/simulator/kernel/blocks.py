@@ -212,6 +212,7 @@ class ServedSteps:
     starts: int = 0
     sessions: list[tuple[int, ShareSession]] = field(default_factory=list)
     used_bytes: int = 0
+    old_acls: bool = False
 
     @property
     def may_answer(self) -> bool:

@@ -45,6 +45,7 @@ class FakeVolumeTarget:
                 problem="" if steps.running else self._failure(served),
                 disconnected=steps.cut,
                 space=(steps.used_bytes, size_bytes - steps.used_bytes),
+                old_acls=steps.old_acls,
                 gateway=self._gateways.report(served.objects, served.size_bytes)
                 if served.objects is not None and steps.may_answer
                 else None,

@@ -273,9 +273,11 @@ prepare_share() {
         sync "$MOUNT/state/history"
     fi
     if [[ -n $DOMAIN_SID && ! -L $MOUNT/state/domain ]]; then
+        must "mark the file system" touch "$MOUNT/state/acls-inherited"
         must "mark the file system" ln -sT "$DOMAIN_SID" "$MOUNT/state/domain"
         flush
     fi
+    [[ ! -e $MOUNT/state/acls-inherited ]] || : >"$SETTINGS/acls-inherited"
     [[ -d $SETTINGS/etc ]] || mkdir "$SETTINGS/etc"
     volume_smb_options >"$SETTINGS/etc/volume.conf"
 }

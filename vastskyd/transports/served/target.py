@@ -90,6 +90,7 @@ class ServedVolumes:
         ]
         has_space = mounted and applied.volume.serving.store is None
         logins = smb_domain.problem(applied.volume, directory.path)
+        has_acls = mounted and applied.volume.serving.domain is not None
         status = ServiceStatus(
             mounted=mounted,
             ready=all(state.running for state in states.values())
@@ -98,6 +99,7 @@ class ServedVolumes:
             and (mounted or mount is None),
             problem=(directory.problem() or failed[0]) if failed else logins or "",
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
+            old_acls=has_acls and not directory.has("acls-inherited"),
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
