@@ -87,3 +87,9 @@ def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("vastskyd.dbus.job_objects.RETRY_S", 0.01)
     monkeypatch.setattr("vastskyd.cli.completion.LIMIT_S", HANG_LIMIT_S)
     monkeypatch.setenv("TZ", "UTC")
+
+
+@pytest.fixture
+def attended(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Prints warnings and notes as on a terminal."""
+    monkeypatch.setattr("vastskyd.cli.notices.is_attended", lambda: True)

@@ -227,6 +227,7 @@ def test_interrupted_wait_says_how_to_cancel(
     assert ("vastskyctl job cancel" in printed) == is_cancellable
 
 
+@pytest.mark.usefixtures("attended")
 def test_hint_of_a_running_job_is_printed_once(run: Run, cluster: FakeCluster) -> None:
     steps = [job(hint=f"it takes {left} h", done_bytes=9 - left) for left in (4, 3, 2, 1)]
     cluster.steps = [*steps, job(state=JobState.DONE)]

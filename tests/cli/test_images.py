@@ -405,6 +405,7 @@ DISTURBANCES = {
 
 
 @pytest.mark.parametrize("case", DISTURBANCES)
+@pytest.mark.usefixtures("attended")
 def test_plain_volume_gets_a_snapshot_only_if_it_may_be_written(
     run: Run, cluster: FakeCluster, devices: Path, monkeypatch: pytest.MonkeyPatch, case: str
 ) -> None:

@@ -19,6 +19,7 @@ def test_problems_are_warnings(run: Run, monkeypatch: pytest.MonkeyPatch, words:
 
 
 @pytest.mark.parametrize("words", ["cluster init --single", "join secret"])
+@pytest.mark.usefixtures("attended")
 def test_a_warning_appears_once(run: Run, monkeypatch: pytest.MonkeyPatch, words: str) -> None:
     answer = msgspec.structs.replace(fake_cluster.JOIN, warnings=("a disk is foreign",))
     monkeypatch.setattr(fake_cluster, "JOIN", answer)

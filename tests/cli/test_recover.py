@@ -65,6 +65,7 @@ def test_an_intact_database_is_replaced_only_with_again(
     assert cluster.asked[-2:] == [BEGIN, requests.FinishRecovery(without_missing=True)]
 
 
+@pytest.mark.usefixtures("attended")
 def test_recovery_waits_for_missing_hosts(
     run: Run, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,17 +1,19 @@
 """vastskyctl prints the manager's warnings, and without a terminal why a job waits."""
 
 import json
+from pathlib import Path
 
 import msgspec
 import pytest
 
 from tests.cli.conftest import Run
 from tests.dbus.fake_cluster import STATUS, FakeCluster, job
-from vastskyd.cli import job_wait
+from vastskyd.cli import job_wait, notices
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 
 
+@pytest.mark.usefixtures("attended")
 def test_warnings_of_a_dry_run(run: Run, cluster: FakeCluster) -> None:
     cluster.wrong_answer = requests.JobStarted(job=job(name=""), warnings=("no space",))
     done = run("node", "maintain", "store1", "--evacuate", "--dry-run", "--json")
@@ -73,3 +75,25 @@ def test_salvage_warns_before_it_asks(run: Run, cluster: FakeCluster, monkeypatc
     assert done.output.index("it may be stale") < done.output.index("Overwrite the lost blocks")
     sent = [each for each in cluster.asked if isinstance(each, requests.SalvageVolume)]
     assert [each.dry_run for each in sent] == [True]
+
+
+def test_a_script_gets_only_the_warnings_of_0_6_0(run: Run, cluster: FakeCluster) -> None:
+    old = "no standby head is left for a"
+    cluster.wrong_answer = requests.JobStarted(job=job(name=""), warnings=(old, "a new one"))
+    for more in ((), ("--json",)):
+        done = run("node", "maintain", "store1", "--dry-run", *more)
+        assert (done.stderr, "a new one" in done.stdout) == (f"warning: {old}\n", True)
+
+
+def test_the_warnings_of_0_6_0_are_still_recognized() -> None:
+    package = Path(notices.__file__).parents[1]
+    files = (each for part in ("manager", "model") for each in (package / part).rglob("*.py"))
+    source = "".join(each.read_text() for each in files)
+    assert [each for each in notices.ALWAYS_PRINTED if each not in source] == []
+
+
+def test_a_script_gets_no_new_hint_of_a_job_that_succeeds(run: Run, cluster: FakeCluster) -> None:
+    steps = [job(hint="a port is closed", done_bytes=count) for count in range(4)]
+    cluster.steps = [*steps, job(state=JobState.DONE)]
+    done = run("volume", "create", "new", "1T")
+    assert (done.exit_code, done.stderr) == (0, "")

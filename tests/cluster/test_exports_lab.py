@@ -126,11 +126,12 @@ def test_only_a_volume_in_use_gets_a_pool_from_its_export(cluster: Cluster) -> N
     head, export = cluster[HEAD], "vastskyctl volume export plain /run/out --format raw --yes"
     with cluster.new_volume("plain", 16, HEAD) as device:
         head.run(f"mkfs.ext4 -qF {device} && udevadm settle", 120)
-        assert "needs a snapshot" not in head.run(f"{export} && cmp /run/out {device}", 180).stderr
+        done = head.run(f"{export} >&2 && cmp /run/out {device}", 180)
+        assert "needs a snapshot" not in done.stderr
         assert not cluster.volume("plain").space_bytes
         write = f"dd if=/run/out of={device} bs=4k count=1 status=none"
         writer = f"while [ ! -e /run/exported ]; do {write}; done"
-        done = head.run(f"{writer} & {export}; touch /run/exported; wait", 300)
+        done = head.run(f"{writer} & {export} >&2; touch /run/exported; wait", 300)
         assert "being written" in " ".join(done.stderr.split())
         head.run(f"cmp /run/out {device} && rm /run/out /run/exported && udevadm settle", 120)
 

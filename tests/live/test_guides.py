@@ -116,6 +116,7 @@ PAGES = [p for p in sorted(DOCS.glob("guide/*.md")) if examples(p) and p.stem no
 def test_examples_succeed(page: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     require_program("dbus-daemon", "dbus-daemon")
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("vastskyd.cli.notices.is_attended", lambda: True)
     for name, text in FILES.items():
         Path(name).write_text(text)
     reference = (DOCS / "reference/simulator.md").read_text()

@@ -95,14 +95,21 @@ def result(session: Session, line: str) -> dict:
 
 @pytest.fixture
 def terminal(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in ("commands.volume.rename", "connect"):
-        monkeypatch.setattr(f"vastskyd.cli.{module}.is_attended", lambda: True)
+    monkeypatch.setattr("vastskyd.cli.notices.is_attended", lambda: True)
 
 
 def test_a_cron_job_sends_no_mail(session: Session) -> None:
     ctl(session, "volume create a 8M")
     preview = ctl(session, "volume set a --label x --dry-run")
     assert ("would change" in preview.stdout, preview.stderr) == (True, "")
+    ctl(session, "volume create used 8M --attach host1")
+    for line in (
+        "volume create used 8M --attach host2 --if-not-exists",
+        "policy create k --keep 5 --replace",
+        "cluster set --manager host1 --dry-run",
+    ):
+        assert ctl(session, line).stderr == "", line
+        assert result(session, line)["warnings"], line
     script = "vastskyctl volume set a --label x >/dev/null; vastskyctl volume rename a b 2>&1"
     done = subprocess.run(
         ["sh", "-ec", script], env=session.environment, capture_output=True, check=True
@@ -143,6 +150,8 @@ def test_replacement_names_what_it_gives_up(session: Session) -> None:
         ctl(session, advice)
     view = result(session, "volume show db")
     assert (view["copies"], view["size_bytes"], view["protected"]) == (3, 16 << 20, True)
+    ctl(session, "volume create plain 8M")
+    assert "to protect it" not in ctl(session, "volume replace plain db").stderr
 
 
 def test_protected_volume_stops_the_deletion_of_the_others(session: Session) -> None:
@@ -153,6 +162,7 @@ def test_protected_volume_stops_the_deletion_of_the_others(session: Session) -> 
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("terminal")
 def test_replaced_backup_target_names_its_former_url(session: Session) -> None:
     ctl(session, "backup target add nas /mnt/a --generate-password")
     done = ctl(session, "backup target add nas /mnt/b --generate-password --replace")
@@ -183,6 +193,11 @@ def test_failure_after_the_first_request(session: Session, monkeypatch: pytest.M
         assert text in ctl(session, line, status).stderr, line
 
 
+def test_a_failed_script_gets_the_withheld_warnings(session: Session) -> None:
+    ctl(session, "policy create k --protect")
+    assert "--keep has no effect" in ctl(session, "policy create k --keep 5", 4).stderr
+
+
 @pytest.mark.long
 def test_no_volume_is_created_for_an_unreachable_head(session: Session) -> None:
     ctl(session, "volume create a 8M --attach host1")
@@ -198,6 +213,7 @@ def test_no_volume_is_created_for_an_unreachable_head(session: Session) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("terminal")
 def test_stopped_cluster_and_broken_policy_are_named(session: Session) -> None:
     ctl(session, "volume create a 8M --attach host1")
     ctl(session, "objects create s 1G --address 192.0.2.20/24")

@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -88,7 +89,8 @@ class Site:
     async def run(self, host: str, command: str, *, fails: bool = False) -> str:
         self.typing_on = host
         env = {"DBUS_SYSTEM_BUS_ADDRESS": self._running[host][1]}
-        done = await asyncio.to_thread(runner().invoke, main, command.split(), env=env)
+        with patch("vastskyd.cli.notices.is_attended", return_value=True):
+            done = await asyncio.to_thread(runner().invoke, main, command.split(), env=env)
         output = (done.stdout + done.stderr).strip()
         assert bool(done.exit_code) == fails, output
         return output

@@ -3,7 +3,6 @@
 import asyncio
 import re
 from pathlib import Path
-from unittest.mock import patch
 
 from tests.sim.disaster.site import Site
 from tests.sim.fixtures.majorities import (
@@ -30,8 +29,7 @@ async def follow(site, title, split=""):
     token = ""
     for host, command, printed in _STEP.findall(SECTIONS[title].replace("data-split-b0f6", split)):
         typed = command.replace("TOKEN", token).replace("/dev/sdb", f"/dev/disk/by-id/{host}-0")
-        with patch("vastskyd.cli.connect.is_attended", return_value=True):
-            result = await site.run(host, typed)
+        result = await site.run(host, typed)
         parts = (re.escape(" ".join(part.split())) for part in printed.split("..."))
         assert re.fullmatch(".*".join(parts), " ".join(result.output.split())), result.output
         assert bool(result.code) == ("hint:" in printed), result.output

@@ -1,13 +1,12 @@
 """Connects a command to vastskyd, and notes the results of its requests."""
 
-import os
-import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from typing import Protocol, TypeVar
 
 import click
 
+from vastskyd.cli.notices import note, warn
 from vastskyd.cli.outcome import absent, excused, outcome
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ExistsError, NotFoundError, VastskyError
@@ -54,28 +53,11 @@ def _observe(client: Client, request: Record, result: Record | VastskyError) -> 
             outcome().changed = outcome().changed or getattr(result, "changed", True)
             for each in getattr(result, "changed_settings", ()):
                 outcome().changed_settings.append(each)
-                if not outcome().as_json and (is_dry_run or is_attended()):
-                    verb = "would change" if is_dry_run else "changed"
-                    click.echo(f"{verb} {each}", err=is_attended())
+                if not outcome().as_json:
+                    note(f"{'would change' if is_dry_run else 'changed'} {each}")
             if not isinstance(result, views.Initialised):  # its command prints the warnings
                 for each in getattr(result, "warnings", ()):
                     warn(each)
-
-
-def is_attended() -> bool:
-    """Whether standard error may carry more than warnings: it is a terminal, or is merged with
-    standard output. Otherwise any text there makes cron send mail."""
-    try:
-        return sys.stderr.isatty() or os.path.sameopenfile(sys.stdout.fileno(), sys.stderr.fileno())
-    except (AttributeError, OSError):  # a closed stream is None
-        return False
-
-
-def warn(message: str) -> None:
-    """Prints the warning once, and adds it to the JSON output."""
-    if message not in outcome().warnings:
-        outcome().warnings.append(message)
-        click.echo(f"warning: {message}", err=True)
 
 
 @contextmanager

@@ -1,5 +1,6 @@
 """Defines the exit codes, and prints errors with a hint."""
 
+from vastskyd.cli.notices import print_withheld
 from vastskyd.cli.output.text import say
 from vastskyd.model.errors import VastskyError
 
@@ -45,6 +46,7 @@ HELP = (
 
 def print_error(error: VastskyError) -> None:
     error.hint = error.hint or _HINTS.get(error.code, _DEFAULT_HINT)
+    print_withheld()
     say(f"vastskyctl: {error.message}", err=True)
     say(f"hint: {error.hint}", err=True)
 

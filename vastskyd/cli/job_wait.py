@@ -10,6 +10,7 @@ import msgspec
 
 from vastskyd.cli.batch import Batch
 from vastskyd.cli.connect import Client, partly_done
+from vastskyd.cli.notices import may_print
 from vastskyd.cli.options import RequestOptions
 from vastskyd.cli.outcome import outcome, wants_json
 from vastskyd.cli.output.text import print_json, print_result, say
@@ -298,7 +299,7 @@ def _with_hint(show: Callable[[Job], None]) -> Callable[[Job], None]:
 
     def show_with_hint(job: Job) -> None:
         nonlocal is_printed
-        if job.hint and not is_printed:
+        if job.hint and not is_printed and (job.kind is JobKind.MANAGE or may_print(job.hint)):
             is_printed = True
             say(f"hint: {job.hint}", err=True)
         show(job)

@@ -22,6 +22,8 @@ class Outcome(msgspec.Struct):
     skipped: set[str] = set()
     warnings: list[str] = []
     changed_settings: list[str] = []
+    always_warns: bool = False
+    withheld: list[str] = []
 
 
 def outcome() -> Outcome:

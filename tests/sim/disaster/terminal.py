@@ -20,7 +20,7 @@ from unittest.mock import patch
 
 import click
 
-from vastskyd.cli import main
+from vastskyd.cli import main, notices
 from vastskyd.cli.client import Client
 from vastskyd.model.api.requests import Done, JobStarted
 from vastskyd.model.errors import VastskyError
@@ -101,6 +101,7 @@ class _Process:
         with (
             patch.multiple(sys, stdin=terminal, stdout=terminal, stderr=errors),
             patch.multiple(time, sleep=self._sleep, monotonic=self._loop.time),
+            patch.object(notices, "is_attended", lambda: True),
             patch.object(Client, "_ask", self._ask),
             patch.object(click, "confirm", self._confirm),
             patch.object(main, "clean_up_on_sigterm", contextlib.nullcontext),

@@ -9,8 +9,9 @@ from vastskyd.cli.commands.backup.arguments import to_option
 from vastskyd.cli.commands.backup.schedule import keep_options, local_time_zone
 from vastskyd.cli.commands.share.common import standby_heads
 from vastskyd.cli.completion import policy_names, standby_names
-from vastskyd.cli.connect import connect, warn
+from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now
+from vastskyd.cli.notices import warn
 from vastskyd.cli.options import DURATION, RequestOptions, change_options, option
 from vastskyd.cli.output.backup import describe_schedule
 from vastskyd.cli.output.table import Column, print_table

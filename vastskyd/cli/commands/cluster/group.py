@@ -16,6 +16,7 @@ from vastskyd.cli.commands.cluster.recover import recover
 from vastskyd.cli.completion import node_names
 from vastskyd.cli.connect import Client, ask_local, connect
 from vastskyd.cli.job_wait import change_now, change_settings, check_request, start_job
+from vastskyd.cli.notices import warn
 from vastskyd.cli.options import (
     Choice,
     RequestOptions,
@@ -392,8 +393,10 @@ def _report(host: views.Initialised, *, dry_run: bool) -> None:
         say(f"this host would be {node}, reachable at {', '.join(host.addresses)}")
     else:
         say(f"this host is {node} of cluster {host.cluster_name}")
-    for problem in (*host.problems, *host.warnings):
+    for problem in host.problems:
         say(f"warning: {problem}", err=True)
+    for warning in host.warnings:
+        warn(warning)
 
 
 cluster.add_command(key)

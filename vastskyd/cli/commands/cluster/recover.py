@@ -6,6 +6,7 @@ from contextlib import suppress
 import click
 
 from vastskyd.cli.connect import Client, connect
+from vastskyd.cli.notices import note
 from vastskyd.cli.options import json_option, option, yes_option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.table import Column, print_table
@@ -89,7 +90,7 @@ def _rebuild(
         view = client.ask(requests.BeginRecovery(), views.RecoveryView)
         view = _await_hosts(client, view, REPORTS_WITHIN_S)
     elif view.missing and view.listens_s:
-        say(f"waiting up to {view.listens_s:.0f} s for missing hosts", err=True)
+        note(f"waiting up to {view.listens_s:.0f} s for missing hosts")
         view = _await_hosts(client, view, view.listens_s)
     if not (view.recovering or view.why):
         raise ConflictError(_INTACT, hint="the managers have returned; see `vastskyctl status`")

@@ -12,8 +12,9 @@ from vastskyd.cli.completion import (
     volume_and_snapshot_names,
     volume_names,
 )
-from vastskyd.cli.connect import Client, ask_local, warn
+from vastskyd.cli.connect import Client, ask_local
 from vastskyd.cli.job_wait import run_in_sequence, start_job
+from vastskyd.cli.notices import warn
 from vastskyd.cli.options import RequestOptions, not_empty, option
 from vastskyd.cli.outcome import outcome
 from vastskyd.cli.validation import validate

@@ -12,9 +12,10 @@ import click
 
 from vastskyd.cli.commands.volume.arguments import ask_snapshot, ask_volume, split_name
 from vastskyd.cli.commands.volume.changes import ask_changes
-from vastskyd.cli.connect import Client, warn
+from vastskyd.cli.connect import Client
 from vastskyd.cli.job_wait import run_quietly, show_progress
 from vastskyd.cli.new_file import new_file
+from vastskyd.cli.notices import warn
 from vastskyd.cli.output.text import confirm, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT

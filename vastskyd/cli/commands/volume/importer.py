@@ -14,8 +14,9 @@ from msgspec.structs import replace
 
 from vastskyd.cli.commands.volume.arguments import attach_advice, this_head
 from vastskyd.cli.commands.volume.changes import ask_changes, volume_here
-from vastskyd.cli.connect import Client, partly_done, warn
+from vastskyd.cli.connect import Client, partly_done
 from vastskyd.cli.job_wait import check_request, run_quietly, show_progress
+from vastskyd.cli.notices import warn
 from vastskyd.cli.output.text import confirm, say
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
@@ -79,7 +80,7 @@ def import_image(
             what = file if format_ == "raw" else f"the data in {file}"
             if not force:
                 raise InvalidError(f"{what} {doubt}", hint="to import it as it is, add --force")
-            warn(f"{what} {doubt}")
+            warn(f"{what} {doubt}", always=True)
         sector_bytes = contents.gpt_sector_bytes(header) or SECTOR_BYTES
         if format_ == "raw" and stat.S_ISBLK(before.st_mode):
             sector_bytes = int.from_bytes(fcntl.ioctl(fd, _BLKSSZGET, bytes(4)), sys.byteorder)
@@ -121,7 +122,7 @@ def import_stream(
     if create_snapshot:
         _check_snapshot(client, view, snapshot)
     if copy.decrypted and not view.key_id:
-        warn(f"{copy.volume} is encrypted, and {view.name} is not")
+        warn(f"{copy.volume} is encrypted, and {view.name} is not", always=True)
     with open_exclusive(volume_device(view.name), f"volume {view.name}") as fd:
         if copy.since:
             _check_base(client, view, copy)
@@ -167,7 +168,8 @@ def _check_target(view: views.VolumeView, origin: str, size_bytes: int, sector_b
             f"{origin} had {sector_bytes}-byte sectors, and {view.name} has"
             f" {view.sector_bytes}-byte sectors. Its partitions will not be found, and some file"
             " systems will not mount. To read them: `losetup --find --show --partscan"
-            f" --sector-size {sector_bytes} {volume_device(view.name)}`"
+            f" --sector-size {sector_bytes} {volume_device(view.name)}`",
+            always=True,
         )
 
 

@@ -8,8 +8,9 @@ import click
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
 from vastskyd.cli.completion import volume_names
-from vastskyd.cli.connect import connect, is_attended
+from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import change_now
+from vastskyd.cli.notices import note
 from vastskyd.cli.options import RequestOptions, change_options, not_empty
 from vastskyd.cli.output.text import say
 from vastskyd.cli.output.volume import announce_new_id
@@ -83,6 +84,7 @@ def replace(name: str, new: str, options: RequestOptions) -> None:
         old = ask_volume(client, name)
         text = f"volume {new} is now {old.name}; the former one remains as replaced-{old.id}"
         change_now(client, request, options, text, view=lambda: ask_volume(client, old.name))
+        needs_protection = not (options.dry_run or ask_volume(client, old.name).protected)
     announce_new_id(old)
-    if not options.dry_run and is_attended():
-        say(f"to protect it: `vastskyctl volume set {old.name} --protect`", err=True)
+    if needs_protection:
+        note(f"to protect it: `vastskyctl volume set {old.name} --protect`")

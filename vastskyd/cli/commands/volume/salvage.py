@@ -4,9 +4,11 @@ import click
 from msgspec.structs import replace
 
 from vastskyd.cli.commands.volume.arguments import name_argument
-from vastskyd.cli.connect import connect, warn
+from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
+from vastskyd.cli.notices import warn
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
+from vastskyd.cli.outcome import outcome
 from vastskyd.model.api import requests
 
 
@@ -31,6 +33,7 @@ def salvage(name: str, source: str, options: RequestOptions, yes: bool) -> None:
     With --json: Job.
     """
     request = requests.SalvageVolume(volume=name, source=source)
+    outcome().always_warns = True  # no release has run it silently
     confirmed = options.is_confirmed(yes)
     with connect() as client:
         if not confirmed:
