@@ -235,6 +235,18 @@ async def test_a_failing_disk_is_not_enrolled_unless_told_to(
 
 
 @simulated(spread_with_policy)
+async def test_enrolment_warns_of_long_retries(cluster: SimCluster) -> None:
+    for name, is_long in (("desktop", True), ("nas", False)):
+        smart = replace(WELL, long_retries=is_long)
+        cluster.world.hosts["s1"].insert(FakeMedia(name, 128 * MIB, smart=smart))
+        await asyncio.sleep(10)
+        request = requests.EnrolDisk(node=NodeId("s1"), path=f"/dev/disk/by-id/{name}")
+        job = await cluster.job(await cluster.start_job(request))
+        assert (f"scterc,70,70 {request.path}`" in job.message) == is_long
+    assert await is_ok(cluster)
+
+
+@simulated(spread_with_policy)
 async def test_smart_is_overruled_for_enrolled_disks(cluster: SimCluster) -> None:
     for host in STORES:
         media_of(cluster, host).smart = FAILING

@@ -53,3 +53,26 @@ async def test_wake_queries_a_disk_in_standby(
 
     monkeypatch.setattr(subprocesses, "run", answer)
     assert await LinuxSmart().read(DISK, wake=True) is not None
+
+
+@pytest.mark.parametrize(
+    ("name", "rate", "read", "is_long"),
+    [
+        ("sata-hdd-wd-red", 5400, {"enabled": True, "deciseconds": 70}, False),
+        ("sata-hdd-wd-red", 5400, {"enabled": True, "deciseconds": 100}, True),
+        ("sata-hdd-wd-red", 5400, {"enabled": False}, True),
+        ("sata-hdd-wd-red", 5400, None, True),
+        ("sata-ssd-samsung-870", 0, {"enabled": False}, False),
+        ("sas-hdd-seagate", 7200, None, False),
+    ],
+)
+async def test_enrolment_reads_the_limit_of_retries(monkeypatch, name, rate, read, is_long) -> None:
+    async def answer(argv: Sequence[str], timeout_s: float, *, ok: Sequence[int] = (0,)) -> Outcome:
+        found = json.loads((OUTPUTS / f"{name}.json").read_text()) | {"rotation_rate": rate}
+        if read and "--log=scterc" in argv:
+            found["ata_sct_erc"] = {"read": read}
+        return Outcome(tuple(argv), 0, json.dumps(found), "")
+
+    monkeypatch.setattr(subprocesses, "run", answer)
+    assert (await LinuxSmart().read(DISK, wake=True)).long_retries == is_long
+    assert not (await LinuxSmart().read(DISK)).long_retries

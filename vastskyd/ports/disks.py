@@ -152,4 +152,4 @@ class Smart(Protocol):
     async def read(self, path: str, *, wake: bool = False) -> SmartReading | None:
         """Returns None for a disk in standby, unless `wake` is set. If the disk does not exist or
         has no SMART data, the reading's health is unknown and its reason says so. Raises
-        DeviceError if the query fails or times out."""
+        DeviceError if the query fails or times out. Only `wake` also reads `long_retries`."""

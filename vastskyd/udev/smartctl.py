@@ -23,8 +23,8 @@ _STATUSES = range(256)
 
 class LinuxSmart:
     async def read(self, path: str, *, wake: bool = False) -> SmartReading | None:
-        nocheck = f"--nocheck={'never' if wake else 'standby'}"
+        options = ("--nocheck=never", "--log=scterc") if wake else ("--nocheck=standby",)
         outcome = await subprocesses.run(
-            (*_COMMAND, nocheck, *_WANTED, path), TIMEOUT_S, ok=_STATUSES
+            (*_COMMAND, *options, *_WANTED, path), TIMEOUT_S, ok=_STATUSES
         )
-        return parse(outcome.output, outcome.status)
+        return parse(outcome.output, outcome.status, with_erc=wake)

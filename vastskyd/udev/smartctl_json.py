@@ -73,8 +73,11 @@ _SCSI_EXTENDED = (2, 6)
 _SCSI_FAILED = range(3, 8)
 _SCSI_SELF_TESTS = 20
 
+# A head drops a leg whose disk takes longer to fail a read.
+_RETRIES_MAX_DECISECONDS = 70
 
-def parse(output: str, status: int) -> SmartReading | None:
+
+def parse(output: str, status: int, *, with_erc: bool = False) -> SmartReading | None:
     """Converts the output and the exit status of smartctl, called as in smartctl.py. Returns None
     if the disk is in standby. Never raises an exception: for output that cannot be understood, the
     health is unknown and `reason` says why."""
@@ -103,7 +106,14 @@ def parse(output: str, status: int) -> SmartReading | None:
         notes=(*reading.notes, *_failed_self_test(found)),
         temperature_c=_degrees(_get(found, "temperature", "current")),
         power_on_h=_count(_get(found, "power_on_time", "hours")),
+        long_retries=with_erc and protocol == "ATA" and _has_long_retries(found),
     )
+
+
+def _has_long_retries(found: dict[str, Any]) -> bool:
+    """The limit is absent if SCT error recovery control is off or unsupported (ataprint.cpp)."""
+    limit = _count(_get(found, "ata_sct_erc", "read", "deciseconds")) or 0
+    return bool(_count(_get(found, "rotation_rate"))) and not 0 < limit <= _RETRIES_MAX_DECISECONDS
 
 
 def _unknown(reason: str) -> SmartReading:

@@ -4,7 +4,9 @@ Only a failing health status causes data to be moved. Warnings are informational
 work for years with such values.
 """
 
+from collections.abc import Mapping
 from enum import StrEnum
+from typing import ClassVar
 
 import msgspec
 
@@ -28,6 +30,8 @@ class SmartErrors(Record):
 class SmartReading(Record):
     """A disk's SMART data. Values that the disk does not report are None."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"long_retries": 6}
+
     health: SmartHealth
     reason: str = ""
     """Why the health is failing or unknown."""
@@ -48,6 +52,8 @@ class SmartReading(Record):
     power_on_h: int | None = None
     notes: tuple[str, ...] = ()
     """Other human-readable warnings."""
+    long_retries: bool = False
+    """Whether this SATA hard disk may retry a read for over 7 s. It is read only at enrolment."""
 
     def errors(self) -> SmartErrors:
         return SmartErrors(

@@ -1,5 +1,7 @@
 """Simulates smartctl over the disks of one host."""
 
+from msgspec.structs import replace
+
 from vastskyd.model.cluster.smart import SmartHealth, SmartReading
 from vastskyd.model.errors import NotFoundError
 from vastskyd.simulator.faults import Door
@@ -26,7 +28,7 @@ class FakeSmart:
                 return None
             if block.media.failed:
                 return _unknown("Read Device Identity failed: Input/output error")
-            return block.media.smart
+            return block.media.smart if wake else replace(block.media.smart, long_retries=False)
 
 
 def _unknown(reason: str) -> SmartReading:

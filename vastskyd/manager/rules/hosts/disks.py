@@ -15,6 +15,10 @@ from vastskyd.model.ranges import with_range
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus, ExtentCondition
 from vastskyd.model.units import format_size
 
+_LONG_RETRIES = (
+    "it may retry a bad sector for so long that its leg is dropped. If it supports SCT error"
+    " recovery control, run this at each boot"
+)
 _ADVICE = (
     "`vastskyctl volume set NAME --cache write-back` makes small writes much faster, but a power"
     " failure can then lose writes that the application has not flushed; never use it for swap"
@@ -45,6 +49,8 @@ def follow_disks(context: PlanningContext) -> None:
                 how = f" automatically: {MATCHES}" if disk.automatic else ""
                 if _gains_from_write_back(context, online):
                     how += f"; a flush takes {online.flush.latency_us / 1000:.1f} ms, so {_ADVICE}"
+                if status.smart is not None and status.smart.long_retries:
+                    how += f"; {_LONG_RETRIES}: `smartctl -l scterc,70,70 {disk.path}`"
                 for job in context.running_jobs(JobKind.ENROL, subject=disk.id):
                     context.end_job(job, f"{disk_name(disk)} enrolled{how}")
                 message = f"{disk_name(disk)} is enrolled{how}"
