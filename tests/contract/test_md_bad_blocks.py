@@ -51,6 +51,7 @@ async def logs(stack: Stack) -> list[object]:
     array = await stack.shown()
     assert array is not None
     assert array.logs_bad_blocks
+    assert not array.lacks_log
     return [array.bad_blocks.get(Path(leg).name, ()) for leg in stack.legs]
 
 

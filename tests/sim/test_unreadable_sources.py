@@ -35,6 +35,27 @@ async def shows(cluster: SimCluster, words: str) -> bool:
     return any(words in problem for problem in (await cluster.status()).problems)
 
 
+@simulated(lambda: parity_cluster(0, 3))
+async def test_status_names_a_volume_without_a_log(cluster: SimCluster) -> None:
+    async def notes() -> list[str]:
+        return [each for each in (await cluster.status()).notes if "bad block log" in each]
+
+    await cluster.create("v", 8 * MIB)
+    head = min(hosts_of(cluster, cluster.state_of("v").segments[0]))
+    cluster.world.hosts[head].kernel.logs_bad_blocks = False
+    await cluster.attach("v", head)
+    cluster.world.hosts[head].kernel.logs_bad_blocks = True
+    await cluster.do(requests.CreateVolume(name="p", size_bytes=8 * MIB, layout=Layout.RAID5))
+    await cluster.attach("p", head)
+    (note,) = await notes()
+    assert "a rebuild of v;" in note
+    assert (await cluster.status()).health == "ok"
+    await cluster.detach("v")
+    assert not await notes()
+    await cluster.attach("v", head)
+    assert not await notes()
+
+
 @pytest.mark.parametrize("is_attached", [True, pytest.param(False, marks=pytest.mark.long)])
 @simulated(lambda: parity_cluster(0, 2))
 async def test_the_rebuild_waits_for_the_administrator(

@@ -81,6 +81,8 @@ class MdArray(msgspec.Struct, frozen=True):
     """The array was not stopped cleanly, and its resync has not ended."""
     sync_source: str = ""
     """The member that a resync or a check reads first."""
+    lacks_log: bool = False
+    """This raid1 was assembled without bad block logs, although this kernel could keep them."""
 
     def may_skip(self) -> bool:
         """Returns whether a rebuild of this raid1 may leave out an area around an unreadable

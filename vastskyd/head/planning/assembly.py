@@ -61,6 +61,7 @@ from vastskyd.head.planning.pools import (
 )
 from vastskyd.head.planning.teardown import plan_teardown
 from vastskyd.model.cluster.keys import HEADER_BYTES
+from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import DeviceError, VastskyError
@@ -290,7 +291,14 @@ def _status(
         users=users,
         message=message,
         exposed=spec.exposed,
+        lacks_log=condition is VolumeCondition.ACTIVE and any(map(_lacks_log, segments)),
     )
+
+
+def _lacks_log(segment: ObservedSegment) -> bool:
+    """A journal never gets one."""
+    array = segment.array
+    return array is not None and array.lacks_log and not is_journal(segment.spec.index)
 
 
 def _runs(draft: Draft, segments: list[ObservedSegment]) -> bool:

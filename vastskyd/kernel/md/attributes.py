@@ -5,6 +5,7 @@ Unlike these attributes, /proc/mdstat and `mdadm -D` can hang while a leg queues
 """
 
 import errno
+import mmap
 import os
 from collections.abc import Iterable
 from functools import cache, lru_cache
@@ -137,6 +138,7 @@ def _with_logs(found: MdArray, array: str) -> MdArray:
         members={**found.members, **dict.fromkeys(failed, MemberState.FAULTY)},
         bad_blocks=logs,
         logs_bad_blocks=has_logs and not is_full,
+        lacks_log=not has_logs and mmap.PAGESIZE == _PAGE_SECTORS * SECTOR_BYTES,
         corrected={name: -(-n // _PAGE_SECTORS) for name, t in errors if (n := first_number(t))},
     )
 

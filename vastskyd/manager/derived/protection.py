@@ -63,6 +63,17 @@ def blocking_manager(context: PlanningContext) -> str:
     return node.id if blocks else ""
 
 
+def log_notes(context: PlanningContext) -> Iterator[str]:
+    """Names the volumes without a bad block log. As a problem, this would keep health from `ok`
+    during a rolling upgrade from 0.6.0."""
+    ids = {v for each in context.node_status.values() if each.online for v in each.without_log}
+    if names := sorted(each.name for each in filter(None, map(context.records.volumes.get, ids))):
+        yield (
+            f"a bad sector would stop a rebuild of {join_names(names)}; when convenient, detach and"
+            " attach each volume, which gives it a bad block log"
+        )
+
+
 def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
     cluster, choose = context.records.the_cluster(), "`vastskyctl cluster set --manager NODE`"
     hosts = candidates(context) if cluster.auto_managers and not cluster.new_managers else []

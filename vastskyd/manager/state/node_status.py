@@ -85,6 +85,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
     lacks: tuple[Capability, ...] = UNREPORTED
     sent_revision: int = 0
     session_revision: int = 0
+    without_log: tuple[VolumeId, ...] = ()  # spares `status` a search of all volumes
     disks: dict[DiskId, DiskStatus] = {}
     extents: dict[ExtentId, ExtentStatus] = {}
     volumes: dict[VolumeId, VolumeStatus] = {}
@@ -113,6 +114,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
             volumes={status.id: status for status in head.volumes}
             if shared is None
             else shared.of_volumes(head.volumes),
+            without_log=tuple([status.id for status in head.volumes if status.lacks_log]),
         )
 
     def with_skew(self, report: NodeReportedState, received_s: float) -> "NodeStatus":
@@ -128,7 +130,9 @@ class NodeStatus(msgspec.Struct, frozen=True):
             extents.pop(extent, None)
         for volume in patch.volumes - self.volumes.keys():
             volumes.pop(volume, None)
-        return msgspec.structs.replace(self, extents=extents, volumes=volumes)
+        kept = (each for each in base.without_log if each in volumes and each not in self.volumes)
+        without = (*kept, *self.without_log)
+        return msgspec.structs.replace(self, extents=extents, volumes=volumes, without_log=without)
 
     def has(self, capability: Capability) -> bool:
         return capability not in self.lacks

@@ -353,6 +353,7 @@ class VolumeStatus(SparseRecord):
         "revoked": 2,
         "passed": 5,
         "lost": 5,
+        "lacks_log": 6,
         "holders": 6,
         "salvage": 6,
     }
@@ -379,6 +380,8 @@ class VolumeStatus(SparseRecord):
     """While it is being assembled, this grows as long as the head advances with other volumes."""
     lost: tuple[Located, ...] | None = ()
     """The ranges that no leg can read; None while they are being located."""
+    lacks_log: bool = False
+    """An array has no bad block log, and would get one at the next attach."""
     holders: tuple[SegmentHolders, ...] = ()
     """One for each `raid1` segment whose legs may lack blocks."""
     salvage: SalvageStatus | None = None

@@ -576,4 +576,5 @@ def _describe(array: FakeArray) -> MdArray:
         sync_source=source.block.name if source else "",
         corrected={m.block.name: m.corrected for m in array.members if m.corrected},
         logs_bad_blocks=isinstance(array, Raid1Array) and array.has_log,
+        lacks_log=isinstance(array, Raid1Array) and not array.has_log,
     )
