@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.pools import TWO_STORES, attach_idle, attach_thin, problems, spacious, stall
 from tests.sim.fixtures.snapshots import (
     HEAD,
@@ -22,6 +23,7 @@ from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
+from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.devicemapper.pools import FakeThinPools
 from vastskyd.simulator.loop import EPOCH_S
 
@@ -186,3 +188,20 @@ async def test_attach_of_a_snapshot_waits_for_its_link(
     monkeypatch.setattr(FakeThinPools, "ensure_thin", with_slow_udev)
     await cluster.do(requests.AttachSnapshot(volume="v", snapshot="s"))
     assert linked
+
+
+@simulated(spacious)
+async def test_status_says_that_the_head_has_not_extended_a_full_pool(cluster: SimCluster) -> None:
+    async def is_said() -> bool:
+        return "its head has not added it yet" in await problems(cluster)
+
+    await attach_idle(cluster)
+    await make(cluster)
+    calls = ((HEAD, "pools.ensure_pool", number) for number in range(1, 100))
+    cluster.world.plan = ScriptedFaults(dict.fromkeys(calls, Fault(FaultKind.FAIL)))
+    for number in range(40):
+        cluster.spawn(cluster.checker.write(HEAD, "v", number))
+    await cluster.until("status names the cause", 60, is_said)
+    assert "delete an older snapshot" in await problems(cluster)
+    cluster.world.plan = ScriptedFaults({})
+    await cluster.until("writes continue", 90, lambda: not busy(cluster))

@@ -145,14 +145,18 @@ def metadata_left_bytes(segments: tuple[Segment, ...]) -> int:
     return max(0, align_down(METADATA_MAX_BYTES) - allocated(segments).metadata_bytes)
 
 
+def awaits_extension(volume: Volume, report: PoolReport) -> bool:
+    """Returns whether the volume has space that its head has yet to add to the pool."""
+    have = allocated(volume.segments)
+    metadata_bytes = min(have.metadata_bytes, METADATA_MAX_BYTES)
+    return report.size_bytes < have.data_bytes or report.map_size_bytes < metadata_bytes
+
+
 def missing_space(volume: Volume, report: PoolReport, *, reserve: bool = True) -> PoolSpace | None:
     """Returns how much more the volume's pool should get now, not counting the metadata that goes
     with new data space. None if it has enough, or if its head has yet to use the last extension.
     `reserve` includes the free space that later snapshots need."""
-    have = allocated(volume.segments)
-    if report.size_bytes < have.data_bytes or report.map_size_bytes < min(
-        have.metadata_bytes, METADATA_MAX_BYTES
-    ):
+    if awaits_extension(volume, report):
         return None
     data_bytes = _missing_data(volume, report, freeze_reserve_bytes(report.size_bytes) * reserve)
     missing = PoolSpace(_missing_metadata(volume, report), data_bytes)

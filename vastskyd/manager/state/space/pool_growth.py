@@ -25,6 +25,7 @@ from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.pools import (
     METADATA_MIN_BYTES,
     PoolSpace,
+    awaits_extension,
     first_snapshot_spaces,
     metadata_for,
     metadata_left_bytes,
@@ -304,6 +305,12 @@ def stall_note(context: PlanningContext, volume: Volume, report: PoolReport) -> 
         effect = "writes to new blocks fail, because its thin metadata is full"
     if error := growth_error(context, volume, report):
         return f"{effect} and cannot grow: {error.message}; {error.hint}"
+    if awaits_extension(volume, report):
+        remedy = "delete an older snapshot, or " if volume.pool and volume.pool.snapshots else ""
+        return (
+            f"{effect}; more space is ready, but its head has not added it yet. If this lasts for"
+            f" minutes, {remedy}fail the volume over, which loses unflushed writes"
+        )
     return f"{effect}; more space is being prepared"
 
 
