@@ -111,8 +111,9 @@ def test_index_lists_every_page_once() -> None:
     assert sorted(listed) == [page for page in PAGES if page.parent != TOP]
 
 
-def test_each_known_issue_has_a_symptom_versions_and_a_remedy() -> None:
-    page = (TOP / "docs/reference/known-issues.md").read_text()
+@pytest.mark.parametrize("name", ["known-issues", "upstream-faults"])
+def test_each_known_issue_has_a_symptom_versions_and_a_remedy(name: str) -> None:
+    page = (TOP / f"docs/reference/{name}.md").read_text()
     issues = re.split(r"^## ", page, flags=re.M)[1:]
     assert issues
     for issue in issues:

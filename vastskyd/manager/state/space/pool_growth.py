@@ -309,7 +309,7 @@ def stall_note(context: PlanningContext, volume: Volume, report: PoolReport) -> 
         remedy = "delete an older snapshot, or " if volume.pool and volume.pool.snapshots else ""
         return (
             f"{effect}; more space is ready, but its head has not added it yet. If this lasts for"
-            f" minutes, {remedy}fail the volume over, which loses unflushed writes"
+            f" minutes, {remedy}see the known issues in the manual"
         )
     return f"{effect}; more space is being prepared"
 
