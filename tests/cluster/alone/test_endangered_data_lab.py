@@ -37,10 +37,11 @@ def test_replaced_leg_keeps_the_only_good_copy(cluster):
     before, contents = guest.run(read).stdout, guest.run(written).stdout
 
     guest.fail_sectors(source_disk, [(source.offset_bytes + bad_bytes) // SECTOR_BYTES])
-    guest.fail_sectors(old_disk, [(old.offset_bytes + 16 * MIB) // SECTOR_BYTES], writes=True)
+    guest.unplug_disk(old_disk)  # a leg that returns by a resync would lose its copy
     guest.run("dd if=/dev/zero of=/dev/vastsky/data bs=1M seek=8 count=8 oflag=direct")
     eventually("the leg is kept", lambda: cluster.volume("data").segments[0].kept, 45)
-    guest.heal_sectors(old_disk)
+    guest.plug_disk(old_disk)
+    eventually("it is back", lambda: cluster.disk_of(MANAGER, old_disk).state == "online", 60)
     assert " kept " in cluster.ctl("volume show data").stdout
     assert guest.run(read).stdout == before
 

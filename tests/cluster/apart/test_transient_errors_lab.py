@@ -217,7 +217,7 @@ def test_read_errors_that_fill_the_log_lose_nothing(cluster, volume):
     head.run(f"until grep -q '^4096 /' {md}/sync_completed; do sleep 0.5; done", 90)
     head.fail_sectors("d2")
     try:
-        ended = "dmesg | grep -qE 'recovery (interrupted|done)'"
+        ended = "dmesg | grep -qE 'recovery? (interrupted|done)'"
         head.run(f"dmesg -C; echo max >{md}/sync_max; until {ended}; do sleep 1; done", 300)
         show(head, f"wc -l {md}/dev-*/bad_blocks; grep . {md}/array_state {md}/dev-*/state")
     finally:
