@@ -68,18 +68,17 @@ async def test_its_disk_is_in_use_until_it_is_discarded(cluster: SimCluster) -> 
 
 
 @simulated(apart)
-async def test_its_failed_disk_returns(cluster: SimCluster) -> None:
+async def test_it_is_salvaged_from_a_disk_that_refuses_writes(cluster: SimCluster) -> None:
     source, kept = await replicas(cluster)
     source.damage(BAD)
     kept.media.fails_writes = True
     await cluster.ask(requests.SetProtected(volume="v", protected=True))
     await until_lost(cluster)
     assert cluster.state().disks[kept.disk.id].state == "failed"
-    kept.media.fails_writes = False
-    await cluster.until(
-        "it is back", 60, lambda: cluster.state().disks[kept.disk.id].state == "online"
-    )
-    assert is_kept(cluster, kept)
+    await cluster.ask(requests.SetProtected(volume="v", protected=False))
+    assert "bring the disk online" not in "".join((await cluster.status()).problems)
+    await cluster.do(requests.SalvageVolume(volume="v"))
+    assert not await unreadable(cluster)
 
 
 @simulated(apart)

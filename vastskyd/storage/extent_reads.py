@@ -108,6 +108,8 @@ class ExtentReads:
         try:
             async with asyncio.timeout(READ_TIMEOUT_S), self._turns[disk.description.disk]:
                 yield self._granted(head, request)
+                if disk.failed:  # nothing else would notice that it has been reused
+                    await self._enrolled.verify(disk)
         except TimeoutError:
             raise LateError(f"{disk.path} did not answer within {READ_TIMEOUT_S:g} s") from None
         # A wipe may have begun during a read. A rewrite may have let the rebuild end its grant.
@@ -121,7 +123,11 @@ class ExtentReads:
             raise DeniedError(f"{head} may not read extent {extent} in epoch {epoch}")
         if isinstance(request, RewriteExtent) and not grant.may_rewrite:
             raise DeniedError(f"{head} may not rewrite extent {extent}")
-        disk = self._enrolled.get(grant.disk)
+        # A disk that has failed to write may still have the last copy of a block.
+        find = (
+            self._enrolled.get if isinstance(request, RewriteExtent) else self._enrolled.all().get
+        )
+        disk = find(grant.disk)
         if disk is None or all(each.id != grant.disk for each in self.desired.disks):
             raise NotFoundError(f"disk {grant.disk} is absent or has failed")
         record = disk.record(extent)

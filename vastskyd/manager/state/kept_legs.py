@@ -14,7 +14,7 @@ from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import extent_status, leg_statuses, reachable, volume_status
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack, Obstacle
-from vastskyd.model.cluster.disks import SERVING, Disk, Extent
+from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent
 from vastskyd.model.cluster.records import Leg, LegState, Segment, Volume
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import ExtentId, VolumeId
@@ -171,7 +171,7 @@ def last_copy_error(context: PlanningContext, disk: Disk) -> BusyError | None:
     names = sorted({v.name for v, extent in kept if may_be_last_copy(context, v, extent)})
     if not names:
         return None
-    is_there = disk.state in SERVING and context.node_status[disk.node].online
+    is_there = disk.state in (*SERVING, DiskState.FAILED) and context.node_status[disk.node].online
     return BusyError(
         f"{disk_name(disk)} keeps a replaced leg of {join_names(names)}, which may have the last"
         " copy of a lost block",

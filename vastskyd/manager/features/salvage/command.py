@@ -108,7 +108,8 @@ def _present(context: PlanningContext, wanted: list[Extent]) -> list[Extent]:
     def is_present(extent: Extent) -> bool:
         host = context.node_status[context.records.disks[extent.disk].node]
         status = host.disks.get(extent.disk)
-        return host.online and status is not None and status.condition is DiskCondition.PRESENT
+        there = (DiskCondition.PRESENT, DiskCondition.FAILED)
+        return host.online and status is not None and status.condition in there
 
     if absent := [each for each in wanted if not is_present(each)]:
         message = f"the replica on {join_names(list(_by_disk(context, absent)))} is unavailable"

@@ -6,7 +6,6 @@ from vastskyd.manager.rules.hosts.disk_discovery import MATCHES, forget_retired,
 from vastskyd.manager.rules.hosts.disk_health import follow_report, follow_smart
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.kept_legs import kept_on, may_be_last_copy
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.jobs import JobKind
@@ -117,12 +116,9 @@ def _follow_disk(
 
 
 def _may_return(context: PlanningContext, disk: Disk) -> bool:
-    """A disk that has failed is trusted again only if one of its legs was not replaced, or may
-    have the last copy of a block."""
+    """A disk that has failed is trusted again only if one of its legs was not replaced."""
     if disk.state is not DiskState.FAILED:
         return disk.state is DiskState.MISSING
-    if any(may_be_last_copy(context, *each) for each in kept_on(context.records, disk)):
-        return True
     found = filter(None, map(context.records.leg_of, context.records.extents_on(disk.id)))
     return any(segment.initialised for _, segment, _ in found)
 
