@@ -30,8 +30,8 @@ class ParityLayout(MdLayout):
     with_parity = True
 
     def drop_legs(self, draft: Draft, segment: ObservedSegment) -> None:
-        """A failed array keeps its members, so that it can be assembled again. A faulty one gets
-        no new path, so the requests that it holds must fail."""
+        """A failed array keeps its members, so that it can be assembled again. Only those in sync
+        are retried, so the requests that the others hold must fail."""
         array, observed = segment.array, draft.observed
         if array is None or array.read_only:
             return
@@ -41,7 +41,7 @@ class ParityLayout(MdLayout):
         draft.actions += [
             StopQueueing(leg.name)
             for leg in observed.members(array)
-            if member_state(array, leg) is MemberState.FAULTY
+            if member_state(array, leg) is not MemberState.IN_SYNC
             and leg.queues_io
             and not observed.works(leg)
         ]
