@@ -144,6 +144,8 @@ CASES = {
         ["a"],
     ),
     "a move and a restart": ([*MOVED, seen("cd", "cd", is_first=True)], ["acd"]),
+    "a log may be full": ([*MOVED, seen("cd", "cd", is_cut=True)], ["acd"]),
+    "or was as the holder left": ([*MOVED[:2], seen("acd", "acd", is_cut=True), MOVED[3]], ["acd"]),
     "all legs move": ([*MOVED, seen("de", "de")], ["a"]),
     "a move and a detach": (
         [*MOVED, seen("cd", "cd", detaching=True), seen("cd", "cd", epoch=2, was_clean=True)],

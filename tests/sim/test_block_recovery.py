@@ -22,7 +22,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import FailureDomain, Layout, Role
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel import md as simulated_md
-from vastskyd.simulator.kernel import rewrites
+from vastskyd.simulator.kernel import raid1, rewrites
 from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 BAD = 2
@@ -360,3 +360,32 @@ async def test_a_growing_pool_is_not_resumed_in_a_busy_loop(cluster: SimCluster)
     for each in disks:
         each.unreadable.clear()
     await returns(cluster)
+
+
+@simulated(with_spares)
+async def test_a_holder_may_refuse_writes(cluster: SimCluster) -> None:
+    source = await lose_in_a_rebuild(cluster)
+    source.media.fails_writes = True
+    await cluster.ask(requests.SetProtected(volume="v", protected=True))
+    await replaced(cluster, source)
+    source.media.worn.clear()
+    await returns(cluster, within_s=120)
+    assert cluster.state().disks[source.disk.id].state == "failed"
+
+
+@simulated(with_spares)
+async def test_a_write_that_a_full_log_hides_is_not_undone(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source, other = await replicas(cluster)
+    source.media.worn = dict.fromkeys(data_grain(source.extent) + n for n in range(1, 6))
+    cluster.world.hosts[other.disk.node].pull(other.media.serial)
+    await is_lost(cluster)
+    await cluster.until("it is rebuilt", 90, cluster.redundant)
+    await move(cluster, source)
+    monkeypatch.setattr(raid1, "_LOG_MAX", 2)
+    for number in (2, 4):
+        assert await cluster.checker.write("h1", "v", number)
+    source.media.worn.clear()
+    await asyncio.sleep(60)
+    assert 4 in await unreadable(cluster)

@@ -139,6 +139,7 @@ def advance(before: SegmentHolders, now: Logs) -> SegmentHolders:
         queueing=tuple(sorted(now.reliable & now.queueing)),
         detaching=now.detaching,
         syncing=now.syncing,
+        is_cut=now.is_cut,
     )
 
 
@@ -164,16 +165,18 @@ def _after_writes(
 
 def _unwritten(before: SegmentHolders, now: Logs) -> dict[ExtentId, Ranges]:
     """Returns the ranges in which each leg has taken no write, which would have cleared its entry.
-    A crash or another error can bring an entry back."""
+    A crash or another error can bring an entry back, and a full log keeps one that it cannot split
+    (block/badblocks.c, _badblocks_clear)."""
     earlier = dict(before.logs)
     if earlier:  # a rebuilt leg begins with the entries that all others had
         earlier = dict.fromkeys(now.reliable, reduce(intersection, earlier.values())) | earlier
     was_detached = before.detaching and now.was_clean and now.epoch == before.epoch + 1
     was_watched = before.assembly == now.assembly and not now.is_first
+    is_exact = (was_watched or was_detached) and not (before.is_cut or now.is_cut)
     has_failed = {*before.reliable} - now.reliable
     return {
         leg: intersection(earlier.get(leg, ()), now.logs.get(leg, ()))
-        if (was_watched or was_detached) and leg not in has_failed
+        if is_exact and leg not in has_failed
         else ()
         for leg in sorted({*earlier, *now.logs})
     }

@@ -106,6 +106,8 @@ class SegmentHolders(SparseRecord):
     detaching: bool = False
     syncing: bool = False
     """md may be copying between these legs."""
+    is_cut: bool = False
+    """A log has more entries than md shows, so it may be full."""
 
     @property
     def has_entries(self) -> bool:

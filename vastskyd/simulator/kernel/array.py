@@ -217,13 +217,16 @@ class FakeArray(Block):
         return await self._error_of(member, bio) is None
 
     async def _error_of(self, member: Member, bio: Bio) -> IoError | None:
-        member.pending += 1
         try:
-            await member.block.submit(bio)
+            await self._ask(member, bio)
         except IoError as error:
             return error
-        else:
-            return None
+        return None
+
+    async def _ask(self, member: Member, bio: Bio) -> object:
+        member.pending += 1
+        try:
+            return await member.block.submit(bio)
         finally:
             member.pending -= 1
 

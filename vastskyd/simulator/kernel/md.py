@@ -575,6 +575,6 @@ def _describe(array: FakeArray) -> MdArray:
         needs_resync=has_entries and bool(array.need_resync),
         sync_source=source.block.name if source else "",
         corrected={m.block.name: m.corrected for m in array.members if m.corrected},
-        logs_bad_blocks=isinstance(array, Raid1Array) and array.has_log,
+        logs_bad_blocks=isinstance(array, Raid1Array) and array.has_usable_log,
         lacks_log=isinstance(array, Raid1Array) and not array.has_log,
     )

@@ -81,6 +81,10 @@ class Raid1Array(FakeArray):
         self._turn = 0
         self.has_log = kernel.logs_bad_blocks and not is_journal(parse_array_uuid(uuid)[1])
 
+    @property
+    def has_usable_log(self) -> bool:
+        return self.has_log and all(len(bad_ranges(m)) < _LOG_MAX for m in self.members if m.bad)
+
     def _log(self, members: list[Member], grain: int) -> bool:
         """Returns whether the members' logs have taken the grain."""
         if not self.has_log or any(len(member.bad) >= _LOG_MAX for member in members):
@@ -95,11 +99,14 @@ class Raid1Array(FakeArray):
         return [member for member in self.in_sync() if grain not in member.bad]
 
     async def _put(self, members: list[Member], bio: Bio) -> list[Member]:
-        """Writes data. Like md, it clears log entries without storing the logs."""
+        """Writes data. Like md, it clears log entries without storing the logs, and cannot split
+        an entry of a full log (block/badblocks.c, _badblocks_clear)."""
         written = await self._send(members, bio)
-        for member in written:
-            if member.bad:
-                member.bad -= {bio.grain - DATA_GRAIN}
+        for member in (each for each in written if each.bad):
+            grain = bio.grain - DATA_GRAIN
+            splits = {grain - 1, grain + 1} <= member.bad
+            if not (splits and len(bad_ranges(member)) >= _LOG_MAX):
+                member.bad -= {grain}
         return written
 
     def _write_failed(self, member: Member, bio: Bio, error: IoError) -> None:
@@ -262,7 +269,7 @@ class Raid1Array(FakeArray):
             first = [m for m in whole if not m.write_mostly] or whole
             member = whole[0] if pending else first[self._turn % len(first)]
             try:
-                return await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
+                return await self._ask(member, Bio(Op.READ, DATA_GRAIN + grain))
             except IoError as error:
                 if isinstance(error, MediumError) and len(self.in_sync()) > 1:
                     async with self._grain_lock(grain):
@@ -281,7 +288,7 @@ class Raid1Array(FakeArray):
         read = Bio(Op.READ, DATA_GRAIN + grain)
         for other in (each for each in self._having(grain) if each is not member):
             try:
-                value = await other.block.submit(read)
+                value = await self._ask(other, read)
             except IoError:
                 continue
             write = Bio(Op.WRITE, read.grain, value)
@@ -363,7 +370,7 @@ class Raid1Array(FakeArray):
             having = self._having(grain)
             for member in having if len(having) > 1 else ():
                 try:
-                    found.append(await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain)))
+                    found.append(await self._ask(member, Bio(Op.READ, DATA_GRAIN + grain)))
                 except MediumError:
                     unreadable.append(member)
                 except IoError:
@@ -435,7 +442,7 @@ class Raid1Array(FakeArray):
             if source is None:
                 raise IoError(f"{self.name}: grain {grain} is a bad block")
             try:
-                return await source.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
+                return await self._ask(source, Bio(Op.READ, DATA_GRAIN + grain))
             except IoError as error:
                 is_medium = isinstance(error, MediumError)
                 if is_medium and (value := await self._correct(source, grain)) is not None:
