@@ -307,7 +307,12 @@ class PoolReport(SparseRecord):
 class ServiceReport(SparseRecord):
     """The services of a served volume, as its head sees them."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"used_bytes": 3, "free_bytes": 3, "foreign": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "used_bytes": 3,
+        "free_bytes": 3,
+        "foreign": 4,
+        "old_acls": 6,
+    }
 
     mounted: bool = False
     ready: bool = False
@@ -335,6 +340,8 @@ class ServiceReport(SparseRecord):
     used_bytes: int = 0
     free_bytes: int = 0
     """As `space` in ServiceStatus."""
+    old_acls: bool = False
+    """As in ServiceStatus."""
 
     @property
     def is_nearly_full(self) -> bool:
@@ -351,6 +358,7 @@ class VolumeStatus(SparseRecord):
         "revoked": 2,
         "passed": 5,
         "lost": 5,
+        "lacks_log": 6,
         "holders": 6,
         "salvage": 6,
         "blocking": 6,
@@ -378,6 +386,8 @@ class VolumeStatus(SparseRecord):
     """While it is being assembled, this grows as long as the head advances with other volumes."""
     lost: tuple[Located, ...] | None = ()
     """The ranges that no leg can read; None while they are being located."""
+    lacks_log: bool = False
+    """An array has no bad block log, and would get one at the next attach."""
     holders: tuple[SegmentHolders, ...] = ()
     """One for each `raid1` segment whose legs may lack blocks."""
     salvage: SalvageStatus | None = None

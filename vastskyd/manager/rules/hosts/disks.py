@@ -6,7 +6,6 @@ from vastskyd.manager.rules.hosts.disk_discovery import MATCHES, forget_retired,
 from vastskyd.manager.rules.hosts.disk_health import follow_report, follow_smart
 from vastskyd.manager.state.caches import volume_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.kept_legs import kept_on, may_be_last_copy
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.jobs import JobKind
@@ -15,6 +14,10 @@ from vastskyd.model.ranges import with_range
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus, ExtentCondition
 from vastskyd.model.units import format_size
 
+_LONG_RETRIES = (
+    "it may retry a bad sector for so long that its leg is dropped. If it supports SCT error"
+    " recovery control, run this at each boot"
+)
 _ADVICE = (
     "`vastskyctl volume set NAME --cache write-back` makes small writes much faster, but a power"
     " failure can then lose writes that the application has not flushed; never use it for swap"
@@ -45,6 +48,8 @@ def follow_disks(context: PlanningContext) -> None:
                 how = f" automatically: {MATCHES}" if disk.automatic else ""
                 if _gains_from_write_back(context, online):
                     how += f"; a flush takes {online.flush.latency_us / 1000:.1f} ms, so {_ADVICE}"
+                if status.smart is not None and status.smart.long_retries:
+                    how += f"; {_LONG_RETRIES}: `smartctl -l scterc,70,70 {disk.path}`"
                 for job in context.running_jobs(JobKind.ENROL, subject=disk.id):
                     context.end_job(job, f"{disk_name(disk)} enrolled{how}")
                 message = f"{disk_name(disk)} is enrolled{how}"
@@ -111,12 +116,9 @@ def _follow_disk(
 
 
 def _may_return(context: PlanningContext, disk: Disk) -> bool:
-    """A disk that has failed is trusted again only if one of its legs was not replaced, or may
-    have the last copy of a block."""
+    """A disk that has failed is trusted again only if one of its legs was not replaced."""
     if disk.state is not DiskState.FAILED:
         return disk.state is DiskState.MISSING
-    if any(may_be_last_copy(context, *each) for each in kept_on(context.records, disk)):
-        return True
     found = filter(None, map(context.records.leg_of, context.records.extents_on(disk.id)))
     return any(segment.initialised for _, segment, _ in found)
 
