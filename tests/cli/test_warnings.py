@@ -85,6 +85,19 @@ def test_a_script_gets_only_the_warnings_of_0_6_0(run: Run, cluster: FakeCluster
         assert (done.stderr, "a new one" in done.stdout) == (f"warning: {old}\n", True)
 
 
+@pytest.mark.parametrize(
+    "warning",
+    [
+        "do not erase s1:/dev/sdb before the rebuild of v has ended",
+        "volume v: its kept legs are wiped, although no rebuild has shown",
+        "volume v has lost 4 KiB to bad sectors",
+    ],
+)
+def test_a_script_is_warned_of_lost_data(run: Run, cluster: FakeCluster, warning: str) -> None:
+    cluster.wrong_answer = requests.JobStarted(job=job(name=""), warnings=(warning,))
+    assert run("node", "maintain", "store1", "--dry-run").stderr == f"warning: {warning}\n"
+
+
 def test_the_warnings_of_0_6_0_are_still_recognized() -> None:
     package = Path(notices.__file__).parents[1]
     files = (each for part in ("manager", "model") for each in (package / part).rglob("*.py"))

@@ -138,6 +138,13 @@ MUTANTS = (
         "::test_steps_of_an_older_release_do_not_format_a_protected_volume",
     ),
     mutant(
+        "script-is-not-warned-of-lost-data",
+        "a script gives up a possible last copy without a warning",
+        "vastskyd/cli/notices.py",
+        ("(*_RELEASED, *_DATA_LOSS)", "_RELEASED"),
+        "tests/cli/test_warnings.py::test_a_script_is_warned_of_lost_data",
+    ),
+    mutant(
         "protected-data-is-formatted",
         "--mkfs overwrites a protected volume that has no signature",
         "vastskyd/manager/commands/mounts.py",

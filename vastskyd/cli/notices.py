@@ -11,7 +11,7 @@ import click
 
 from vastskyd.cli.outcome import outcome
 
-ALWAYS_PRINTED: Final = (
+_RELEASED: Final = (
     " by policy ",
     "no standby head is left for ",
     " was removed: mount its folder ",
@@ -26,6 +26,12 @@ ALWAYS_PRINTED: Final = (
 )
 """Identifies the manager's warnings and hints that scripts for 0.6.0 receive. Managers send them as
 plain text. Do not add to this list."""
+
+_DATA_LOSS: Final = (" to bad sectors", "do not erase ", "its kept legs are wiped")
+"""Identifies the warnings of lost blocks, or of giving up what may be their last copy. A silent
+success would be a wrong result."""
+
+ALWAYS_PRINTED: Final = (*_RELEASED, *_DATA_LOSS)
 
 
 def is_attended() -> bool:
