@@ -110,3 +110,18 @@ def test_completion_offers_the_units_that_the_heads_allow(cluster: FakeCluster) 
     assert offered("data --mount") == ["b", "c"]
     assert offered("data --unit b") == ["c"]
     assert offered("--mount") == ["a", "b", "c", "d"]
+
+
+@pytest.mark.parametrize("protected", [True, False])
+@pytest.mark.usefixtures("attended")
+def test_a_long_check_for_data_is_explained(run, cluster, monkeypatch, protected) -> None:
+    def start_later(request: object) -> None:
+        if sum(isinstance(each, requests.ListVolumes) for each in cluster.asked) > 2:
+            serving(cluster, ServiceState.SERVING)
+
+    monkeypatch.setattr("vastskyd.cli.commands.volume.serve._QUIET_S", 0)
+    serving(cluster, ServiceState.STARTING)
+    cluster.volumes = (replace(cluster.volumes[0], protected=protected),)
+    cluster.refuse = start_later
+    done = run("volume", "serve", "data", "--mount", "--mkfs")
+    assert (done.exit_code, done.stderr.count("shows the progress")) == (0, protected)

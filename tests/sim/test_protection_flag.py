@@ -110,6 +110,25 @@ def test_an_encrypted_volume_is_checked_below_dm_crypt(monkeypatch: pytest.Monke
     simulate(body, encrypted)
 
 
+def test_lifting_the_protection_ends_a_long_check(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def read_for_hours(target, volume) -> None:
+        await asyncio.sleep(36000 * volume.serving.mount.if_blank)
+        await serve(target, volume)
+
+    async def body(cluster: SimCluster) -> None:
+        await create(cluster, protected=True)
+        await cluster.attach(head="n1")
+        await cluster.ask(FORMAT)
+        await asyncio.sleep(10)
+        await protect(cluster, protected=False)
+        await cluster.ask(FORMAT)
+        await cluster.until("formatted", 60, lambda: cluster.state_of("v").serving.mount.created)
+
+    serve = FakeVolumeTarget.serve
+    monkeypatch.setattr(FakeVolumeTarget, "serve", read_for_hours)
+    simulate(body, lambda: SimCluster(1, all_roles(2)))
+
+
 def test_an_older_head_is_not_asked_to_format(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(cluster: SimCluster) -> None:
         await create(cluster)

@@ -326,3 +326,10 @@ def test_steps_of_an_older_release_do_not_format_a_protected_volume(host):
     serving = replace(SERVICE.serving, mount=Mount(create=True, if_blank=True))
     host.do("serve", replace(SERVICE, serving=serving))
     assert "check_blank" in (host.directory / "steps").read_text()
+
+
+@pytest.mark.parametrize("create", [True, False], ids=["unprotected", "formatted"])
+def test_the_check_for_data_is_stopped_if_it_is_no_longer_wanted(host, create):
+    for mount in (Mount(create=True, if_blank=True), Mount(create=create)):
+        host.do("serve", replace(SERVICE, serving=replace(SERVICE.serving, mount=mount)))
+    assert any(each.startswith("stop") and "mount" in each for each in host.log) == create

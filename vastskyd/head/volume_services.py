@@ -138,7 +138,7 @@ class VolumeServices:
         """Sets the goal. A goal that takes the volume from its clients cancels the work in
         progress, which may be waiting for I/O, and which must not start a step after the head was
         fenced. So does a gateway's new configuration, because the gateway may be waiting for a
-        former head."""
+        former head. So does skipping the check for data, which can take hours."""
         old, self._goal = self._goal, goal
         if goal == old and self._task is not None:
             return
@@ -150,6 +150,8 @@ class VolumeServices:
         self._failures, self._retry_s = 0, 0.0
         self._wakeup.set()
         ends = old.served is not None and goal.served is None
+        if old.served and goal.served and goal.served.ends_blank_check(old.served):
+            ends = True
         if self._task is None or ends or is_rerouted or (goal.withdrawn and not old.withdrawn):
             if self._task is not None:
                 self._task.cancel()

@@ -41,6 +41,11 @@ class ServedVolume(msgspec.Struct, frozen=True):
     cipher_device: str = ""
     """The device below dm-crypt, while `Mount.if_blank` needs it."""
 
+    def ends_blank_check(self, old: "ServedVolume") -> bool:
+        """Whether the volume is now to be formatted without the check that `old` may still run."""
+        before, now = old.serving.mount, self.serving.mount
+        return bool(before and now and before.if_blank and now.create and not now.if_blank)
+
 
 class ServiceStatus(msgspec.Struct, frozen=True):
     mounted: bool = False

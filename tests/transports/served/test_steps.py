@@ -1,9 +1,11 @@
 """Runs steps.bash in private namespaces, with loop devices and virtual links."""
 
+import asyncio
 import re
 import sys
 from ipaddress import ip_address, ip_interface
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
@@ -15,6 +17,7 @@ from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
 from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE
 from tests.units.unit_fixtures import UNITS
+from vastskyd.kernel.devicemapper.crypt import LinuxCrypt
 from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Domain, Mount, Share
 from vastskyd.model.cluster.stores import StorePart, foreign_cause
@@ -28,6 +31,7 @@ from vastskyd.transports.served.tcp_table import Connection
 MOUNT = "/srv/vastsky/docs"
 NETNS = f"vastsky-{ID}"
 NEW = replace(SERVICE, serving=replace(SERVICE.serving, mount=Mount(create=True), units=()))
+IF_BLANK = replace(NEW, serving=replace(NEW.serving, mount=Mount(create=True, if_blank=True)))
 # Not every kernel has ipvlan. Like an ipvlan link, a veth link is deleted with its peer.
 VETH = """ip() {
     [[ $* != *ipvlan* ]] || set -- link add name parent type veth peer name service netns "$8"
@@ -588,8 +592,7 @@ def test_changes_in_the_namespace_are_noticed_and_undone(head, pattern):
 
 @pytest.mark.long
 def test_a_protected_volume_is_formatted_only_if_it_is_blank(head, device):
-    mount = Mount(create=True, if_blank=True)
-    head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
+    head.configure(IF_BLANK, device)
     write = f"dd of={device} bs=1M seek=5 conv=fsync"
     head.sh(f"echo data | {write}")
     assert "is protected" in head.step("mount_start")
@@ -598,17 +601,47 @@ def test_a_protected_volume_is_formatted_only_if_it_is_blank(head, device):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("offset", [MIB, 141 * MIB - 1], ids=["first", "last"])
+def test_a_write_behind_the_check_for_data_prevents_the_format(head, tmp_path):
+    with loop_device(tmp_path, 300 * MIB) as device:
+        head.configure(IF_BLANK, device)
+        write = f"echo data | command dd of={device} bs=1M seek=200 status=none"
+        late = f'dd() {{ [[ ${{at_mib:-0}} -lt 256 ]] || {write}; command dd "$@"; }}'
+        assert "was written to" in head.step("mount_start", late)
+        assert "is protected" in head.step("mount_start")
+
+
+@pytest.mark.long
+def test_a_retry_of_the_check_for_data_begins_at_the_read_error(head, tmp_path):
+    with loop_device(tmp_path, 300 * MIB) as device:
+        head.configure(IF_BLANK, device)
+        bad = f'dd() {{ [[ $* != *skip={257 * MIB}* ]] && command dd "$@"; }}'
+        assert head.step("mount_start", bad).endswith(": 85%\ncannot read the volume\n")
+        assert head.step("mount_start", bad) == "cannot read the volume\n"
+        assert head.step("mount_start") == head.step("mount_stop") == ""
+
+
+async def write_luks_header(device):
+    """Writes what a head does at the first attach of an encrypted volume."""
+    require_program("cryptsetup", "cryptsetup-bin")
+    dm = Mock(change=AsyncMock(side_effect=lambda _device, _what, act: act()))
+    await LinuxCrypt(dm, Mock(key=AsyncMock(return_value="key"))).format(device, "id", 512)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("offset", [2 * MIB, 141 * MIB - 1], ids=["first", "last"])
 def test_a_protected_volume_is_formatted_only_without_ciphertext(head, tmp_path_factory, offset):
     """Two loop devices stand for dm-crypt and the device below it."""
     with (
         loop_device(tmp_path_factory.mktemp("plain"), 140 * MIB) as plain,
         loop_device(tmp_path_factory.mktemp("cipher"), 141 * MIB) as cipher,
     ):
-        serving = replace(NEW.serving, mount=Mount(create=True, if_blank=True))
-        head.configure(replace(NEW, serving=serving, cipher_device=cipher), plain)
-        for path in (plain, cipher):  # decrypted zeros, and the header
-            head.sh(f"head -c 1M /dev/zero | tr '\\0' x | dd of={path} bs=1M conv=fsync")
+        head.configure(replace(IF_BLANK, cipher_device=cipher), plain)
+        asyncio.run(write_luks_header(cipher))
+        head.sh(f"yes | head -c 1M | dd of={plain} bs=1M seek=1 conv=fsync")  # decrypted zeros
+        write = f"dd of={plain} bs=1 seek={MIB - 1} count=1 conv=fsync"
+        head.sh(f"echo | {write}")
+        assert "is protected" in head.step("mount_start")
+        head.sh(f"{write} if=/dev/zero")
         write = f"dd of={cipher} bs=1 seek={offset} count=1 conv=fsync"
         head.sh(f"echo | {write}")
         assert "is protected" in head.step("mount_start")
@@ -630,3 +663,7 @@ def test_a_domain_share_of_0_7_0_is_recognized(head, device):
         assert head.directory.has("acls-inherited") == is_marked
         head.sh(f"{change} {MOUNT}/state/acls-inherited")
         assert head.step("mount_stop") == ""
+    assert head.step("mount_start") == ""
+    head.sh(f"cd {MOUNT}/state; rm domain; ln -sf /run/outside acls-inherited")
+    assert "is a symbolic link" in head.step("mount_start")
+    assert not head.path("/run/outside").exists()

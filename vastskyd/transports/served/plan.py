@@ -72,7 +72,9 @@ def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
 
     if checks_blank(new) and not checks_blank(old):
         return True  # the present steps may be those of 0.7.0, which would format without a check
-    return identity(old) != identity(new) or _member(old) != _member(new)
+    return (
+        identity(old) != identity(new) or _member(old) != _member(new) or new.ends_blank_check(old)
+    )
 
 
 def checks_blank(volume: ServedVolume) -> bool:

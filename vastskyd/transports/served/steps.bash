@@ -113,25 +113,41 @@ prepare_file_system() {
     ((status < 4)) || fail "cannot check the file system: $output"
 }
 
-# A retry begins where data was found. The start is read again, in case it was formatted meanwhile.
+# This can take hours, during which programs can write behind it. A retry begins where it failed.
 check_blank() {
-    local at_mib size_bytes
-    must "flush the volume" sync "$DEVICE"
+    local at_mib size_bytes before written percent shown=0
+    count_writes
+    before=$written
     size_bytes=$(blockdev --getsize64 "$DEVICE") || fail "cannot read the volume's size"
-    [[ ! -s $SETTINGS/data-at ]] || check_zeros "$(<"$SETTINGS/data-at")"
-    for ((at_mib = 0; at_mib << 20 < size_bytes; at_mib += 128)); do
-        check_zeros "$at_mib"
+    # An encrypted volume begins with 1 MiB of encrypted zeros (LinuxCrypt.format).
+    check_zeros "if=$DEVICE" bs=1M count=1
+    [[ ! -s $SETTINGS/check-at ]] || check_stored "$(<"$SETTINGS/check-at")"
+    for ((at_mib = 1; at_mib << 20 < size_bytes; at_mib += 128)); do
+        percent=$((100 * (at_mib << 20) / size_bytes))
+        ((percent == shown)) || echo "checking that the volume is blank: $((shown = percent))%"
+        echo "$at_mib" >"$SETTINGS/check-at"
+        check_stored "$at_mib"
     done
-    check_zeros 0
+    count_writes
+    ((written == before)) || fail "the protected volume was written to during the check for data"
+    check_zeros "if=$DEVICE" bs=1M count=1 # I/O statistics can be disabled
 }
 
-# check_zeros OFFSET-MIB: reads 128 MiB. dm-crypt's writes bypass the page cache of STORED_DEVICE.
+# Sets the caller's `written`, in sectors (Documentation/block/stat.rst).
+count_writes() {
+    must "flush the volume" sync "$DEVICE"
+    read -r _ _ _ _ _ _ written _ <"/sys/class/block/$(basename "$(realpath "$DEVICE")")/stat" ||
+        fail "cannot read the volume's I/O statistics"
+}
+
+# check_stored OFFSET-MIB: reads 128 MiB.
+check_stored() { check_zeros "if=$STORED_DEVICE" "skip=$((STORED_OFFSET + ($1 << 20)))" bs=8M count=16; }
+
+# check_zeros DD-OPERAND...: dm-crypt's writes bypass the page cache of STORED_DEVICE.
 check_zeros() {
     local count
-    count=$(dd "if=$STORED_DEVICE" iflag=direct,skip_bytes "skip=$((STORED_OFFSET + ($1 << 20)))" \
-        bs=8M count=16 status=none | tr -d '\0' | wc -c) || fail "cannot read the volume"
+    count=$(dd "$@" iflag=direct,skip_bytes status=none | tr -d '\0' | wc -c) || fail "cannot read the volume"
     ((count)) || return 0
-    echo "$1" >"$SETTINGS/data-at"
     fail "the volume is protected, and has data of an unknown format; to erase it," \
         "run \`vastskyctl volume set $NAME --no-protect\`, and repeat --mkfs"
 }
@@ -223,7 +239,7 @@ change_owner() {
 check_share_names() {
     local name history='' own advice="mount /dev/vastsky/$NAME, rename it, and adopt the volume again"
     advice="run \`vastskyctl share delete $NAME --keep-volume\`, $advice"
-    for name in files state state/nfs state/history; do
+    for name in files state state/nfs state/history state/acls-inherited; do
         [[ ! -L $MOUNT/$name ]] || fail "$MOUNT/$name is a symbolic link"
     done
     for name in files state; do

@@ -9,6 +9,7 @@ from vastskyd.cli.commands.volume.arguments import name_argument
 from vastskyd.cli.completion import unit_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, print_accepted
+from vastskyd.cli.notices import note
 from vastskyd.cli.options import RequestOptions, change_options, option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import print_json, print_properties, say
@@ -17,6 +18,7 @@ from vastskyd.model.cluster.serving import ServiceState, blank_check_s
 from vastskyd.model.errors import BusyError, ConflictError, FailedError
 
 START_WAIT_S = 300.0
+_QUIET_S = 5.0
 _PAUSE_S = 0.25
 
 
@@ -119,13 +121,7 @@ def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
     if request.dry_run:
         print_accepted()
         return
-    deadline_s = time.monotonic() + START_WAIT_S
-    view, service = _service(client, request.volume)
-    if request.mkfs and view.protected:
-        deadline_s += blank_check_s(view.size_bytes)
-    while wait and service.state is ServiceState.STARTING and time.monotonic() < deadline_s:
-        time.sleep(_PAUSE_S)
-        view, service = _service(client, view.id)
+    view, service = _await_start(client, request) if wait else _service(client, request.volume)
     try:
         if wait:
             _check_started(view, service)
@@ -134,6 +130,27 @@ def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
             print_json(service)
     if not wants_json():
         say(_outcome(view, service))
+
+
+def _await_start(
+    client: Client, request: requests.ServeMount
+) -> tuple[views.VolumeView, views.ServiceView]:
+    began_s = time.monotonic()
+    view, service = _service(client, request.volume)
+    may_check, is_explained = request.mkfs and view.protected, False
+    deadline_s = began_s + START_WAIT_S + (blank_check_s(view.size_bytes) if may_check else 0)
+    while service.state is ServiceState.STARTING and time.monotonic() < deadline_s:
+        if may_check and not is_explained and time.monotonic() >= began_s + _QUIET_S:
+            is_explained = True
+            note(
+                f"a protected volume is read completely before it is formatted; on {view.head},"
+                f" `journalctl -fu vastsky-mount@{view.id}` shows the progress. To format it"
+                f" without this check for data, run `vastskyctl volume set {view.name}"
+                " --no-protect`, repeat this command, and protect it again"
+            )
+        time.sleep(_PAUSE_S)
+        view, service = _service(client, view.id)
+    return view, service
 
 
 def _service(client: Client, volume: str) -> tuple[views.VolumeView, views.ServiceView]:
