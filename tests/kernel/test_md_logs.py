@@ -134,6 +134,19 @@ def test_a_write_error_fails_a_dispensable_leg(
     assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
 
 
+def test_a_journals_leg_fails_before_the_other_has_answered() -> None:
+    refused = ("in_sync,write_error,want_replacement", "")
+    for other, segment, expected in (
+        (("in_sync", ""), 5000, "faulty"),
+        (("in_sync", ""), 0, "in-sync"),
+        (refused, 5000, "in-sync"),
+    ):
+        show(a=refused, b=other)
+        name = LegName(VOLUME, segment, ExtentId("a" * 16), 1)
+        (sysfs.BLOCK / "a/dm/uuid").write_text(name.dm_uuid())
+        assert attributes.members_of("md1") == {"a": expected, "b": "in-sync"}
+
+
 @pytest.mark.parametrize(
     ("state", "masked", "expected"),
     [("in_sync", 9900, "in-sync"), ("in_sync", 9000, "faulty"), ("spare", 9900, "faulty")],

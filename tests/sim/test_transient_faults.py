@@ -15,6 +15,7 @@ from vastskyd.model.device_names import MirrorName
 from vastskyd.ports.devicemapper import MirrorTable
 from vastskyd.simulator.kernel.devicemapper.mirrors import FakeMirrorDm
 from vastskyd.simulator.kernel.parity import ParityArray
+from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 
 @pytest.mark.parametrize("seed", long_except(range(1, 12), 1))
@@ -144,6 +145,24 @@ def test_a_failed_parity_array_holds_no_request() -> None:
     runs.run(main())
 
 
+def test_a_journal_outlasts_full_disks_of_which_one_is_the_heads() -> None:
+    """Only the remote replica can hold the write, so that one must stay."""
+
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID5, 3, hosts="converged", spares=0))
+        state = storm.cluster.state()
+        (journal,) = state.volume(NAME).journals
+        disks = [storm.disk_of(state.extents[leg.extent]) for leg in journal.legs]
+        assert HEAD in {host.name for host, _ in disks}
+        outage = storm.inject(30, *(Fault(media, "full") for _, media in disks))
+        _, is_written = await asyncio.gather(outage, storm.checker.write(HEAD, NAME, 7))
+        assert is_written
+        await storm.verify()
+        assert not storm.notes
+
+    runs.run(main())
+
+
 def test_a_restart_outlasts_the_attach_timeout() -> None:
     async def main() -> None:
         storm = await prepared(Setup(Layout.RAID1, 2, write_back=True, spares=0))
@@ -194,7 +213,10 @@ def test_a_mirror_leg_fails_as_its_rebuild_ends(monkeypatch: pytest.MonkeyPatch)
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [233, 357])
-def test_a_volume_whose_journal_has_failed_can_be_attached_again(seed: int) -> None:
+def test_a_volume_whose_journal_has_failed_can_be_attached_again(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(Raid1Array, "_error_of")  # the head sees the journal's error too late
     assert any("attach again" in note for note in TransientStorm.run_seed(seed))
 
 

@@ -127,4 +127,11 @@ MUTANTS = (
         (" and not (before.is_cut or now.is_cut)", ""),
         "tests/sim/test_block_recovery.py::test_a_write_that_a_full_log_hides_is_not_undone",
     ),
+    mutant(
+        "transient-journal-keeps-failed-leg",
+        "a journal relies on a leg that has refused the write",
+        "vastskyd/kernel/md/attributes.py",
+        ("if yields or ", "if "),
+        "tests/kernel/test_md_logs.py::test_a_journals_leg_fails_before_the_other_has_answered",
+    ),
 )

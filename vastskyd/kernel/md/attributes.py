@@ -18,7 +18,7 @@ from vastskyd.kernel.devicemapper import ioctl, masks
 from vastskyd.kernel.md import bitmap, windows
 from vastskyd.kernel.sysfs import first_number
 from vastskyd.model import device_names
-from vastskyd.model.cluster.parity import Parity, array_number
+from vastskyd.model.cluster.parity import Parity, array_number, is_journal
 from vastskyd.model.device_names import LegName, MaskName
 from vastskyd.model.ranges import Range, without_ranges
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES
@@ -304,6 +304,9 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
 
     With a bad block log, md keeps a leg after a write error (drivers/md/raid1.c,
     narrow_write_error). Such a leg counts as failed if an in-sync leg has all its blocks, and more.
+
+    md fails a journal's leg only once the others have answered that write. If one of them holds it,
+    that one must stay, or the journal would fail. So the first counts as failed at once.
     """
     found, refusing = {}, []
     devices = members(kernel_name)
@@ -316,9 +319,15 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
             refusing += [device] if _REFUSED.issubset(state.split(",")) else []
     for device in (each for each in refusing if found[each] is not MemberState.FAULTY):
         whole = [name for name in found if found[name] is MemberState.IN_SYNC]
-        if _is_superseded(kernel_name, device, whole):
+        yields = set(whole).difference(refusing) and _is_of_journal(device)
+        if yields or _is_superseded(kernel_name, device, whole):
             found[device] = MemberState.FAULTY
     return found
+
+
+def _is_of_journal(member: str) -> bool:
+    leg = _leg([member])
+    return leg is not None and is_journal(leg.segment)
 
 
 def _is_superseded(array: str, member: str, whole: list[str]) -> bool:

@@ -79,7 +79,8 @@ class Raid1Array(FakeArray):
         self.events_cleared = 0
         self._bitmap_lock = asyncio.Lock()
         self._turn = 0
-        self.has_log = kernel.logs_bad_blocks and not is_journal(parse_array_uuid(uuid)[1])
+        self._is_journal = is_journal(parse_array_uuid(uuid)[1])
+        self.has_log = kernel.logs_bad_blocks and not self._is_journal
 
     @property
     def has_usable_log(self) -> bool:
@@ -109,6 +110,13 @@ class Raid1Array(FakeArray):
                 member.bad -= {grain}
         return written
 
+    async def _error_of(self, member: Member, bio: Bio) -> IoError | None:
+        """md flags a leg before the others have answered (raid1_end_write_request)."""
+        error = await super()._error_of(member, bio)
+        if error and self._is_journal and bio.op is Op.WRITE:
+            member.refused = True
+        return error
+
     def _write_failed(self, member: Member, bio: Bio, error: IoError) -> None:
         """Logs the block, and keeps the leg (drivers/md/raid1.c, narrow_write_error). After other
         errors, md could not write the leg's superblock either."""
@@ -123,6 +131,8 @@ class Raid1Array(FakeArray):
 
     def shown_state(self, member: Member) -> MemberState:
         """A leg with a write error may count as failed, as in kernel/md/attributes.py."""
+        if member.refused and self._is_journal and not all(m.refused for m in self.in_sync()):
+            return MemberState.FAULTY
         if member.refused and member.protected:
             for other in (each for each in self.in_sync() if each.bad < member.bad):
                 masked = _masked(other) if member.state is MemberState.IN_SYNC else ()
