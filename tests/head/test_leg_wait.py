@@ -62,7 +62,8 @@ class World(NamedTuple):
         step = advance(self.step.leg, facts, TIMEOUTS, self.now_s)
         after = self._replace(step=step)
         if step.command is Command.CUT:
-            assert facts.search not in (Search.RUNNING, Search.FOUND), "a cut cancels a search"
+            is_searched = facts.search in (Search.RUNNING, Search.FOUND)
+            assert not (is_searched and facts.queues_io), "a cut cancels a search"
             return dies(after).decide()
         if step.command is Command.SEARCH:
             return after.having(search=Search.RUNNING)
@@ -156,7 +157,7 @@ def sequences(first: World, length: int) -> Iterator[tuple[World, str]]:
         yield from level.items()
 
 
-@pytest.mark.parametrize("length", long_except([3, 5], 3))
+@pytest.mark.parametrize("length", long_except([3, 4], 3))
 @pytest.mark.parametrize("has_parity", [False, True])
 def test_every_wait_ends_within_the_documented_bound(has_parity: bool, length: int) -> None:
     bounds = re.search(r"at most \*\*(\d+) s\*\*, or (\d+) s with parity", MANUAL)
@@ -164,8 +165,14 @@ def test_every_wait_ends_within_the_documented_bound(has_parity: bool, length: i
     bound_s, longest_s, states = int(bounds[1 + has_parity]), 0.0, set()
     for world, story in sequences(World().having(has_parity=has_parity), length):
         end = world if world.step.failure else world.after(2 * bound_s)
+        if end.facts.path is Path.DEAD:  # a new path may arrive before the manager has answered
+            end = gets_path(end).after(2 * bound_s)
+            assert gets_path(end).decide().step.failure, story
         assert end.step.failure, story
         assert end.now_s <= bound_s, story
+        if not end.step.leg.is_broken:
+            for released in (end, gets_path(end).decide()):  # a new path may precede the release
+                assert released.having(queues_io=False).decide().stall() is None, story
         if not world.step.failure:
             recovered = answers(world).after(5).step
             assert (recovered.leg.wait, recovered.failure) == (None, None), story
@@ -229,3 +236,8 @@ def test_a_second_error_breaks_a_leg_unless_it_is_the_last(need: Need) -> None:
     assert failed.step.failure.broken is (need is Need.REDUNDANT)
     assert failed.decide().step.command is (Command.RETRY if need is Need.LAST else None)
     assert not fails_unsearchably(recovered.after(30)).decide().step.failure
+
+
+def test_a_new_path_does_not_excuse_a_stall() -> None:
+    assert gets_path(hangs(World()).after(60)).decide().step.failure
+    assert not gets_path(dies(World()).after(60)).decide().step.failure

@@ -4,10 +4,12 @@ import asyncio
 
 import pytest
 
+from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.pauses import SHAPE, Writers, measure
 from tests.sim.fixtures.saturation import keep_busy
+from tests.sim.fixtures.transports import require_write_back, transport  # noqa: F401 - a fixture
 from tests.tiers import long_except
-from vastskyd.model.cluster.records import Encryption, Role, Transport
+from vastskyd.model.cluster.records import Role, Transport
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.nbd import NbdBlock
 
@@ -24,13 +26,15 @@ async def burst(writers: Writers, name: str, grains: int) -> None:
 
 @pytest.mark.parametrize("limit", long_except(["disk", "network", "network, no daemon"], "disk"))
 def test_own_load(limit: str) -> None:
+    """A write accesses its disk twice over NBD, and otherwise once."""
+
     async def body(writers: Writers) -> None:
         name, world = await writers.add("three", size_bytes=128 * MIB), writers.cluster.world
         before, host = connections(writers), world.hosts["s1"]
         if limit != "disk":
             host.kernel.interface.rate = 12
         else:
-            host.media[0].queue.rate = 24
+            host.media[0].queue.rate = 24 if SimCluster.transport is Transport.NBD else 12
         if limit == "network, no daemon":
             world.kill_daemon("s1", down_s=60)
         await burst(writers, name, 128)
@@ -43,6 +47,8 @@ def test_own_load(limit: str) -> None:
 @pytest.mark.parametrize("kind", long_except(["two", "thin", "raid5", "cached", "mirror"], "two"))
 def test_load_of_other_hosts(kind: str) -> None:
     """The head sees no progress at all."""
+    if kind == "cached":
+        require_write_back()
 
     async def body(writers: Writers) -> None:
         await writers.start()
@@ -79,16 +85,15 @@ def test_disk_with_a_low_rate_is_reported_and_keeps_its_leg() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("transport", [Transport.ISCSI, Transport.NVME])
-def test_other_transports_reconnect_and_keep_their_legs(transport: Transport) -> None:
+def test_lasting_load_costs_no_leg() -> None:
     async def body(writers: Writers) -> None:
-        name = await writers.add("two", transport=transport)
+        name = await writers.add("two")
         await writers.start()
         await keep_busy(writers.cluster.world.hosts[writers.hosts_of(name)[0]], wait_s=4, for_s=90)
         assert not await writers.lost_legs()
         await writers.verify()
 
-    measure(body, [], encryption=Encryption.NONE)
+    measure(body, [])
 
 
 @pytest.mark.parametrize("hung", long_except(["disk", "server"], "disk"))

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from tests.sim.cluster import APART, POLICY, TUNING, SimCluster, data_grain
 from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.replicas import GRAINS, Replica, replaced, replicas, unreadable
+from tests.sim.fixtures.transports import require_write_back, transport  # noqa: F401 - a fixture
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CacheMode, Layout
@@ -87,7 +88,7 @@ async def test_a_read_costs_no_leg(cluster: SimCluster, layout: Layout) -> None:
     assert {"sector-repaired", "leg-lost"} & {*await cluster.events()} == {"sector-repaired"}
 
 
-@pytest.mark.default_cases("2-7")
+@pytest.mark.default_cases("nbd-2-7")
 @pytest.mark.parametrize("error_s", range(3, 8))
 @pytest.mark.parametrize("count", [2, 3, 4])
 def test_concurrent_reads_of_bad_sectors_end(count: int, error_s: int) -> None:
@@ -122,6 +123,7 @@ async def test_a_scrub_suspends_write_back(
     async def is_explained() -> bool:
         return "being scrubbed" in (await cluster.volume("v")).cache_note
 
+    require_write_back()
     legs = await replicas(cluster, cache=CacheMode.WRITE_BACK)
     await cluster.until("it uses write-back", 10, is_cached)
     for leg, grain in zip(legs, (0, 2), strict=True):

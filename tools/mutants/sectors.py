@@ -42,7 +42,7 @@ MUTANTS = (
         "a leg falls behind while its disk retries a bad sector",
         "vastskyd/head/planning/leg_wait.py",
         ("not stall.is_blamed", "True"),
-        "tests/sim/test_slow_errors.py::test_a_scrub_beside_a_writer[7-raid1]",
+        "tests/sim/test_slow_errors.py::test_a_scrub_beside_a_writer[nbd-7-raid1]",
     ),
     mutant(
         "sectors-logged-twice",

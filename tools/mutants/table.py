@@ -17,6 +17,7 @@ from tools.mutants import (
     images,
     invariants,
     last_copies,
+    leg_waits,
     libvirt,
     maintenance,
     managers,
@@ -75,5 +76,6 @@ MUTANTS = (
     *salvage.MUTANTS,
     *sectors.MUTANTS,
     *transient_faults.MUTANTS,
+    *leg_waits.MUTANTS,
     *last_copies.MUTANTS,
 )

@@ -10,10 +10,10 @@ _SEARCH = "tests/kernel/test_bad_sectors.py::test_"
 MUTANTS = (
     mutant(
         "transient-cut-during-search",
-        "two slow bad sectors block their reads for ever",
+        "a stall cancels the search for a bad sector",
         "vastskyd/head/planning/leg_wait.py",
         ("(facts.path is Path.ERROR and facts.queues_io))", "False)"),
-        _ERRORS + "concurrent_reads_of_bad_sectors_end[2-7]",
+        "tests/head/test_leg_wait.py::test_every_wait_ends_within_the_documented_bound[False-3]",
     ),
     mutant(
         "transient-head-timer",

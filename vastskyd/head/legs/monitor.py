@@ -109,7 +109,7 @@ class LegMonitor:
         for extent in stalled | self.restless:
             if (watched := self._legs.get(extent)) is None:
                 yield extent
-            elif extent in stalled or watched.facts.stall:
+            elif extent in stalls or watched.facts.stall:
                 step = self._advance(watched, stalls.get(extent), now_s)
                 is_spared = step.spared_s not in (None, self._spared_s.get(watched.disk))
                 if step.command or is_spared or step.leg.state is not watched.leg.state:

@@ -143,8 +143,8 @@ class Wait(msgspec.Struct, frozen=True):
     """When the leg last got a new path."""
     relapse_s: float = NEVER
     """When it last lost such a path, or was cut for a repeated stall."""
-    flaps: bool = False
-    """It has expired after a relapse, so that another path alone does not end the failure."""
+    verdict: str = ""
+    """Why it has expired, if another path alone must not end the failure."""
 
 
 class Leg(msgspec.Struct, frozen=True):
@@ -183,7 +183,7 @@ def advance(leg: Leg, facts: Facts, timeouts: Timeouts, now_s: float) -> Step:
         step = Step(_with_path(leg, facts, now_s))
     else:
         step = _without_path(leg, facts, timeouts, now_s)
-    if facts.is_unreachable:
+    if facts.is_unreachable or _holds_up_release(step.leg, facts, timeouts, now_s):
         step = Step(step.leg, Command.CUT)
     # After an error, a cut would cancel the search and repeat the request.
     if facts.stall and not (step.command or (facts.path is Path.ERROR and facts.queues_io)):
@@ -273,6 +273,16 @@ def _extended(
     return replace(wait, timed_s=max(wait.timed_s, until_s))
 
 
+def _holds_up_release(leg: Leg, facts: Facts, timeouts: Timeouts, now_s: float) -> bool:
+    """A release fails only a leg's queued requests, and not those on its connection."""
+    if facts.queues_io or facts.stall is None or leg.wait is None:
+        return False
+    is_connected = leg.state is State.PROVING or facts.path is Path.ERROR
+    return is_connected and (
+        bool(leg.wait.verdict) or now_s >= leg.wait.timed_s + timeouts.of(facts)
+    )
+
+
 def _with_stall(leg: Leg, facts: Facts, stall: Stall, timeouts: Timeouts, now_s: float) -> Step:
     """Cuts a connection whose requests are overdue, unless that may hide a bad sector's error."""
     if leg.cut_s > stall.sent_s:  # the last cut has had no effect
@@ -332,7 +342,10 @@ def _judge(step: Step, facts: Facts, timeouts: Timeouts, now_s: float) -> Step:
         timed_s = wait.timed_s if facts.silent_s is None else min(wait.timed_s, facts.silent_s)
         if now_s >= (due_s := timed_s + timeout_s):
             expired = f"no path for {timeout_s:g} s or longer"
-            leg = replace(leg, wait=replace(wait, flaps=wait.flaps or wait.relapse_s > timed_s))
+            if wait.relapse_s > timed_s:
+                expired = "its requests time out repeatedly"
+            if wait.relapse_s > timed_s or leg.cut_s >= timed_s:
+                leg = replace(leg, wait=replace(wait, verdict=expired))
     failure = facts.fault or _failure(leg, facts, expired)
     if failure and leg.state is State.DISCONNECTED:
         leg = replace(leg, state=State.FAILED)
@@ -344,6 +357,5 @@ def _failure(leg: Leg, facts: Facts, expired: str) -> LegFailure | None:
         return LegFailure(facts.need is not Need.LAST, "its server returns I/O errors")
     if facts.is_departing:
         return LegFailure(False, "its host is shutting down")
-    if leg.wait is not None and leg.wait.flaps:
-        return LegFailure(False, "its requests time out repeatedly")
-    return LegFailure(False, expired) if expired else None
+    why = expired or (leg.wait.verdict if leg.wait else "")
+    return LegFailure(False, why) if why else None
