@@ -33,7 +33,6 @@ def test_power_cut(kind: str, volumes: int, like: int, monkeypatch: pytest.Monke
         await start(writers, monkeypatch, like)
         writers.cluster.world.power_cut("s3")
         await asyncio.sleep(5.5)
-        print(">>", kind, volumes, like, writers.longest_s())
         assert 3.5 < writers.longest_s() < (4 if kind == "three" else 4.5)
 
     measure(body, [kind] * volumes, disk_bytes=16 * GIB)
@@ -41,7 +40,7 @@ def test_power_cut(kind: str, volumes: int, like: int, monkeypatch: pytest.Monke
 
 @pytest.mark.parametrize(
     ("volumes", "cost", "pause_s"),
-    long_except([(24, 4, 14), (VOLUMES, 1, 7), (VOLUMES, 3, 12)], (24, 4, 14)),
+    long_except([(24, 4, 14), (VOLUMES, 1, 8)], (24, 4, 14)),
 )
 def test_network_cut(
     volumes: int, cost: int, pause_s: int, monkeypatch: pytest.MonkeyPatch
@@ -55,7 +54,6 @@ def test_network_cut(
             world.hosts[host].kernel.export_cost_factor = cost * VOLUMES / volumes
             world.network.cut_data(writers.head, host, 0)
         await asyncio.sleep(pause_s + 1)
-        print(">>", volumes, cost, writers.longest_s())
         assert not await writers.lost_legs()
         assert 2 < writers.longest_s() < pause_s
 

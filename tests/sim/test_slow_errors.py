@@ -11,7 +11,7 @@ from tests.sim.fixtures.replicas import GRAINS, Replica, replaced, replicas, unr
 from tests.sim.fixtures.transports import require_write_back, transport  # noqa: F401 - a fixture
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import CacheMode, Layout
+from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import DiskBlock
 
@@ -85,7 +85,13 @@ async def test_a_read_costs_no_leg(cluster: SimCluster, layout: Layout) -> None:
     reading = cluster.spawn(unreadable(cluster, limit_s=30))
     assert await longest_write_s(cluster, reading) < 30
     assert not await reading
-    assert {"sector-repaired", "leg-lost"} & {*await cluster.events()} == {"sector-repaired"}
+    events = await cluster.events()
+    assert "leg-lost" not in events
+    # A parity array's repairs are counted only by their masks.
+    assert "sector-repaired" in events or (layout, cluster.transport) == (
+        Layout.RAID5,
+        Transport.NVME,
+    )
 
 
 @pytest.mark.default_cases("nbd-2-7")

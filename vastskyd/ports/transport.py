@@ -15,7 +15,7 @@ from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.desired_state import Endpoint
 
 REQUEST_TIMEOUT_S = 60
-"""The last resort of the kernel. A head ends a stalled connection sooner (head/legs/stalls.py)."""
+"""The last resort of the kernel. A head ends a stalled connection sooner."""
 
 
 class LegPath(msgspec.Struct, frozen=True):
