@@ -36,7 +36,8 @@ def test_all_its_sessions_are_cut_together(networks: int, pause_s: float) -> Non
         writers.slow_down(0, "s1")
         for network in (used, 1 - used)[:networks]:
             cluster.world.network.cut_data(writers.head, "s1", network)
-        assert await asyncio.wait_for(write, pause_s)
+        assert await write
+        assert writers.longest_s() < pause_s
         cut = before - sessions(writers)
         assert len(cut) > 1
         assert cut == {each for each in on_host if each.path_name.network == used}
