@@ -292,6 +292,7 @@ async def test_a_pause_in_the_writes_is_an_event_only_if_the_array_is_broken(sta
 
     await kernel.wait_change(0)
     await stack.create(1, 2)
+    await kernel.md.make_writable(stack.array)
     await stack.world.write(stack.array, 0, BLOCK)
     assert not await pause_is_an_event("clean")
     await stack.world.write(stack.array, 0, BLOCK)

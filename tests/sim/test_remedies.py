@@ -175,3 +175,20 @@ async def test_unwritten_volume_with_missing_legs_is_deleted(
     await cluster.detach()
     await cluster.delete()
     await cluster.nothing_left()
+
+
+@LONG
+@pytest.mark.parametrize("layout", [Layout.RAID1, Layout.RAID5])
+@pytest.mark.parametrize("timeout_s", [5, 16])
+def test_longer_leg_timeout_covers_a_spin_up(layout: Layout, timeout_s: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        leg, *_ = await replicas(cluster, layout=layout)
+        await asyncio.sleep(60)
+        io = asyncio.gather(unreadable(cluster, limit_s=60), cluster.checker.write("h1", "v", 0))
+        for left_s in range(15, -1, -1):
+            leg.media.slow_s = left_s
+            await asyncio.sleep(1)
+        assert await io == [set(), True]
+        assert ("leg-lost" in await cluster.events()) is (timeout_s < 15)
+
+    simulate(body, lambda: SimCluster(1, APART, tuning=replace(TUNING, leg_timeout_s=timeout_s)))

@@ -96,7 +96,7 @@ def test_block_that_stalls_a_parity_volume_is_given_up(debs):
         def step(first_words):
             return from_guide(first_words).replace("2469", block).replace("/dev/sdb", path)
 
-        assert "Input/output error" in show(store, step("dd if=/dev/sdb"))
+        assert "No data available" in show(store, step("dd if=/dev/sdb"))
         store.run(step("dd of=/dev/sdb"))
         assert disks.remap()
         wrong = [int(line.split()[0]) - 1 for line in read.result(30).stdout.splitlines()]
