@@ -137,6 +137,10 @@ CASES = {
     "the last leg fails a write": ([seen("a", ""), seen("a", "a", "a")], ["a"]),
     "and a leg returns": ([seen("a", ""), seen("a", "a", "a"), seen("ab", "ab", "a")], ["a"]),
     "a resync fails": ([seen("ab", "ab", syncing=True, sync_source="b")], ["b"]),
+    "after its source has failed": (
+        [seen("b", "", syncing=True, failed_sources=("a",)), seen("b", "b", sync_source="b")],
+        ["ab"],
+    ),
     "a rebuild fails": (MOVED[:2], ["a"]),
     "and the head crashes": ([*MOVED[:2], seen("ac", "ac", epoch=2)], ["ac"]),
     "with the other leg": (

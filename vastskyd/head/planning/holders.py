@@ -10,7 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import reduce
 
-from vastskyd.head.planning.observed import ObservedDevices, kernel_name
+import msgspec
+
+from vastskyd.head.planning.observed import ObservedDevices, kernel_name, member_state
 from vastskyd.head.planning.refused_writes import is_current
 from vastskyd.model.cluster.lost_ranges import Holding, SegmentHolders
 from vastskyd.model.cluster.records import Layout, LegState, Transport
@@ -49,6 +51,7 @@ class Logs:
     queueing: frozenset[ExtentId] = frozenset()
     detaching: bool = False
     is_first: bool = False
+    failed_sources: tuple[ExtentId, ...] = ()
 
     def perhaps_logged(self, extent: ExtentId) -> Ranges:
         log = self.logs[extent]
@@ -76,7 +79,14 @@ def logs_of(
         is_cut=not array.logs_bad_blocks,
         was_clean=array.read_only and not array.needs_resync,
         sync_source=writers.get(array.sync_source),
+        failed_sources=_failed_sources(array, observed),
     )
+
+
+def _failed_sources(array: MdArray, observed: ObservedDevices) -> tuple[ExtentId, ...]:
+    legs = observed.members(array) if _is_syncing(array) else ()
+    failed = (leg for leg in legs if member_state(array, leg) is MemberState.FAULTY)
+    return tuple(sorted(leg.name.extent for leg in failed))
 
 
 def _queues_errors(extent: ExtentId, observed: ObservedDevices) -> bool:
@@ -140,6 +150,7 @@ def advance(before: SegmentHolders, now: Logs) -> SegmentHolders:
         detaching=now.detaching,
         syncing=now.syncing,
         is_cut=now.is_cut,
+        failed_sources=now.failed_sources,
     )
 
 
@@ -192,9 +203,10 @@ def _overwritten_by_resync(before: SegmentHolders, now: Logs) -> tuple[Ranges, _
     lost_before = reduce(intersection, earlier.values(), _ALL)
     new = without_ranges(lost, lost_before)
     is_steady = before.assembly == now.assembly and {*earlier} == {*now.logs} == now.reliable
-    source = now.sync_source if is_steady else None
+    failed = (*before.failed_sources, *now.failed_sources)
+    source = now.sync_source if is_steady and not failed else None
     if source is None or intersection(new, earlier[source]):
-        return new, frozenset((*earlier, *now.logs))
+        return new, frozenset((*earlier, *now.logs, *failed))
     return new, frozenset([source])
 
 
@@ -215,6 +227,7 @@ class VolumeHolders:
         recorded = unknown if spec.holders is None else spec.holders
         self.segments = {each.index: each for each in recorded}
         self._syncing: dict[int, bool] = {}
+        self._members: dict[int, list[ExtentId]] = {}  # while a segment is syncing
 
     def follow(self, spec: VolumeSpec, observed: ObservedDevices) -> None:
         has_bad_blocks = spec.id in observed.with_bad_blocks
@@ -234,13 +247,17 @@ class VolumeHolders:
                 else:
                     self.segments.pop(index, None)
                 self._syncing[index] = _is_syncing(array)
+                legs = observed.members(array) if self._syncing[index] else ()
+                self._members[index] = [leg.name.extent for leg in legs]
 
     def _before(self, segment: SegmentSpec, array: MdArray) -> SegmentHolders:
         index, legs = segment.index, _accepted(segment)
         if index in self.segments:
             return self.segments[index]
         if not array.read_only:
-            return complete(index, array.assembly, legs, syncing=self._syncing.get(index, True))
+            found = complete(index, array.assembly, legs, syncing=self._syncing.get(index, True))
+            dropped = tuple(leg for leg in self._members.get(index, ()) if leg not in legs)
+            return msgspec.structs.replace(found, failed_sources=dropped)
         # The previous head has not reported these entries. A forced attach may have left any leg.
         if segment.in_doubt or len(legs) == 1:
             return SegmentHolders(index=index)

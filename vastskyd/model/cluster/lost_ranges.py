@@ -106,6 +106,8 @@ class SegmentHolders(SparseRecord):
     detaching: bool = False
     syncing: bool = False
     """md may be copying between these legs."""
+    failed_sources: tuple[ExtentId, ...] = ()
+    """Failed members on which a read of that copy may still be in flight."""
     is_cut: bool = False
     """A log has more entries than md shows, so it may be full."""
 
