@@ -13,6 +13,7 @@ from tests.tiers import long_except
 from vastskyd.config import settings
 from vastskyd.head.planning.backlogs import SAMPLE_S, Stall
 from vastskyd.head.planning.leg_wait import (
+    DRAIN_S,
     Command,
     Facts,
     Leg,
@@ -61,6 +62,8 @@ class World(NamedTuple):
         facts = replace(self.facts, stall=self.stall(), served_s=served_s)
         step = advance(self.step.leg, facts, TIMEOUTS, self.now_s)
         after = self._replace(step=step)
+        if facts.path in (Path.DEAD, Path.ERROR) and not step.failure:
+            assert step.due_s <= self.now_s + TIMEOUTS.of(facts) + DRAIN_S, "no timer ends the wait"
         if step.command is Command.CUT:
             is_searched = facts.search in (Search.RUNNING, Search.FOUND)
             assert not (is_searched and facts.queues_io), "a cut cancels a search"
@@ -241,3 +244,23 @@ def test_a_second_error_breaks_a_leg_unless_it_is_the_last(need: Need) -> None:
 def test_a_new_path_does_not_excuse_a_stall() -> None:
     assert gets_path(hangs(World()).after(60)).decide().step.failure
     assert not gets_path(dies(World()).after(60)).decide().step.failure
+
+
+@pytest.mark.parametrize(
+    ("need", "left_s"), [(Need.REDUNDANT, 0), (Need.LAST, 15), (Need.ONLY_COPY, 15)]
+)
+def test_an_outage_without_other_legs_leaves_time_for_a_search(need: Need, left_s: int) -> None:
+    lost = dies(World().having(need=need)).after(60)._replace(now_s=100).decide()
+    returned = gets_path(lost).having(need=Need.REDUNDANT).decide()
+    assert read_fails(returned).after(60).now_s == 100 + left_s
+
+
+@pytest.mark.parametrize(("away_s", "left_s"), [(1, 6), (20, 8)])
+def test_a_stall_soon_after_a_cut_keeps_the_deadline(away_s: int, left_s: int) -> None:
+    dropped = World().after(60)._replace(sent_s=math.inf).having(path=Path.UNMAPPED).after(away_s)
+    assert gets_path(dropped).after(60).now_s == dropped.now_s + left_s
+
+
+def test_a_dropped_leg_returns_with_time_for_a_search() -> None:
+    dropped = dies(World()).after(60).having(queues_io=False)._replace(now_s=100).decide()
+    assert read_fails(gets_path(dropped).having(queues_io=True).decide()).after(60).now_s == 115

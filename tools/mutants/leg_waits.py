@@ -9,8 +9,23 @@ _ENUMERATION = (
 )
 _MANY = "tests/sim/test_many_legs.py::test_"
 _SILENT = "tests/sim/test_silent_addresses.py::test_"
+_QUEUE_LIMIT = "min(facts.served_s, wait.since_s + timeouts.extension_s)"
 
 MUTANTS = (
+    mutant(
+        "wait-outage-ends-search",
+        "a bad sector costs its leg after an outage of all legs",
+        _WAIT,
+        ("max(self.since_s, self.outage_s)", "self.since_s"),
+        "tests/head/test_leg_wait.py::test_an_outage_without_other_legs_leaves_time_for_a_search",
+    ),
+    mutant(
+        "wait-second-timeout",
+        "a dropped leg that is still slow holds writes for another timeout",
+        _WAIT,
+        ("min(wait.timed_s, leg.cut_timed_s)", "wait.timed_s"),
+        "tests/head/test_leg_wait.py::test_a_stall_soon_after_a_cut_keeps_the_deadline",
+    ),
     mutant(
         "wait-verdict-withdrawn",
         "a quick reconnection saves a leg that has stalled for too long",
@@ -29,7 +44,7 @@ MUTANTS = (
         "wait-unlimited",
         "a leg waits for ever in the queue of its host",
         _WAIT,
-        ("min(until_s, wait.since_s + timeouts.extension_s)", "until_s"),
+        (_QUEUE_LIMIT, "facts.served_s"),
         _ENUMERATION,
     ),
     mutant(
@@ -43,7 +58,7 @@ MUTANTS = (
         "wait-queue-ignored",
         "legs are dropped while their host reconnects others",
         _WAIT,
-        ("until_s = facts.served_s", "pass"),
+        (_QUEUE_LIMIT, "NEVER"),
         _MANY + "network_cut[24-4-14]",
     ),
     mutant(

@@ -145,6 +145,12 @@ class Wait(msgspec.Struct, frozen=True):
     """When it last lost such a path, or was cut for a repeated stall."""
     verdict: str = ""
     """Why it has expired, if another path alone must not end the failure."""
+    outage_s: float = NEVER
+    """When the failed leg was last indispensable or dropped, and so held up no healthy leg."""
+
+    def repairs_until_s(self, timeouts: Timeouts) -> float:
+        """Returns the limit of the extensions for bad sectors."""
+        return max(self.since_s, self.outage_s) + timeouts.extension_s
 
 
 class Leg(msgspec.Struct, frozen=True):
@@ -161,6 +167,8 @@ class Leg(msgspec.Struct, frozen=True):
     retried_s: float = NEVER
     cut_s: float = NEVER
     """When it was last cut for a stall."""
+    cut_timed_s: float = math.inf
+    """The `Wait.timed_s` of that stall."""
     returns_s: float = NEVER
     """Once it is behind, it gets no connection before this time."""
 
@@ -196,7 +204,12 @@ def _remember(leg: Leg, facts: Facts, now_s: float) -> Leg:
         not facts.is_assembled and now_s >= leg.error_s + _ASSEMBLY_S
     )
     if facts.path is Path.UNMAPPED or (leg.is_broken and is_needed and not facts.queues_io):
-        leg = Leg(is_suspect=leg.is_suspect, cut_s=leg.cut_s, returns_s=leg.returns_s)
+        leg = Leg(
+            is_suspect=leg.is_suspect,
+            cut_s=leg.cut_s,
+            cut_timed_s=leg.cut_timed_s,
+            returns_s=leg.returns_s,
+        )
     works = facts.path is Path.WORKS
     is_write_back = facts.is_write_back if works else leg.is_write_back
     # A new mask answers the failed read. In the other cases, the head has ended the path itself.
@@ -261,15 +274,16 @@ def _extended(
     wait, until_s = leg.wait or Wait(now_s, now_s), NEVER
     if leg.state is State.PROVING:
         wait = replace(wait, relapse_s=now_s)
+    elif leg.state is State.FAILED and not (facts.queues_io and facts.need is Need.REDUNDANT):
+        wait = replace(wait, outage_s=now_s)
     is_repairing = state is not State.DISCONNECTED or leg.state is State.SEARCHING
     if is_repairing and facts.path is Path.ERROR and facts.queues_io:
         wait = replace(wait, search_s=min(wait.search_s, now_s))
         if facts.is_idle:
             return replace(wait, timed_s=max(wait.timed_s, now_s))
-        until_s = min(now_s, wait.search_s + SEARCH_S)
+        until_s = min(now_s, wait.search_s + SEARCH_S, wait.repairs_until_s(timeouts))
     elif max(leg.cut_s, wait.relapse_s) < wait.since_s:
-        until_s = facts.served_s
-    until_s = min(until_s, wait.since_s + timeouts.extension_s)
+        until_s = min(facts.served_s, wait.since_s + timeouts.extension_s)
     return replace(wait, timed_s=max(wait.timed_s, until_s))
 
 
@@ -293,17 +307,23 @@ def _with_stall(leg: Leg, facts: Facts, stall: Stall, timeouts: Timeouts, now_s:
     wait, first_s = leg.wait or Wait(stall.lost_s, stall.lost_s), stall.lost_s
     if facts.disk_spared_s > max(facts.disk_searched_s, now_s - STALL_MEMORY_S):
         first_s = facts.disk_spared_s
-    last_s = wait.since_s + timeouts.extension_s + timeouts.of(facts)
+    last_s = wait.repairs_until_s(timeouts) + timeouts.of(facts)
     if stall.at_s + SAMPLE_S / 2 < min(_spared_until_s(facts, stall, first_s, timeouts), last_s):
         return Step(leg, spared_s=None if facts.disk_searched_s >= stall.sent_s else first_s)
-    leg = replace(leg, state=State.DISCONNECTED, cut_s=now_s)
     if stall.is_shared:  # dropping it would gain nothing
-        return Step(replace(leg, wait=Wait(now_s, now_s + DRAIN_S)), Command.CUT)
+        return _cut(leg, Wait(now_s, now_s + DRAIN_S), now_s)
     if stall.answered_s <= first_s or stall.sent_s < first_s + 2 * timeouts.leg_s:
         wait = replace(wait, timed_s=min(wait.timed_s, first_s))  # the disk's stall continues
+    if stall.sent_s < leg.cut_s + 2 * timeouts.leg_s and leg.cut_s < wait.since_s:
+        wait = replace(wait, timed_s=min(wait.timed_s, leg.cut_timed_s))  # so does the leg's
     if is_repeated:
         leg, wait = replace(leg, returns_s=now_s + STAY_OUT_S), replace(wait, relapse_s=now_s)
-    return Step(replace(leg, wait=wait), Command.CUT)
+    return _cut(leg, wait, now_s)
+
+
+def _cut(leg: Leg, wait: Wait, now_s: float) -> Step:
+    leg = replace(leg, state=State.DISCONNECTED, wait=wait, cut_s=now_s, cut_timed_s=wait.timed_s)
+    return Step(leg, Command.CUT)
 
 
 def _limit_s(stall: Stall, timeouts: Timeouts, *, is_repeated: bool) -> float:
