@@ -333,6 +333,36 @@ async def test_force_restores_a_broken_array(world: World, rebuilds: bool) -> No
     assert await stack.is_intact()
 
 
+@both_levels
+async def test_a_broken_array_replays_released_records(
+    world: World, geometry: ParityGeometry
+) -> None:
+    stack = await started(world, geometry)
+    *_, own = stack.legs
+    for leg in stack.legs[: stack.parity_legs]:
+        await stack.drop(leg)
+    for _ in range(2):  # the ring wraps around
+        await stack.write(0, 2 * MIB)
+    before = await own.data()
+    await stack.write(0, MIB)
+    assert await own.data() != before
+    await world.settle_udev()
+    await own.refuse()
+    with pytest.raises(OSError):
+        await world.write(stack.array, 0, bytes(stack.content[: 3 * MIB // 2]))
+    await stack.until(lambda array: array.broken)
+    await stack.stop(stack.array)  # releases the records
+    await own.put(before)
+    await own.map()
+    await stack.assemble(stack.legs, force=True)
+    assert await stack.is_intact()
+    await stack.md.make_writable(stack.array)
+    await stack.write(0)
+    await stack.cut_power()
+    await stack.assemble(stack.legs)
+    assert await stack.is_intact()
+
+
 async def test_a_failed_journal_breaks_the_array_until_it_is_assembled_again(world: World) -> None:
     stack = await started(world)
     for step in ("hold", "refuse"):

@@ -134,4 +134,11 @@ MUTANTS = (
         ("if yields or ", "if "),
         "tests/kernel/test_md_logs.py::test_a_journals_leg_fails_before_the_other_has_answered",
     ),
+    mutant(
+        "transient-torn-row-stays",
+        "the write that has failed a parity array is not replayed",
+        "vastskyd/kernel/md/parity_members.py",
+        ("broken and replays and not whole", "False"),
+        "tests/contract/test_md_parity.py::test_a_broken_array_replays_released_records",
+    ),
 )

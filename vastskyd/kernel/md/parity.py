@@ -7,7 +7,7 @@ kernel/call_client.py.
 import contextlib
 import os
 import time
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 
 from vastskyd.kernel import direct_io, sysfs
@@ -20,6 +20,7 @@ from vastskyd.kernel.md import (
     superblock,
     windows,
 )
+from vastskyd.kernel.md.journal_records import BLOCK_BYTES, BLOCK_SECTORS, Ring
 from vastskyd.kernel.md.superblock import ArrayState
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
@@ -89,12 +90,32 @@ def prepare_members(
         _format_journal(journal, shared, start.journal_number)
     else:
         numbered = superblock.with_number(blocks[journal], start.journal_number)
+        if start.rewinds:
+            numbered = _rewound(journal, uuid, numbered)
         if (block := superblock.with_state(numbered, start.state)) != blocks[journal]:
             _write(journal, block)
     for leg in start.legs:
         if members[leg].state != start.state:
             _write(leg, superblock.with_state(blocks[leg], start.state))
     return start.legs
+
+
+def _rewound(journal: str, uuid: str, block: bytes) -> bytes:
+    """Returns the journal's superblock with its earliest intact record as the tail."""
+    sectors, tail = superblock.journal_place(block)
+    count = len(sectors) // BLOCK_SECTORS
+
+    @lru_cache(maxsize=4)
+    def read_part(start: int) -> bytes:
+        length = min(MIB, count * BLOCK_BYTES - start)
+        return direct_io.read(journal, sectors.start * SECTOR_BYTES + start, length)
+
+    def read(at: int) -> bytes:
+        part, offset = divmod(at * BLOCK_BYTES, MIB)
+        return read_part(part * MIB)[offset : offset + BLOCK_BYTES]
+
+    earliest = Ring(bytes.fromhex(uuid), count, read).earliest(tail // BLOCK_SECTORS)
+    return superblock.with_journal_tail(block, earliest * BLOCK_SECTORS)
 
 
 def allocate(array: str) -> None:

@@ -23,12 +23,14 @@ _HINT = "attach the volume with `--force`; stripes that were being written may t
 
 class Start(msgspec.Struct, frozen=True):
     """The legs to use, and the state that their superblocks and the journal's must have.
-    `journal_number` is the journal's device number. Unless it `replays`, it must be formatted."""
+    `journal_number` is the journal's device number. Unless it `replays`, it must be formatted. If
+    it `rewinds`, its released records must be replayed too (journal_records.py)."""
 
     legs: tuple[str, ...]
     state: ArrayState
     journal_number: int
     replays: bool
+    rewinds: bool = False
 
 
 def choose(
@@ -81,7 +83,8 @@ def choose(
     # Without all legs there is nothing to compare the parity with, and md would refuse to start.
     resync_from = (0 if suspect else state.resync_from) if whole else None
     roles = superblock.with_role(state.roles, number, superblock.JOURNAL)
-    return Start(current, ArrayState(state.events, roles, resync_from), number, replays)
+    rewinds = broken and replays and not whole
+    return Start(current, ArrayState(state.events, roles, resync_from), number, replays, rewinds)
 
 
 def _may_replay(

@@ -259,6 +259,19 @@ def of_parity_member(shared: bytes, number: int, data: range, device_uuid: bytes
     return with_number(bytes(block), number)
 
 
+def journal_place(block: bytes) -> tuple[range, int]:
+    """Returns the sectors of a journal's ring, and its tail's offset in them."""
+    first, count, _, tail = _PLACEMENT.unpack_from(block, _DATA_OFFSET_AT)
+    return range(first, first + count), tail
+
+
+def with_journal_tail(old: bytes, tail: int) -> bytes:
+    block = bytearray(old)
+    others = _PLACEMENT.unpack_from(old, _DATA_OFFSET_AT)[:-1]
+    _PLACEMENT.pack_into(block, _DATA_OFFSET_AT, *others, tail)
+    return _sealed(block)
+
+
 def with_number(old: bytes, number: int) -> bytes:
     block = bytearray(old)
     _DEV_NUMBER.pack_into(block, _DEV_NUMBER_AT, number)

@@ -128,6 +128,17 @@ class Journal:
             self.head += 1
             yield found
 
+    async def earliest(self) -> int:
+        """Returns the tail that kernel/md/journal_records.py finds."""
+        tail = self.tail
+        head = tail + len([each async for each in self.records()])
+        while head - tail < self._ring - 1:
+            found = await _read(self.member.block, self._grain(tail - 1), Record)
+            if found is None or (found.uuid, found.number) != (self._uuid, tail - 1):
+                break
+            tail -= 1
+        return tail
+
     def restart(self) -> Bio:
         """Returns the empty record that ends a replay. Its number does not continue the old
         records, so these stay valid until a superblock has the new tail (r5l_recovery_log)."""

@@ -111,6 +111,8 @@ class FakeParityMd(FakeMd):
         start = choose(name, members, witness, force=force, any_journal=any_journal, alone=alone)
         shared = replace(found[start.legs[0]].super, member=JOURNAL_MEMBER)
         tail = self._kernel.rng.getrandbits(32) if log is None or not start.replays else log.tail
+        if start.rewinds:
+            tail = await Journal(journal, uuid, tail).earliest()
         if (levelled := JournalSuper(_with_state(shared, start.state), tail)) != log:
             await journal.submit(levelled.write())
         legs = []
