@@ -17,8 +17,11 @@ from vastskyd.simulator.kernel.devicemapper.mirrors import FakeMirrorDm
 from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import Raid1Array
 
+# These seeds have found faults.
+FOUND = (100314, 100419, 100869, 200018, 300217, 400349, 400363, 400438, 400471)
 
-@pytest.mark.parametrize("seed", long_except(range(1, 12), 1))
+
+@pytest.mark.parametrize("seed", long_except((*range(1, 12), *FOUND), 1))
 def test_storm(seed: int) -> None:
     TransientStorm.run_seed(seed)
 

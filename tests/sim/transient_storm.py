@@ -338,13 +338,16 @@ class TransientStorm:
 
     async def _may_pass_errors(self) -> bool:
         """Over NBD and iSCSI, dm-multipath holds the errors of a redundant layout. But md fails a
-        journal's write that only a rebuild's target has taken (raid1_end_write_request)."""
+        journal's write that only a rebuild's target has taken (raid1_end_write_request), and a
+        parity array that loses its redundancy while a leg has a mask."""
         setup = self.setup
         if setup.hosts != "apart" or setup.transport is Transport.NVME or setup.legs == 1:
             return True
         blocks = self.world.hosts[HEAD].kernel.blocks.values()
-        has_failed = any(each.journal.failed for each in blocks if isinstance(each, ParityArray))
-        return has_failed and "leg-replaced" in await self.cluster.events()
+        arrays = [each for each in blocks if isinstance(each, ParityArray)]
+        if any(each.journal.failed for each in arrays):
+            return "leg-replaced" in await self.cluster.events()
+        return bool(arrays) and sum(each.bad_sectors > 0 for each in self.extents()) > 1
 
     async def _follow_advice(self) -> None:
         note = f"remedy: attach again ({(why := await self._stoppage())})"

@@ -241,6 +241,9 @@ def _copying(context: PlanningContext, volume: Volume, extents: list[ExtentId]) 
         return preparing
     if sum(each.condition is LegCondition.ACTIVE for each in found) == len(extents):
         return waiting_for_head(context, volume, "confirm the new set of legs")
+    failed = {leg for each in volume.active_segments() for leg in each.in_state(LegState.FAILED)}
+    if failed.intersection(extents):
+        return Obstacle("the leg has failed, and waits for a disk that can take its replacement")
     if slow := [disk for disk in map(context.records.disk_of, extents) if disk and disk.slow]:
         return Obstacle(f"waiting for {disk_name(slow[0])}, which is slow")
     return waiting_for_head(context, volume, f"start copying; {_rebuild_limit(context)}")

@@ -358,6 +358,8 @@ def _start_move(context: PlanningContext, volume: Volume, index: int, budget: Co
         if disk is None or not budget.allows(busy):
             continue
         spaces = context.free_spaces()
+        if len(in_sync) < len(segment.legs):  # the new leg may take a lost one's place instead
+            spaces = [space for space in spaces if space.disk != disk.id]
         if failing:
             placed = place_elsewhere(context, volume, segment, leaving.extent, spaces)
         else:
