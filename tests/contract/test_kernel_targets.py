@@ -32,7 +32,7 @@ from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.model.units import MIB
 from vastskyd.node.transports import shorten_timeouts
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, Export, LegPath
-from vastskyd.transports.iscsi import sockets
+from vastskyd.transports.iscsi import initiator, sockets
 from vastskyd.transports.kernel_target import KernelTarget
 from vastskyd.transports.nvme.names import host_names
 
@@ -228,6 +228,7 @@ async def test_requests_wait_until_the_head_disconnects(served, by_reset, monkey
     if by_reset:  # as without CONFIG_INET_DIAG_DESTROY
         monkeypatch.setattr(sockets, "abort", sockets.reset)
     disk = await served.connect()
+    monkeypatch.delattr(initiator, "_run")  # the logout needs no process
     await aside(f"udevadm settle; dmsetup suspend {served.device}")
     write = asyncio.ensure_future(served.world.write(disk, 0, b"1" * MIB))
     assert not (await asyncio.wait([write], timeout=12))[0]

@@ -67,7 +67,7 @@ class OpenIscsi:
         self._listed = Sessions()
         self._dead: set[int] = set()
         self._closing: dict[int, asyncio.Task[None]] = {}
-        self._is_watched = False
+        self._watched: set[Session] = set()
         # These have a session already, but no disk yet.
         self._connecting: set[PathName] = set()
 
@@ -77,17 +77,14 @@ class OpenIscsi:
 
     async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
         sessions = self._sessions()
-        if sessions and not self._is_watched:  # an earlier vastskyd has logged in
-            with suppress(DeviceError):
-                await self._watch()
+        with suppress(DeviceError):  # the next call tries again
+            if not self._watched.issuperset(sessions):
+                await self._calls.call(sockets.watch, _CALL_TIMEOUT_S, "watch the iSCSI sessions")
+            self._watched = set(sessions)
         return tuple(
             LegPath(each.device, each.path, self._is_alive(each), Transport.ISCSI)
             for each in sessions
         )
-
-    async def _watch(self) -> None:
-        await self._calls.call(sockets.watch, _CALL_TIMEOUT_S, "watch the iSCSI connections")
-        self._is_watched = True
 
     def _is_alive(self, session: Session) -> bool:
         if not session.is_connected():
@@ -119,7 +116,6 @@ class OpenIscsi:
         self._connecting.add(path)
         try:
             await self._log_in(path, endpoint, export_name, timeout_s)
-            await self._watch()
             session = await with_disk(path, "iSCSI", self._listed)
             act = partial(_set_limits, session, timeout_s)
             await self._calls.call(act, _CALL_TIMEOUT_S, f"set the limits of {session.device}")
