@@ -12,7 +12,7 @@ from functools import reduce
 
 import msgspec
 
-from vastskyd.head.planning.observed import ObservedDevices, kernel_name, member_state
+from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name, member_state
 from vastskyd.head.planning.refused_writes import is_current
 from vastskyd.model.cluster.lost_ranges import Holding, SegmentHolders
 from vastskyd.model.cluster.records import Layout, LegState, Transport
@@ -83,8 +83,12 @@ def logs_of(
     )
 
 
+def _resynced(array: MdArray, observed: ObservedDevices) -> Iterable[ObservedLeg]:
+    return observed.members(array) if array.needs_resync or array.sync_action == "resync" else ()
+
+
 def _failed_sources(array: MdArray, observed: ObservedDevices) -> tuple[ExtentId, ...]:
-    legs = observed.members(array) if _is_syncing(array) else ()
+    legs = _resynced(array, observed)
     failed = (leg for leg in legs if member_state(array, leg) is MemberState.FAULTY)
     return tuple(sorted(leg.name.extent for leg in failed))
 
@@ -227,7 +231,7 @@ class VolumeHolders:
         recorded = unknown if spec.holders is None else spec.holders
         self.segments = {each.index: each for each in recorded}
         self._syncing: dict[int, bool] = {}
-        self._members: dict[int, list[ExtentId]] = {}  # while a segment is syncing
+        self._members: dict[int, list[ExtentId]] = {}  # during a resync
 
     def follow(self, spec: VolumeSpec, observed: ObservedDevices) -> None:
         has_bad_blocks = spec.id in observed.with_bad_blocks
@@ -247,8 +251,7 @@ class VolumeHolders:
                 else:
                     self.segments.pop(index, None)
                 self._syncing[index] = _is_syncing(array)
-                legs = observed.members(array) if self._syncing[index] else ()
-                self._members[index] = [leg.name.extent for leg in legs]
+                self._members[index] = [leg.name.extent for leg in _resynced(array, observed)]
 
     def _before(self, segment: SegmentSpec, array: MdArray) -> SegmentHolders:
         index, legs = segment.index, _accepted(segment)
