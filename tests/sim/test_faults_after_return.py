@@ -6,6 +6,8 @@ import pytest
 
 from tests.sim.fixtures.pauses import STORES, Writers, measure
 from tests.sim.fixtures.replicas import Replica
+from vastskyd.model.ids import NodeId
+from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 
 @pytest.mark.parametrize("error_s", [0, 7])
@@ -45,3 +47,21 @@ def test_a_dropped_leg_that_is_still_slow_gets_no_second_timeout() -> None:
         assert writers.longest_s() < 9
 
     measure(body, ["raid5"])
+
+
+def test_an_unstable_leg_is_not_added_while_it_counts_as_failed() -> None:
+    async def body(writers: Writers) -> None:
+        cluster, (name,) = writers.cluster, writers.names
+        first = cluster.state_of(name).segments[0].legs[0]
+        host = cluster.world.hosts[cluster.state().disk_of(first.extent).node]
+        blocks = cluster.world.hosts["h1"].kernel.blocks.values()
+        (array,) = (each for each in blocks if isinstance(each, Raid1Array))
+        before = array.events
+        for _ in range(4):
+            host.kill_export_server(NodeId("h1"))
+            await asyncio.sleep(3)
+        await cluster.until("it is redundant", 30, lambda: len(array.in_sync()) == 2)
+        assert await writers.lost_legs()
+        assert array.events - before < 20
+
+    measure(body, ["two"])

@@ -214,7 +214,7 @@ def legs_to_rebuild(draft: Draft, segment: ObservedSegment, array: MdArray) -> l
         if leg.state in (LegState.BEHIND, LegState.REBUILDING)
         and not leg.condemned
         and (leg.local or leg.endpoints)  # the manager has admitted its rebuild
-        and not segment.statuses[leg.extent].source_unreadable
+        and not segment.statuses[leg.extent].message  # it would be dropped again at once
         and not array.read_only
         and (seen := observed.leg(leg.extent, spec.epoch)) is not None
         and seen.queues_io
