@@ -52,6 +52,8 @@ class FakeArray(Block):
         self.running = True
         self.broken = False
         self.events = 0
+        self._can_decrease_events = False
+        self._has_other_changes = False
         self.clean = True
         self.writable = False
         self.slow_bitmap = False
@@ -162,9 +164,10 @@ class FakeArray(Block):
         """Marks the array clean without an event, since this happens at every pause between
         writes."""
         self.clean = clean
-        self._schedule_super_write()
+        self._schedule_super_write(only_clean=True)
 
-    def _schedule_super_write(self) -> None:
+    def _schedule_super_write(self, *, only_clean: bool = False) -> None:
+        self._has_other_changes |= not only_clean
         self._super_wanted += 1
         self.kernel.spawn(self.flush_supers())
 
@@ -175,9 +178,17 @@ class FakeArray(Block):
                 if self._super_done >= wanted:
                     return
                 if self.writable:
-                    self.events += 1
+                    self._count_event()
                     await self.write_supers()
                 self._super_done = wanted
+
+    def _count_event(self) -> None:
+        """A complete array that becomes clean takes back the event that made it dirty, so the count
+        does not show whether a leg has missed writes (drivers/md/md.c, md_update_sb)."""
+        is_plain = not (self._has_other_changes or self.degraded())
+        goes_back = is_plain and self.clean and self._can_decrease_events and self.events != 1
+        self.events += -1 if goes_back else 1
+        self._can_decrease_events, self._has_other_changes = is_plain and not goes_back, False
 
     async def write_supers(self) -> None:
         roles = tuple(sorted((m.number, m.slot) for m in self.members if m.slot is not None))
@@ -467,8 +478,9 @@ class FakeArray(Block):
             await asyncio.wait(tasks)
         self.sync_action = "idle"
         if self.writable and not self._in_flight:
-            self.clean = not self.need_resync
-            self._super_wanted += 1
+            if not self.clean:  # drivers/md/md.c, __md_stop_writes
+                self.clean, self._has_other_changes = not self.need_resync, True
+                self._super_wanted += 1
             await self.flush_supers()
             await self._clear_bits()
             await self.flush_supers()

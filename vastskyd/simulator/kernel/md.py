@@ -201,7 +201,7 @@ class FakeMd:
         )
         array.clean = freshest.clean
         array.bits = bitmap.bits
-        array.events_cleared = bitmap.events_cleared
+        array.events_cleared = min(bitmap.events_cleared, freshest.events)
         array.need_resync = 0 if freshest.clean else bitmap.bits
         await self._bind(array, accepted, freshest)
         array.needed = bitmap.bits if array.degraded() else 0

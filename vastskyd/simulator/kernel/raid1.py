@@ -198,6 +198,11 @@ class Raid1Array(FakeArray):
         self.supers_changed()
         return True
 
+    def _count_event(self) -> None:
+        """See bitmap_update_sb in drivers/md/md-bitmap.c."""
+        super()._count_event()
+        self.events_cleared = min(self.events_cleared, self.events)
+
     async def write_bitmap(self, members: list[Member]) -> None:
         bio = Bio(Op.WRITE_META, BITMAP_GRAIN, LegBitmap(self.bits, self.events_cleared))
         await self._send(members, bio)
