@@ -89,7 +89,8 @@ AREAS = {
     ),
     "recovery": Area(
         "recover manager/rebuild/ supervisor.py node/managers.py bootstrap.py from_disks",
-        "/test_readme_recovery_ /test_readme_reinstallation_ /test_lost_database_",
+        "/test_readme_recovery_ /test_readme_reinstallation_ /test_readme_reversions_"
+        " /test_lost_database_",
     ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
     "systemd": Area(

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from tests.model.metadata_fixtures import LEG, SMALL, largest, parity_slot, sealed
 from tests.model.strategies import descriptions
+from vastskyd.model.ages import signed
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import JOURNAL_INDEXES, Parity
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, Pool, PoolStep, Snapshot, StepKind
@@ -191,6 +192,13 @@ def test_maximum_number_of_extents_always_fits() -> None:
     content = encode(largest(EXTENTS_MAX), 2**64 - 1)
     assert len(content) <= SLOT_BYTES
     assert decode(content)[0] == largest(EXTENTS_MAX)
+
+
+def test_full_disk_has_space_for_its_stamp_and_marks() -> None:
+    bare = largest(EXTENTS_MAX)
+    marks = tuple(ExtentId(f"{number:016x}") for number in range(2 * EXTENTS_MAX))
+    full = msgspec.structs.replace(bare, stamp=signed(2**63, ""), outdated=marks)
+    assert decode(encode(full, 1))[0] == full
 
 
 def test_sealed_settings_are_left_out_where_they_do_not_fit() -> None:

@@ -17,7 +17,7 @@ from vastskyd.model.protocol.levels import (
     OLDEST_RELEASE,
     adapt_request,
 )
-from vastskyd.model.protocol.peer_requests import ApplyDesiredState
+from vastskyd.model.protocol.peer_requests import ApplyDesiredState, EndPaths, FlushPaths
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import (
     NodeDesiredState,
@@ -84,3 +84,10 @@ def test_desired_state_stays_sparse_for_older_peers() -> None:
 
 def test_the_refusal_names_the_release_of_the_oldest_level() -> None:
     assert RELEASES[OLDEST_RELEASE].level == OLDEST
+
+
+def test_head_connects_to_an_older_host_without_its_terms() -> None:
+    known = {"extent": "e", "epoch": 1}
+    assert adapt_request(EndPaths(**known, terms=((1, 2),)), 5) == known
+    known |= {"write_back": True}
+    assert adapt_request(FlushPaths(**known, terms=((1, 2),)), 5) == known

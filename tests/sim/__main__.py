@@ -30,6 +30,7 @@ from tests.sim import (
     storm,
 )
 from tests.sim.disaster.storm import DisasterStorm
+from tests.sim.disaster.virtual_storm import VirtualStorm
 from tests.sim.season import Mode
 from tests.sim.transient_storm import TransientStorm
 
@@ -65,6 +66,7 @@ STORMS = {
     "cache-shared": cache_storm.SharedCacheStorm.run_seed,
     "cache-served": cache_storm.ServedCacheStorm.run_seed,
     "disaster": DisasterStorm.run_seed,
+    "disaster-vm": VirtualStorm.run_seed,
     "transient": TransientStorm.run_seed,
 }
 """In "lossy" ones the manager's records are lost, too."""

@@ -9,6 +9,7 @@ import pytest
 
 from tests.sim.disaster import storm as storms
 from tests.sim.disaster.storm import DisasterStorm
+from tests.sim.disaster.virtual_storm import VirtualStorm
 from tests.sim.fixtures.managers import have
 from vastskyd.manager.commands import nodes
 from vastskyd.model.errors import ConflictError
@@ -99,3 +100,10 @@ def test_confirmed_loss_passes() -> None:
 @pytest.mark.parametrize("seed", [920, 1059, 1347, 2014, 2110, 2497])
 def test_seeds_that_have_found_faults(seed: int) -> None:
     DisasterStorm.run_seed(seed)
+
+
+@pytest.mark.parametrize(
+    "seed", [1, *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 9))]
+)
+def test_following_the_advice_repairs_virtual_machines(seed: int) -> None:
+    VirtualStorm.run_seed(seed)

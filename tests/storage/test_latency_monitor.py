@@ -13,7 +13,9 @@ DISKSTATS = """\
 
 def test_kernel_counters_are_parsed() -> None:
     counts = parse_diskstats(DISKSTATS)
-    assert counts["nvme0n1"] == Activity(done=2015, took_s=22.313, waiting=3, moved_bytes=81533952)
+    assert counts["nvme0n1"] == Activity(
+        done=2015, took_s=22.313, waiting=3, moved_bytes=81533952, written_bytes=61200 * 512
+    )
     assert counts["nvme0n1p1"] == Activity(done=33, took_s=0.021, waiting=0, moved_bytes=1081344)
 
 

@@ -154,7 +154,7 @@ MUTANTS = (
         "disk-late-is-refusal",
         "two timeouts mark a disk as failed",
         _MEMBERS,
-        ("except (DamagedError, LateError):", "except DamagedError:"),
+        ("InvalidError, LateError):", "InvalidError):"),
         f"{_FINDINGS}::test_disk_too_slow_for_its_metadata_is_used_again_once_it_recovers",
     ),
     mutant(
@@ -162,8 +162,8 @@ MUTANTS = (
         "disk metadata from a delayed write is not overwritten",
         _MEMBERS,
         (
-            "if description == enrolled.description and not enrolled.unsure:",
-            "if description == enrolled.description:",
+            "if description == enrolled.description and not (enrolled.unsure or step):",
+            "if description == enrolled.description and not step:",
         ),
         f"{_FINDINGS}::test_write_of_a_timed_out_call_does_not_persist",
     ),
@@ -372,7 +372,7 @@ MUTANTS = (
     mutant(
         "foreign-always-wipe",
         "every enrolment allows the host to wipe",
-        "vastskyd/manager/derived/desired_state.py",
+        "vastskyd/manager/derived/disk_specs.py",
         ("wipe=disk.wipe,", "wipe=True,"),
         f"{_FOREIGN}::test_data_written_after_the_managers_check_is_kept",
     ),
@@ -404,7 +404,7 @@ MUTANTS = (
     mutant(
         "auto-not-said",
         "an automatic enrolment is sent to the host as a manual one",
-        "vastskyd/manager/derived/desired_state.py",
+        "vastskyd/manager/derived/disk_specs.py",
         ("automatic=disk.automatic,", "automatic=False,"),
         f"{_AUTO}::test_disk_with_data_but_no_signature_is_not_touched",
     ),

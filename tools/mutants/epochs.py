@@ -48,7 +48,7 @@ MUTANTS = (
         "the epoch is kept in memory and not on the disk",
         "vastskyd/storage/enrolled_disks.py",
         (
-            "enrolled.current = await self._write(enrolled.path, description, enrolled.current)",
+            "enrolled.current = await self._write(enrolled.path, description, last)",
             "enrolled.current = Current(description, enrolled.current.generation, 0)",
         ),
         f"{_ROLE}::test_the_epoch_is_on_the_disk_before_it_is_reported",

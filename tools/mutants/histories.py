@@ -66,8 +66,8 @@ MUTANTS = (
     mutant(
         "history-of-a-disk-is-ignored",
         "a disk with the writes of a later history is resynchronized",
-        "vastskyd/storage/service.py",
-        ("desired = self._enrolled.without_diverged(desired)", "pass"),
+        "vastskyd/storage/disk_ages.py",
+        (" in omitted or _has_diverged(spec, disk):", " in omitted:"),
         f"{_SPLIT}::test_disk_of_a_later_history_is_not_overwritten_by_the_old_cluster",
     ),
     mutant(

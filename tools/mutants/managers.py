@@ -178,7 +178,7 @@ MUTANTS = (
         "managers-ca-of-an-earlier-term",
         "a leader replaces the shared CA with the one that it loaded in an earlier term",
         _CERTIFIER,
-        (' or records.generation.get("manager") != self._generation:', ":"),
+        (" or records.term != self._generation:", ":"),
         "tests/sim/test_certificates.py::test_step_of_an_earlier_term_does_not_replace_the_shared_ca",
     ),
     mutant(

@@ -1,6 +1,7 @@
 """All mutants, by subject."""
 
 from tools.mutants import (
+    ages,
     backups,
     caches,
     callers,
@@ -64,6 +65,7 @@ MUTANTS = (
     *invariants.MUTANTS,
     *recovery.MUTANTS,
     *founding.MUTANTS,
+    *ages.MUTANTS,
     *histories.MUTANTS,
     *deletion.MUTANTS,
     *progress.MUTANTS,

@@ -15,7 +15,6 @@ from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.commands.managers import shares_ca
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.records import CaChange, CaStep
 from vastskyd.model.errors import (
     ConflictError,
@@ -129,7 +128,7 @@ class Certifier:
         self._reported_s = float("-inf")
         self._restarted_s = float("-inf")
         self._due = asyncio.Event()
-        self._generation: Generation | None = None
+        self._generation: int | None = None
 
     @property
     def leads(self) -> bool:
@@ -211,7 +210,7 @@ class Certifier:
 
     async def _load_shared_ca(self, records: ClusterState) -> None:
         """Loads the CA from the records, because a new leader's own files may be outdated."""
-        generation = records.generation.get("manager")
+        generation = records.term
         if (texts := self._unloaded_ca(records)) is not None:
             await self._ca.adopt(texts)
         if generation != self._generation:
@@ -220,7 +219,7 @@ class Certifier:
 
     def _unloaded_ca(self, records: ClusterState) -> Mapping[str, str] | None:
         """Returns the shared CA if this term has not loaded it yet."""
-        generation, kept = records.generation.get("manager"), records.authority.get("ca")
+        generation, kept = records.term, records.authority.get("ca")
         if generation != self._generation and kept is not None and shares_ca(records.the_cluster()):
             return kept.texts
         return None
@@ -230,7 +229,7 @@ class Certifier:
         has ended, because another leader may have changed the CA since it was loaded."""
         texts = await self._ca.texts()
         records = self._manager.records
-        if records is None or records.generation.get("manager") != self._generation:
+        if records is None or records.term != self._generation:
             raise ConflictError("the leader's term has ended")
         cluster, kept = records.the_cluster(), records.authority.get("ca")
         is_stored = kept is not None and (kept.texts, kept.holder) == (texts, cluster.manager)

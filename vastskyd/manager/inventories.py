@@ -1,5 +1,6 @@
 """Reads a host's inventory and the metadata of its disks."""
 
+from vastskyd.manager.rebuild.ages import without_copies
 from vastskyd.manager.rules.attachment.forced_attaches import forced_attaches
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.errors import ConflictError, InvalidError
@@ -34,7 +35,7 @@ async def read_inventory(
         for each in sorted(known.keys() & forced.disks):
             read = peer_requests.ReadSuperblocks(disk=each, volume=forced.volume)
             members |= await _superblocks(peers, node, read)
-    return InventoriedHost(inventory, known, members)
+    return without_copies(records, InventoriedHost(inventory, known, members))
 
 
 async def _superblocks(

@@ -2,6 +2,7 @@
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.ages import with_term
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.records import Severity
@@ -12,7 +13,8 @@ def begin_generation(context: PlanningContext, node: NodeId) -> int:
     """Records this node as the leader, and returns the next generation number."""
     before = context.records.generation.get("manager")
     number = 1 if before is None else before.number + 1
-    context.records.put(Generation(number=number))
+    terms = with_term(before.terms if before else (), number, context.wall_s)
+    context.records.put(Generation(number=number, terms=terms))
     for cluster in list(context.records.cluster.values()):
         if cluster.managers and cluster.manager != node:
             context.records.update(cluster, manager=node)

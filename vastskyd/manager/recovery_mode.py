@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 
 import msgspec
 
+from vastskyd.manager.age_monitor import OutdatedError, rejoin_error
 from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.hosts import RebuildInput
@@ -48,6 +49,7 @@ LOST_NOTE = (
     "disks do not store policies, backup targets, backup schedules or the defaults of new volumes;"
     " set them again afterwards"
 )
+_ROLLBACK_NOTE = "the rollback has undone later changes to policies, backup targets and schedules"
 NEXT = (
     "`vastskyctl cluster recover` rebuilds them from what the hosts and their disks report;"
     " until then, volumes stay attached, but nothing fails over"
@@ -214,9 +216,16 @@ class RecoveryMode:
             return self._status()
         if isinstance(self._why, SupersededError):
             raise ConflictError(self.why, hint=self._why.hint)
-        raise ConflictError(f"the manager has no records: {self.why}", hint=NEXT)
+        lost = ConflictError(f"the manager has no records: {self.why}", hint=NEXT)
+        raise self._rejoin_error() or lost
+
+    def _rejoin_error(self) -> ConflictError | None:
+        is_outdated = isinstance(self._why, OutdatedError)
+        return rejoin_error(self._identity, self._hosts.values()) if is_outdated else None
 
     def _problem(self) -> str:
+        if error := self._rejoin_error():
+            return f"{error.message}; {error.hint}"
         if isinstance(self._why, SupersededError):
             return f"{self.why}; {self._why.hint}"
         hint = f" ({self._why.hint})" if self._why.hint else ""
@@ -280,6 +289,8 @@ class RecoveryMode:
             yield f"volume {name} is lost unless its disks return; restore it from a backup"
         if self._left_behind():
             yield f"{self._identity.node} becomes the only manager until three heads are online"
+        if isinstance(self._why, OutdatedError):
+            yield _ROLLBACK_NOTE
         if not self._before.cluster:
             yield LOST_NOTE
 
@@ -311,6 +322,8 @@ class RecoveryMode:
     ) -> tuple[Transaction, answers.RecoveryView]:
         """Returns the rebuilt records, which the supervisor stores."""
         await self._collect()
+        if error := self._rejoin_error():
+            raise error
         rebuilt = self._rebuilt(request.abandon)
         view = self._view(rebuilt)
         asked = msgspec.structs.replace(view, in_use=(*request.abandon, *view.in_use))

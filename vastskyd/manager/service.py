@@ -18,6 +18,7 @@ from vastskyd.manager.absence_events import (
     ReportedAbsences,
     report_absences,
 )
+from vastskyd.manager.age_monitor import AgeMonitor, check_age
 from vastskyd.manager.change_queue import ChangeQueue, EndedError
 from vastskyd.manager.commands.dispatch import execute, without_effect
 from vastskyd.manager.commands.join import Issuer, join
@@ -47,6 +48,7 @@ from vastskyd.manager.state.space.free_spaces import FreeSpaces
 from vastskyd.manager.state.work_history import WorkHistory
 from vastskyd.manager.state_sender import StateSender
 from vastskyd.manager.statistics import Statistics
+from vastskyd.model.ages import Stamp
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.statistics import ShowStatistics
@@ -112,9 +114,12 @@ class Manager:
         self._issuer = issuer
         self._watchdog = watchdog or Watchdog(clock)
         self._state = self._store.load()
+        check_age(self._state)
+        self._ages = AgeMonitor()
         self._node_status = NodeStatuses()
         self._shared = SharedStatuses(lambda: self._state.extents)
         self._sender = StateSender(peers, self._node_status, self._context, self.is_member)
+        self._sender.refused = self._take_stamp
         # The `life` and the sequence number of each node's last report.
         self._last_reports: dict[NodeId, tuple[str, int]] = {}
         self._reported = ReportedAbsences()
@@ -250,6 +255,9 @@ class Manager:
     async def _reconcile(self) -> None:
         if not self._sender.revision:
             await self._begin()
+        if self._ages.witness:
+            await self._commit(self._context())  # this fails if another leader made that commit
+            check_age(self._state)
         self._end_first_wait()
         self._recheck()
         self._begin_pass()
@@ -378,6 +386,7 @@ class Manager:
 
     async def _commit(self, context: PlanningContext) -> None:
         """Stores the changed records. Only then do they become the current ones."""
+        self._ages.prepare(context)
         if context.records.changed:
             await self._store.commit(context.records)
             known, self._state = self._state.events, context.records
@@ -387,9 +396,10 @@ class Manager:
             self._job_timers = {k: s for k, s in self._job_timers.items() if k[0] in running}
             for number in sorted(self._state.events.keys() - known.keys()):
                 log_event(self._state.events[number])
+        self._ages.committed()
 
     def _push_changes(self) -> None:
-        if self._tells_nodes:
+        if self._tells_nodes and not self._ages.witness:
             self._sender.push_changes()
 
     # --- node status --------------------------------------------------------------------
@@ -419,12 +429,18 @@ class Manager:
         self._view_revision += 1
         self._pending.add_session(self._state, node, is_seen=node_status.seen)
         self._sender.session_changed(node, up)
+        self._ages.session_changed(node)
         self._due.set()
 
     async def _readmit(self, hosts: Hosts) -> None:
         await self._change(lambda context: readmit(context, hosts))
         for node in sorted(hosts.keys() & self._peers.connected()):
             self.session_changed(node, True)
+
+    def _take_stamp(self, node: NodeId, stamp: Stamp | None) -> None:
+        self._ages.take_stamp(self._state, node, stamp)
+        if self._ages.witness:
+            self._due.set()
 
     def _take_report(self, node: NodeId, request: peer_requests.SendReport, at_s: float) -> None:
         node_status = self._node_status[node]
@@ -434,6 +450,8 @@ class Manager:
             return
         if not self._sender.revision or report.revision < node_status.session_revision:
             return
+        for disk in report.storage.disks:
+            self._take_stamp(node, disk.unknown_stamp)
         after = node_status.with_report(report, self._shared).with_skew(report, at_s)
         if isinstance(request, peer_requests.PatchReport):
             if (report.life, request.base) != (life, number):

@@ -10,8 +10,9 @@ from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.managers import manager_hosts
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
+from vastskyd.model.ages import Stamp
 from vastskyd.model.ids import NodeId
-from vastskyd.model.protocol.peer_requests import ApplyDesiredState
+from vastskyd.model.protocol.peer_requests import ApplyDesiredState, Received
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
@@ -36,6 +37,7 @@ class StateSender:
         self._unaccepted: dict[NodeId, None] = {}
         self.accepted_managers: dict[NodeId, object] = {}
         self.pushes: dict[NodeId, asyncio.Task[None]] = {}
+        self.refused: Callable[[NodeId, Stamp], None] = lambda *_: None
         self.revision = 0  # until the manager's generation is stored
 
     @property
@@ -72,10 +74,13 @@ class StateSender:
             try:
                 if (request := await self._newest_state(node)) is None:
                     return
-                await self._peers.call(node, request, _PUSH_TIMEOUT_S)
+                answer = await self._peers.call(node, request, _PUSH_TIMEOUT_S)
             except Exception as raised:  # noqa: BLE001  # as_vastsky_error logs it
                 error = as_vastsky_error(f"tell {node}", raised)
                 log.warning("the desired state of %s: %s", node, error.message)
+                return
+            if isinstance(answer, Received) and answer.unknown_stamp:
+                self.refused(node, answer.unknown_stamp)
                 return
             self.accepted_managers[node] = request.desired.managers
             if request.desired.revision == self._node_status[node].sent_revision:

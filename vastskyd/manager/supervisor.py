@@ -10,6 +10,7 @@ import math
 import msgspec
 
 from vastskyd.manager import old_records
+from vastskyd.manager.age_monitor import OutdatedError
 from vastskyd.manager.certificates import ClusterCa
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import FoundingMode, are_founding_records
@@ -284,7 +285,7 @@ class ManagerSupervisor:
                 current = self._current
                 try:
                     await self._run_current()
-                except NotLeadingError as error:
+                except (NotLeadingError, OutdatedError) as error:
                     log.warning("%s", error.message)
                     self._current = self._next_service()
                 except Exception:

@@ -18,10 +18,12 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     Different releases interoperate: a reader ignores unknown fields and uses the defaults of
     missing ones. A new field therefore needs a default, and a default never changes. `ADDED` maps
-    each new field to the level (model/protocol/levels.py) that introduced it.
+    each new field to the level (model/protocol/levels.py) that introduced it. A request is sent to
+    an older peer without its `ADVISORY` fields, instead of being refused.
     """
 
     ADDED: ClassVar[Mapping[str, int]] = {}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset()
 
 
 class SparseRecord(Record, omit_defaults=True):

@@ -33,6 +33,7 @@ from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.service import Service
 from vastskyd.ports.watchdog import Watchdog
+from vastskyd.storage.database_age import DatabaseAge
 
 log = logging.getLogger(__name__)
 
@@ -98,6 +99,7 @@ class NodeAgent:
         and returns whether the running services can apply it."""
         self.changed: Callable[[], None] | None = None
         self.identity_told: Callable[[NodeId, NodeDesiredState], bool] = lambda *_: True
+        self.database: DatabaseAge | None = None
         self._inventory = inventory
         self._node = inventory.node
         self._managers = managers
@@ -115,6 +117,7 @@ class NodeAgent:
         self._reported: dict[str, tuple[Any, int]] = {}
         self._life = clock.new_token(_LIFE_DIGITS)
         self._first_generation: int | None = None
+        self._first_revision = 1
         self._sequence = 0
         self._report_due = _Wakeup()
         self._last_sent: _Content | None = None
@@ -158,11 +161,7 @@ class NodeAgent:
         head = HeadDesiredState() if self._desired is None else self._desired.head
         match request:
             case peer_requests.ApplyDesiredState() if peer in self._managers.hosts:
-                self._managers.follow(peer, request.desired.revision)
-                desired = desired_after(self._desired, request)
-                self._is_patched = isinstance(request, peer_requests.PatchDesiredState)
-                can_apply = self.identity_told(peer, desired)
-                return self._accept(desired) if can_apply else requests.Done()
+                return await self._receive(peer, request)
             case peer_requests.Introduce() if peer in self._managers.hosts:
                 return await self._introduce()
             case peer_requests.ReadStatistics(volume=volume) if peer in self._managers.hosts:
@@ -189,19 +188,39 @@ class NodeAgent:
         inventory = msgspec.structs.replace(
             self._inventory, revision=self._revision(), key_ids=self._kernel.crypt.key_ids()
         )
+        if self._desired is not None and self._managers.leader in self._peers.connected():
+            inventory = msgspec.structs.replace(inventory, leader=self._managers.leader)
         for service in self._services.values():
             inventory = await service.introduce(inventory)
         return inventory
 
-    def _accept(self, desired: NodeDesiredState) -> requests.Done:
+    async def _receive(
+        self, peer: NodeId, request: peer_requests.ApplyDesiredState
+    ) -> peer_requests.Received:
+        history = request.desired.history
+        is_comparable = (history.number if history else 0) == self._managers.history
+        database = self.database if is_comparable else None
+        if database and (stamp := await database.unknown_stamp(request.desired)):
+            log.warning("the desired state from %s is older than this host, and is ignored", peer)
+            return peer_requests.Received(unknown_stamp=stamp)
+        self._managers.follow(peer, request.desired.revision)
+        desired = desired_after(self._desired, request)
+        self._is_patched = isinstance(request, peer_requests.PatchDesiredState)
+        if self.identity_told(peer, desired):
+            self._accept(desired)
+        return peer_requests.Received()
+
+    def _accept(self, desired: NodeDesiredState) -> None:
         if self._desired is None:
             self._first_generation = generation_of(desired.revision)
         if self._desired is None or desired.revision > self._desired.revision:
             self._desired = desired
+            if self.database is not None and self.database.follow(desired):
+                # A rebuilt database may show that extents of the last report are outdated.
+                self._first_revision = desired.revision
             for wakeup in self._wakeups.values():
                 wakeup.set()
             self._report_due.set()
-        return requests.Done()
 
     def _revision(self) -> int:
         return 0 if self._desired is None else self._desired.revision
@@ -285,7 +304,7 @@ class NodeAgent:
         if len(self._reported) < len(self._services):
             return 0
         revisions = [self._reported[name][1] for name in self._services]
-        if not all(revisions):
+        if any(each < self._first_revision for each in revisions):
             return 0
         return revisions[-1] if revisions else self._revision()
 

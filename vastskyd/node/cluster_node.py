@@ -41,6 +41,7 @@ from vastskyd.ports.store import DatabaseFile
 from vastskyd.ports.transport import Target
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.ports.watchdog import Watchdog
+from vastskyd.storage.database_age import DatabaseAge
 from vastskyd.storage.no_disks import NoDisks
 from vastskyd.storage.service import StorageRole
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES
@@ -55,9 +56,9 @@ _Around = Callable[[Handler, _Changed], tuple[Handler, _Changed]]
 _KEY_REPORT_S = 15.0
 _KEY_POLL_S = 0.1
 
+_PathRequest = peer_requests.EndPaths | peer_requests.FlushPaths
 _StorageRequest = (
-    peer_requests.EndPaths
-    | peer_requests.FlushPaths
+    _PathRequest
     | peer_requests.DescribeDisk
     | peer_requests.ReadSuperblocks
     | peer_requests.FindBadSectors
@@ -99,10 +100,12 @@ class Tuning(msgspec.Struct, frozen=True):
 
 
 class _PeersWithSelf:
-    """Extends the peers by this node: calls to it go directly to its own handler."""
+    """Extends the peers by this node: calls to it go directly to its own handler. Requests for
+    a connection to an extent get the terms of `database`."""
 
     def __init__(self, peers: Peers, me: NodeId, route: Handler) -> None:
         self._peers = peers
+        self.database: DatabaseAge | None = None
         self._me = me
         self._route = route
 
@@ -134,6 +137,8 @@ class _PeersWithSelf:
         request: Record,
         timeout_s: float,
     ) -> tuple[Record, str]:
+        if self.database and isinstance(request, _PathRequest):
+            request = msgspec.structs.replace(request, terms=self.database.terms)
         return await self._peers.reach(node, addresses, port, request, timeout_s)
 
     def connected(self) -> frozenset[NodeId]:
@@ -242,6 +247,7 @@ class ClusterNode:
             tuning.wipe_chunk_bytes,
         )
         storage.set_zeroing_rate(tuning.zeroing_bytes_s)
+        self._agent.database = self._peers.database = storage.database
         self._agent.add_service("storage", storage)
         self._agent.add_loop("export servers", storage.follow_servers)
         return storage
@@ -449,6 +455,8 @@ class ClusterNode:
     async def _route_to_storage(self, peer: NodeId, request: _StorageRequest) -> Record:
         if self._storage is None:
             raise NotFoundError(f"{self.identity.node} does not have the storage role")
+        if isinstance(request, _PathRequest):
+            self._storage.database.check_head(request.terms)
         if isinstance(request, peer_requests.EndPaths):
             await self._storage.end_paths(peer, request.extent, request.epoch)
             return requests.Done()

@@ -33,6 +33,7 @@ class Managers:
             each.node: each for each in identity.managers or (alone,)
         }
         self.here, self.leader = identity.node, identity.manager
+        self.history = identity.history.number
         self._memory = memory
         self._generation = 0 if memory is None or not self.are_several else memory.read()
         if not self.are_several:  # the host may have joined another history

@@ -58,6 +58,7 @@ class Activity(msgspec.Struct, frozen=True):
     took_s: float
     waiting: int
     moved_bytes: int = 0
+    written_bytes: int = 0
 
 
 @dataclass(frozen=True)

@@ -7,14 +7,15 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from vastskyd.model.ages import Lineage
 from vastskyd.model.changes import by_id
 from vastskyd.model.cluster.flushes import FlushProfile, classify
-from vastskyd.model.cluster.histories import has_diverged
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.disk_selection import FROM_DISKS, match
 from vastskyd.model.errors import (
     ConflictError,
     DamagedError,
+    InvalidError,
     LateError,
     NotFoundError,
     VastskyError,
@@ -33,7 +34,7 @@ from vastskyd.model.ondisk.disk_metadata_slots import (
     next_slot,
 )
 from vastskyd.model.protocol.host_inventory import DiskInventory
-from vastskyd.model.state.desired_state import DiskSpec, StorageDesiredState
+from vastskyd.model.state.desired_state import DiskSpec
 from vastskyd.model.state.reported_state import (
     CandidateStatus,
     DiskClaim,
@@ -45,6 +46,7 @@ from vastskyd.ports.disks import BlockDevice, Disks
 from vastskyd.ports.host import Clock
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.disk_identity import DiskIdentity, is_unchanged
+from vastskyd.storage.extent_metadata import with_lineage
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.smart_monitor import SmartMonitor
 
@@ -112,7 +114,8 @@ class EnrolledDisk:
 
 class EnrolledDisks:
     """The cluster's disks in this host. `auto_enroll` has the path patterns of disks to enrol
-    automatically. `scan_error` says why the last scan failed; empty if it succeeded."""
+    automatically. `scan_error` says why the last scan failed; empty if it succeeded. Each write
+    stores the stamp of `lineage`."""
 
     def __init__(
         self,
@@ -124,6 +127,8 @@ class EnrolledDisks:
     ) -> None:
         self.auto_enroll: tuple[str, ...] = ()
         self.scan_error = ""
+        self.lineage: Lineage | None = None
+        self.first_scan = asyncio.Event()
         self._disks = disks
         self._identity = DiskIdentity(disks, cluster)
         self._smart = smart
@@ -185,6 +190,7 @@ class EnrolledDisks:
             if message != self.scan_error:
                 log.error("the disks of this host cannot be listed: %s", message)
             self.scan_error = message
+        self.first_scan.set()
 
     async def scan(self, *, reread: tuple[str, ...] = ()) -> None:
         """Finds disks that were added or removed. The paths in `reread` are read even if this host
@@ -386,14 +392,19 @@ class EnrolledDisks:
             )
 
     async def _write(self, path: str, description: DiskDescription, found: Found) -> Current:
-        to = next_slot(found)
+        to, description = next_slot(found), with_lineage(description, self.lineage)
         await self._disks.write_slot(path, to.slot, encode(description, to.generation))
         return Current(description, to.generation, to.slot)
 
     async def describe(
-        self, disk: DiskId, change: Callable[[DiskDescription], DiskDescription]
+        self,
+        disk: DiskId,
+        change: Callable[[DiskDescription], DiskDescription],
+        *,
+        step: int = 0,
     ) -> None:
-        """Applies `change` to the disk's metadata and writes it durably.
+        """Applies `change` to the disk's metadata and writes it durably. With a `step` for its
+        generation, it is written even if it is unchanged.
 
         Concurrent changes are serialized. A disk that still fails writes after the next scan is
         marked as failed; until then it may just have been unplugged.
@@ -401,12 +412,14 @@ class EnrolledDisks:
         enrolled = self._present[disk]
         async with enrolled.writing:
             description = change(enrolled.description)
-            if description == enrolled.description and not enrolled.unsure:
+            if description == enrolled.description and not (enrolled.unsure or step):
                 return
             enrolled.unsure = True  # the next write goes to the same slot, and so replaces this one
+            skipped = enrolled.current.generation + max(0, step - 1)
+            last = msgspec.structs.replace(enrolled.current, generation=skipped)
             try:
-                enrolled.current = await self._write(enrolled.path, description, enrolled.current)
-            except (DamagedError, LateError):
+                enrolled.current = await self._write(enrolled.path, description, last)
+            except (DamagedError, InvalidError, LateError):
                 raise
             except Exception as raised:
                 error = as_vastsky_error(f"write the metadata of disk {disk}", raised)
@@ -438,16 +451,17 @@ class EnrolledDisks:
             await self.describe(spec.id, updated)
 
     async def verify(self, enrolled: EnrolledDisk) -> None:
-        """Raises ConflictError if another program or host has replaced the disk's metadata."""
+        """Raises ConflictError if another program or host has replaced the disk's metadata.
+        Adopts an earlier version of it, so that the next pass finds the disk reverted."""
         known = enrolled.current
         found = choose((await self._disks.read_slots(enrolled.path)).slots)
         was_written = enrolled.unsure or enrolled.current is not known
-        if not (
-            isinstance(found, Current)
-            and found.description.disk == known.description.disk
-            and (found.generation == known.generation or was_written)
-        ):
-            raise ConflictError("its metadata was changed by another program or host")
+        if isinstance(found, Current) and found.description.disk == known.description.disk:
+            if found.generation == known.generation or was_written:
+                return
+            if found.generation < known.generation:
+                enrolled.current = found
+        raise ConflictError("its metadata was changed by another program or host")
 
     @property
     def overflow(self) -> str:
@@ -457,22 +471,6 @@ class EnrolledDisks:
             f"{' and others' * (len(each.unstored) > 5)}, so keep a recent cluster backup"
             for each in self._present.values()
             if each.unstored
-        )
-
-    def without_diverged(self, desired: StorageDesiredState) -> StorageDesiredState:
-        """Omits the disks that another history has used, until the manager has examined them."""
-        diverged = {
-            spec.id
-            for spec in desired.disks
-            if spec.id in self._present
-            and has_diverged(self._present[spec.id].description.history, spec.histories)
-        }
-        if not diverged:
-            return desired
-        return msgspec.structs.replace(
-            desired,
-            disks=tuple(each for each in desired.disks if each.id not in diverged),
-            extents=tuple(each for each in desired.extents if each.disk not in diverged),
         )
 
     def retire_unknown(self, specs: tuple[DiskSpec, ...]) -> None:

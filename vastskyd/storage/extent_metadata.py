@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from vastskyd.model.ages import Lineage
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ondisk.disk_metadata import (
@@ -31,6 +32,8 @@ def with_specs(description: DiskDescription, specs: list[ExtentSpec]) -> DiskDes
     An epoch never decreases, even if the desired state is outdated. Extents that are not in `specs`
     stay: the manager may have lost its records of them.
     """
+    if description.outdated:
+        description = _without_marks(description, specs)
     records = {record.id: record for record in description.extents}
     for spec in specs:
         record = records.get(spec.id)
@@ -43,6 +46,38 @@ def with_specs(description: DiskDescription, specs: list[ExtentSpec]) -> DiskDes
                 deleted=record.deleted or spec.recovery.deleted,
             )
     return with_extents(description, records.values())
+
+
+def with_outdated(description: DiskDescription, specs: Iterable[ExtentSpec]) -> DiskDescription:
+    """Marks the extents of a reverted disk and those that it lacks, unless they have no data."""
+    has_data = dict.fromkeys((each.id for each in description.extents), True)
+    has_data |= {each.id: each.recovery.initialised for each in specs}
+    outdated = tuple(filter(has_data.get, has_data))
+    return msgspec.structs.replace(description, outdated=outdated, stamp=None)
+
+
+def _without_marks(description: DiskDescription, specs: list[ExtentSpec]) -> DiskDescription:
+    """Unmarks the extents that were accepted or released. Drops those that the reversion has
+    brought back once their space is needed: the manager had released them."""
+    marked = set(description.outdated) - {each.id for each in specs}
+    known = {each.id for each in description.extents}
+    new = (s for s in specs if s.id not in known and s.presence is ExtentPresence.PRESENT)
+    dropped = marked.intersection(
+        each.id
+        for spec in new
+        for each in description.extents
+        if each.offset_bytes - spec.length_bytes < spec.offset_bytes < each.end_bytes
+    )
+    return msgspec.structs.replace(
+        description,
+        extents=tuple(each for each in description.extents if each.id not in dropped),
+        outdated=tuple(sorted(marked - dropped)),
+    )
+
+
+def with_lineage(description: DiskDescription, lineage: Lineage | None) -> DiskDescription:
+    stamp, witnessed = (lineage.stamp, lineage.witnessed) if lineage else (None, ())
+    return msgspec.structs.replace(description, stamp=stamp, witnessed=witnessed)
 
 
 def with_extents(description: DiskDescription, extents: Iterable[ExtentRecord]) -> DiskDescription:

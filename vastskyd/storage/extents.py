@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from vastskyd.model.cluster.records import Transport
+from vastskyd.model.cluster.records import LegState, Transport
 from vastskyd.model.device_names import (
     LegName,
     MaskName,
@@ -16,6 +16,7 @@ from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import ExtentRecord, ExtentRecordState
 from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
+from vastskyd.model.units import SECTOR_BYTES
 from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.ports.transport import Export
 from vastskyd.storage.enrolled_disks import EnrolledDisk
@@ -32,6 +33,12 @@ def is_uncached(spec: ExtentSpec) -> bool:
     """Returns whether a head writes through the cache of its local disk. Parity requires that, and
     with a remote leg each write already waits until it is durable there."""
     return spec.recovery.parity is not None or len({leg.node for leg in spec.recovery.legs}) > 1
+
+
+def is_unaligned(spec: ExtentSpec, disk: EnrolledDisk | None) -> bool:
+    """Returns whether the volume has smaller sectors than the disk, as 0.2.0 allowed."""
+    volume_bytes = spec.recovery.sector_bytes or SECTOR_BYTES
+    return disk is not None and disk.block.sector_bytes > volume_bytes
 
 
 def dm_name(spec: ExtentSpec) -> str:
@@ -114,6 +121,26 @@ def extent_status(
         done_bytes=0 if condition is ExtentCondition.READY else wiper.done_bytes(spec.id),
         message=why,
         rate_bytes=wiper.rate_bytes(spec.id),
+    )
+
+
+def absent_status(spec: ExtentSpec, *, is_gone: bool) -> ExtentStatus | None:
+    """Returns the status of an extent that its disk's metadata does not list."""
+    if is_gone and spec.presence is ExtentPresence.ABSENT:
+        return ExtentStatus(id=spec.id, condition=ExtentCondition.GONE, epoch=0)
+    return None
+
+
+def outdated_status(spec: ExtentSpec, record: ExtentRecord | None) -> ExtentStatus:
+    """Managers of all releases replace a failed extent, and do not count it in a quorum."""
+    ready = record if record and record.state is ExtentRecordState.READY else None
+    return ExtentStatus(
+        id=spec.id,
+        condition=ExtentCondition.FAILED,
+        epoch=record.epoch if record else 0,
+        message="its disk has returned with older contents",
+        outdated=True,
+        was_complete=bool(ready and ready.initialised and ready.leg_state is LegState.IN_SYNC),
     )
 
 

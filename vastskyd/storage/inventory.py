@@ -48,6 +48,7 @@ async def with_storage(
         unreadable=enrolled.foreign(),
         servers=tuple(servers),
         exports=tuple(exports),
+        witnessed=enrolled.lineage.witnessed if enrolled.lineage else (),
     )
 
 

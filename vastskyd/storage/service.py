@@ -28,9 +28,8 @@ from vastskyd.model.protocol.host_inventory import (
 )
 from vastskyd.model.protocol.peer_requests import Progress, ReadSuperblocks, Superblocks
 from vastskyd.model.ranges import Range
-from vastskyd.model.state.desired_state import ExtentPresence, ExtentSpec, StorageDesiredState
-from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus, StorageReportedState
-from vastskyd.model.units import SECTOR_BYTES
+from vastskyd.model.state.desired_state import ExtentSpec, StorageDesiredState
+from vastskyd.model.state.reported_state import ExtentStatus, StorageReportedState
 from vastskyd.ports.device_changes import DeviceChanges
 from vastskyd.ports.devicemapper import DmDevice, LinearTarget
 from vastskyd.ports.disks import Disks, Smart
@@ -38,15 +37,19 @@ from vastskyd.ports.host import ALL_DEVICES, Clock, Kernel
 from vastskyd.ports.transport import Export, ExportServer, Target
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.background_zeroing import BackgroundZeroing
+from vastskyd.storage.database_age import DatabaseAge
+from vastskyd.storage.disk_ages import DiskAges
 from vastskyd.storage.disk_probes import DiskProbes
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
 from vastskyd.storage.extent_metadata import with_specs
 from vastskyd.storage.extent_reads import ExtentReads
 from vastskyd.storage.extents import (
+    absent_status,
     direct_reads,
     dm_name,
     extent_status,
     is_empty,
+    is_unaligned,
     is_wanted,
     local_legs,
     pool_extent_status,
@@ -127,6 +130,8 @@ class StorageRole:
         self._retry = False
         self._is_clear = False  # nothing is exported, and nothing should be
         self._probes = DiskProbes(self._enrolled, disks, self._latency)
+        self._ages = DiskAges(self._enrolled, disks, clock, changed)
+        self.database = DatabaseAge(self._enrolled, self._ages)
         self._caches = WriteCaches(self._enrolled, disks)
         self.reads = ExtentReads(self._enrolled, disks, clock)
         self._swap_problem = ""
@@ -176,7 +181,7 @@ class StorageRole:
         return self._scanned_s + (_SCAN_PAUSE_S if self._scan_due else _SCAN_S)
 
     async def stop(self) -> None:
-        stops = (self._wiper.stop(), self._zeroing.stop(), self._smart.stop())
+        stops = (self._wiper.stop(), self._zeroing.stop(), self._smart.stop(), self._ages.stop())
         await asyncio.gather(self._probes.stop(), *stops, return_exceptions=True)
 
     async def converge(
@@ -186,7 +191,7 @@ class StorageRole:
 
         Changes nothing until a desired state was received.
         """
-        return await self._converge(desired), revision
+        return self._ages.with_outdated(await self._converge(desired)), revision
 
     async def _converge(self, desired: StorageDesiredState | None) -> StorageReportedState:
         now_s = self._clock.monotonic_s()
@@ -195,12 +200,12 @@ class StorageRole:
             self._scanned_s = now_s
             self._converged = None
             await self._enrolled.try_scan()
-        self._latency.update(await self._disks.activity(), now_s)
+        self._latency.update(activities := await self._disks.activity(), now_s)
         self._probes.start()
         if desired is None:
             return StorageReportedState(candidates=self._enrolled.candidates())
-        desired = self._enrolled.without_diverged(desired)
-        self.reads.desired = desired
+        desired = self.reads.desired = self._ages.usable_part(desired)
+        self._ages.follow_writes(activities)
         self._enrolled.retire_unknown(desired.disks)
         self._probes.retry_failed(desired.disks, now_s)
         enrolling = [disk.id for disk in desired.disks if disk.enrol]
@@ -439,17 +444,12 @@ class StorageRole:
             if spec.transport is Transport.NBD and spec.head not in self._servers:
                 self._retry = True
                 continue  # each failing attempt would delay the next start of its server
-            export = wanted_export(spec, spec.head)
+            export, disk = wanted_export(spec, spec.head), self._enrolled.get(spec.disk)
             with self._retried(f"export of {spec.id} to {spec.head}"):
-                await self._exports.add(export, device, unaligned=self._is_unaligned(spec))
+                await self._exports.add(export, device, unaligned=is_unaligned(spec, disk))
                 if self._clock.monotonic_s() >= end_s:
                     self._changed()
                     return
-
-    def _is_unaligned(self, spec: ExtentSpec) -> bool:
-        """Returns whether the volume has smaller sectors than the disk, as 0.2.0 allowed."""
-        disk, volume_bytes = self._enrolled.get(spec.disk), spec.recovery.sector_bytes
-        return disk is not None and disk.block.sector_bytes > (volume_bytes or SECTOR_BYTES)
 
     def _is_fenced(self, spec: ExtentSpec) -> bool:
         """Returns whether the extent is ready, and its disk has recorded its epoch."""
@@ -554,6 +554,7 @@ class StorageRole:
         mapped = {extent for extent in found if extent is not None}
         names = {device.name for device in observed.devices}
         in_use = local_legs(observed.devices)
+        self._ages.note_use(desired.extents, {*served, *in_use})
         statuses = [
             status
             for spec in desired.extents
@@ -573,7 +574,7 @@ class StorageRole:
     ) -> StorageReportedState:
         settled = self._clock.monotonic_s() - self._started_s >= _SETTLE_S
         statuses = self._enrolled.statuses(desired.disks, settled=settled)
-        disks = tuple(map(self._zeroing.with_progress, statuses))
+        disks = tuple(map(self._zeroing.with_progress, map(self._ages.with_age, statuses)))
         candidates = self._enrolled.candidates()
         if (disks, candidates) == (report.disks, report.candidates):
             return report
@@ -591,9 +592,5 @@ class StorageRole:
             return None
         record = self._record(spec)
         if record is None:
-            released = spec.presence is ExtentPresence.ABSENT and spec.id not in mapped
-            gone = released and not enrolled.unsure
-            return (
-                ExtentStatus(id=spec.id, condition=ExtentCondition.GONE, epoch=0) if gone else None
-            )
+            return absent_status(spec, is_gone=spec.id not in mapped and not enrolled.unsure)
         return extent_status(spec, record, export, self._wiper, in_use, is_mapped=spec.id in mapped)

@@ -350,7 +350,8 @@ def parse_diskstats(text: str) -> dict[str, Activity]:
         _, _, name, reads, _, read, read_ms, writes, _, written, write_ms, waiting, *_ = fields
         took_s = (int(read_ms) + int(write_ms)) / 1000
         moved_bytes = (int(read) + int(written)) * SECTOR_BYTES
-        found[name] = Activity(int(reads) + int(writes), took_s, int(waiting), moved_bytes)
+        done, written_bytes = int(reads) + int(writes), int(written) * SECTOR_BYTES
+        found[name] = Activity(done, took_s, int(waiting), moved_bytes, written_bytes)
     return found
 
 

@@ -104,9 +104,9 @@ class DisasterStorm:
 
     # --- disasters --------------------------------------------------------------------------------
 
-    async def strike(self) -> None:
-        """Returns when every host that will return has returned."""
-        weights: dict[Callable[[], Awaitable[None]], int] = {
+    def _disasters(self) -> dict[Callable[[], Awaitable[None]], int]:
+        """Returns each disaster with its weight."""
+        return {
             self._lose_majority: 6,
             self._lose_host: 2,
             self._lose_all_power: 2,
@@ -116,6 +116,10 @@ class DisasterStorm:
             self._reboot_seat: 3,
             self._change_seat: 1,
         }
+
+    async def strike(self) -> None:
+        """Returns when every host that will return has returned."""
+        weights = self._disasters()
         self._repairs += [self.world.spawn(self._change(name)) for name in self.ledger.volumes]
         for disaster in self.rng.choices([*weights], [*weights.values()], k=self.rng.randint(2, 5)):
             await self._await_moment()

@@ -31,7 +31,7 @@ from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
 from vastskyd.manager.state.leg_status import lacks_legs
-from vastskyd.manager.state.lost_legs import lacks_data
+from vastskyd.manager.state.lost_legs import lacks_data, last_resort_legs
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import how_to_detach
@@ -276,6 +276,8 @@ def _ongoing_attach(
     `attachment` is the stored one, which may be a repair on another head."""
     head = context.node_status[current.head]
     is_stuck = head.online and head.fresh and is_interrupted(context, volume)
+    if current.state is not AttachmentState.FENCING and last_resort_legs(context, volume):
+        is_stuck = True
     is_attaching = current.state is AttachmentState.ATTACHING
     if force and (is_stuck or (is_attaching and lacks_legs(context, volume))):
         _report_forced(context, volume, current.head)

@@ -1,14 +1,12 @@
-"""Builds the disk, extent and volume specs of desired states."""
+"""Builds the extent and volume specs of desired states."""
 
 from typing import NamedTuple
 
 import msgspec
 
 from vastskyd.manager.derived.extent_sources import sources_of
-from vastskyd.manager.derived.health import smart_warnings
 from vastskyd.manager.derived.uses import user_specs
 from vastskyd.manager.rules.attachment.states import is_omitted
-from vastskyd.manager.rules.hosts.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.rules.legs.migration import leg_to_drop
 from vastskyd.manager.rules.legs.redundancy import is_condemned
 from vastskyd.manager.state.access import seal
@@ -51,10 +49,8 @@ from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.segment_layout import GUARD_BYTES
 from vastskyd.model.state.desired_state import (
-    CandidateMessage,
     CloneExtentSpec,
     CloneSourceSpec,
-    DiskSpec,
     Endpoint,
     ExportServerSpec,
     ExtentPresence,
@@ -62,18 +58,14 @@ from vastskyd.model.state.desired_state import (
     LayoutChangeSpec,
     LegLocation,
     LegSpec,
-    ManagerDiskInfo,
     PoolSpec,
     RecoveryMetadata,
     SegmentSpec,
     SnapshotSpec,
     VolumeSpec,
 )
-from vastskyd.model.state.reported_state import CandidateStatus, ExtentCondition, ExtentStatus
+from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 from vastskyd.model.units import SECTOR_BYTES, align_up
-
-VolumeNames = dict[DiskId, tuple[str, ...]]
-"""A cache of the names of the volumes on each disk."""
 
 # The ports of the kernel's targets. NBD servers have a port for each head.
 _PORTS = {Transport.ISCSI: ISCSI_PORT, Transport.NVME: NVME_PORT}
@@ -94,23 +86,6 @@ _DISK_FAILED = DiskState.FAILED
 _NBD = Transport.NBD
 _NO_DISK, _NO_NODE = DiskId(""), NodeId("")
 _ISCSI = Transport.ISCSI
-
-
-def disk_spec(context: PlanningContext, disk: Disk, names: VolumeNames) -> DiskSpec:
-    return DiskSpec(
-        id=disk.id,
-        path=disk.path,
-        serial=disk.serial,
-        enrol=disk.state is DiskState.ENROLLING,
-        wipe=disk.wipe,
-        overwrites=disk.overwrites,
-        failing=disk.smart_ignored,
-        automatic=disk.automatic,
-        info=manager_disk_info(context, disk, names),
-        disk_class=disk.disk_class,
-        histories=(disk.history, context.records.the_cluster().history.number),
-        undeleted=tuple(each for each in disk.undeleted if each in context.records.volumes),
-    )
 
 
 def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentSpec:
@@ -142,6 +117,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
         transport=transport,
         sector_bytes=0 if volume is None else _target_sector_bytes(volume, transport),
         in_pool=in_pool,
+        accepted=extent.accepted,
         unwiped=_unwiped(extent, volume, segment, leg) if extent.wipe_first else (0, 0),
         recovery=_recovery_metadata(
             context,
@@ -553,45 +529,3 @@ def _is_suspect(on: _Attached, segment: Segment, node: NodeId) -> bool:
         is_unknown = attachment.state is _ATTACHED or not context.node_status[node].fresh
         was_unclean |= is_unknown or has_rebooted(context, attachment)
     return was_unclean and may_have_suspects(volume, segment)
-
-
-def manager_disk_info(context: PlanningContext, disk: Disk, names: VolumeNames) -> ManagerDiskInfo:
-    if disk.id not in names:
-        volumes = context.records.volumes
-        extents = context.records.extents_on(disk.id)
-        ids = {each.volume for each in extents if each.state is not _RELEASED or each.kept_at}
-        names[disk.id] = tuple(sorted(volumes[each].name for each in ids if each in volumes))
-    return ManagerDiskInfo(
-        state=disk.state,
-        reason=disk.reason,
-        volumes=names[disk.id],
-        smart_read_s=0.0 if disk.smart is None else disk.smart.read_s,
-        warnings=tuple(smart_warnings(context, disk)),
-    )
-
-
-def candidate_messages(context: PlanningContext, node: NodeId) -> tuple[CandidateMessage, ...]:
-    """Returns the messages about candidate disks that their host cannot derive itself."""
-    report = context.node_status[node].report
-    if report is None:
-        return ()
-    messages = (
-        (each, candidate_message(context, node, each)) for each in report.storage.candidates
-    )
-    return tuple(
-        CandidateMessage(path=each.path, message=message)
-        for each, message in messages
-        if message != each.found
-    )
-
-
-def candidate_message(context: PlanningContext, node: NodeId, candidate: CandidateStatus) -> str:
-    """Describes what is on a disk that is not enrolled, or why it was not enrolled
-    automatically."""
-    if (
-        candidate.matches
-        and not candidate.found
-        and (why := why_not_enrolled(context, node, candidate))
-    ):
-        return f"not enrolled automatically: {why}"
-    return what_is_on(context, candidate)

@@ -11,16 +11,15 @@ import msgspec
 
 from vastskyd.manager.derived.dependents import Dependents
 from vastskyd.manager.derived.desired_state import (
-    VolumeNames,
-    candidate_messages,
-    disk_spec,
     export_servers,
     extent_spec,
     volume_spec,
 )
+from vastskyd.manager.derived.disk_specs import VolumeNames, candidate_messages, disk_spec
 from vastskyd.manager.derived.extent_sources import read_grants
 from vastskyd.manager.derived.uses import use_specs
 from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
+from vastskyd.manager.rules.hosts.ages import lineage_of
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
 from vastskyd.manager.rules.legs.scrub import admitted_scrubs
 from vastskyd.manager.state.context import PlanningContext
@@ -178,6 +177,7 @@ class DesiredStateBuilder:
             managers=managers,
             settings=NodeSettings(rack=node.rack, roles=node.roles) if node.edited else None,
             history=history if history.number else None,
+            lineage=lineage_of(records),
         )
 
     def _storage_without_extents(self, context: PlanningContext, node: Node) -> StorageDesiredState:

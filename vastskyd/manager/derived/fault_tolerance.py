@@ -8,7 +8,7 @@ from itertools import islice
 
 from vastskyd.manager.state.clones import is_on_source, source_of
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import leg_statuses, required_segments
+from vastskyd.manager.state.leg_status import is_outdated, leg_statuses, required_segments
 from vastskyd.manager.state.space.geometry import full_copies
 from vastskyd.manager.state.space.placement import PlacedSegment
 from vastskyd.model.cluster.disks import SERVING
@@ -58,7 +58,7 @@ def _of_segment(context: PlanningContext, segment: Segment, stale: set[ExtentId]
 def _is_up(context: PlanningContext, extent: ExtentId) -> bool:
     """Returns whether the extent's disk works, and the manager or another host reaches its host."""
     disk = context.records.disk_of(extent)
-    if disk is None or disk.state not in SERVING:
+    if disk is None or disk.state not in SERVING or is_outdated(context, extent):
         return False
     status = context.node_status[disk.node]
     return status.online or status.reached_by is not None

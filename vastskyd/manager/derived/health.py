@@ -25,7 +25,11 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
-from vastskyd.manager.state.lost_legs import lost_legs_hint, unseen_disks_advice
+from vastskyd.manager.state.lost_legs import (
+    lost_legs_hint,
+    reverted_disks_advice,
+    unseen_disks_advice,
+)
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.services import has_arrived
 from vastskyd.manager.state.space import sector_sizes
@@ -67,7 +71,8 @@ _MOVE_STEPS = {
 def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
     """Returns the volume's health, and a sentence about what is wrong or unfinished."""
     attachment = volume.user_attachment()
-    if advice := unseen_disks_advice(context, volume) or lost_snapshot_advice(context, volume):
+    advice = reverted_disks_advice(context, volume) or unseen_disks_advice(context, volume)
+    if advice := advice or lost_snapshot_advice(context, volume):
         return Health.UNAVAILABLE, advice
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         why = f"its last head {attachment.head} is not fenced and may still write to it"

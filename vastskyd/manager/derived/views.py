@@ -8,7 +8,7 @@ from operator import itemgetter
 from msgspec.structs import replace
 
 from vastskyd.manager.derived.colocation import colocation_notes
-from vastskyd.manager.derived.desired_state import candidate_message, manager_disk_info
+from vastskyd.manager.derived.disk_specs import candidate_message, manager_disk_info
 from vastskyd.manager.derived.fault_tolerance import (
     cluster_tolerance,
     managers_down,

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
+from vastskyd.manager.rebuild.ages import known_generations
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.rules.attachment.forced_attaches import note_examined
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
@@ -70,6 +71,7 @@ class HostRecords:
         self._source = source
         self._inventories = inventories
         self._transaction = transaction
+        self._generations = known_generations(source.before, source.hosts)
 
     def put(self) -> list[str]:
         """Adds all that was reported. Returns notes about disks that could not be read."""
@@ -125,6 +127,8 @@ class HostRecords:
         newest = max((w.inventory.revision for w in source.hosts.values()), default=0)
         for last in source.before.generation.values():  # hosts forget it when they restart
             newest = max(newest, first_revision(last.number))
+        stamps = (each.description.stamp for each in self._inventories.disks.values())
+        newest = max((newest, *(each.number for each in stamps if each)))
         self._transaction.put(Generation(number=generation_after_rebuild(newest)))
 
     def _copies_apart(self) -> FailureDomain:
@@ -176,7 +180,7 @@ class HostRecords:
 
     def _put_disks(self) -> None:
         for disk, located in sorted(self._inventories.disks.items()):
-            inventory = located.inventory
+            inventory, stamp = located.inventory, located.description.stamp
             before = self._source.before.disks.get(disk)
             former_class = "" if before is None else before.disk_class
             self._transaction.put(
@@ -194,6 +198,8 @@ class HostRecords:
                     smart_ignored=before is not None and before.smart_ignored,
                     disk_class=located.description.disk_class or former_class,
                     history=located.description.history,
+                    generation=self._generations.get(disk, 0),
+                    stamp=stamp.number if stamp else 0,
                 )
             )
 
@@ -236,6 +242,7 @@ class HostRecords:
             area_end_bytes=0,
             state=DiskState.UNSEEN,
             reason=NOT_SEEN,
+            generation=self._generations.get(disk_id, 0),
             history=0 if known is None else self._transaction.the_cluster().history.number,
             obsolete=tuple(each.id for each in extents if each.state is ExtentState.RELEASED),
         )

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from msgspec.structs import asdict, replace
 
 from vastskyd.manager.derived.desired_state import extent_spec
+from vastskyd.manager.rebuild.ages import is_copy_on
 from vastskyd.manager.rebuild.attached_segments import CURRENT, is_wiping
 from vastskyd.manager.rebuild.histories import vacancy
 from vastskyd.manager.rebuild.hosts import RebuildInput
@@ -68,7 +69,9 @@ def hosts_with_returned_disks(context: PlanningContext) -> Iterator[NodeId]:
     for node, status in context.node_status.items():
         for each in status.report.storage.candidates if status.report and status.online else ():
             disk = each.claim and status.disks.get(each.claim.disk)
-            if disk and _has_returned(context.records, disk.id, disk.history):
+            if not disk or is_copy_on(context.records, node, disk.id, disk.generation):
+                continue
+            if _has_returned(context.records, disk.id, disk.history):
                 yield node
 
 

@@ -12,6 +12,7 @@ from vastskyd.manager.rules.attachment.caches import follow_caches, restart_afte
 from vastskyd.manager.rules.attachment.dead_heads import REQUEST_WAIT_S, fence_blocking_heads
 from vastskyd.manager.rules.attachment.detached_repair import repair_detached
 from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
+from vastskyd.manager.rules.attachment.outdated_legs import accept_outdated_legs
 from vastskyd.manager.rules.attachment.services import record_arrivals, record_file_systems
 from vastskyd.manager.rules.attachment.states import follow_attachments
 from vastskyd.manager.rules.attachment.unreadable_sources import suspend_failed_rebuilds
@@ -169,6 +170,7 @@ _RULES: Mapping[Phase, tuple[_Rule, ...]] = {
         fail_over,
         fence_blocking_heads,
         follow_maintenance,
+        accept_outdated_legs,
         follow_attachments,
         follow_uses,
         begin_hand_overs,

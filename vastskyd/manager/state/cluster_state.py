@@ -72,6 +72,11 @@ class ClusterState:
     def indexes(self) -> Indexes:
         return Indexes(self.disks.values(), self.extents.values(), self.volumes.values())
 
+    @property
+    def term(self) -> int | None:
+        """The generation of the manager that has last led with these records."""
+        return next((each.number for each in self.generation.values()), None)
+
     def the_cluster(self) -> Cluster:
         for cluster in self.cluster.values():
             return cluster

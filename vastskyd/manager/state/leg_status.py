@@ -66,7 +66,16 @@ def assembly_progress(status: VolumeStatus | None) -> tuple[int, int, int]:
 
 def reachable(context: PlanningContext, extent: ExtentId) -> bool:
     disk = context.records.disk_of(extent)
-    return disk is not None and disk.state in SERVING and context.node_status[disk.node].online
+    if disk is None or disk.state not in SERVING:
+        return False
+    host = context.node_status[disk.node]
+    return host.online and not (extent in host.extents and host.extents[extent].outdated)
+
+
+def is_outdated(context: PlanningContext, extent: ExtentId) -> bool:
+    """Returns whether the extent's disk was reverted to older contents."""
+    status = extent_status(context, extent)
+    return status is not None and status.outdated
 
 
 def extent_status(context: PlanningContext, extent: ExtentId) -> ExtentStatus | None:

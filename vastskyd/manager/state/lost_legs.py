@@ -1,19 +1,21 @@
 """Says how to continue with a volume that cannot be assembled from its reachable legs."""
 
 from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import (
+    extent_status,
+    is_outdated,
     is_readable,
     may_be_outdated,
     reachable,
     required_segments,
     volume_status,
 )
-from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
 from vastskyd.model.errors import ConflictError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import (
     recovery_candidates,
     recovery_quorum,
@@ -34,6 +36,58 @@ def lacks_data(context: PlanningContext, volume: Volume) -> bool:
     return any(spare_legs(each, _reachable_legs(context, each)) < 0 for each in volume.segments)
 
 
+def _outdated_legs(context: PlanningContext, segment: Segment) -> list[ExtentId]:
+    """Returns the legs that hold a complete older version, those of the latest attachment first."""
+    found = []
+    for extent in recovery_set(segment):
+        disk, status = context.records.disk_of(extent), extent_status(context, extent)
+        is_there = disk and disk.state in SERVING and context.node_status[disk.node].online
+        if is_there and status and status.was_complete:
+            found.append((-status.epoch, extent))
+    return [extent for _, extent in sorted(found)]
+
+
+def last_resort_legs(context: PlanningContext, volume: Volume) -> list[ExtentId]:
+    """Returns the outdated legs that a forced attach needs; none if even they do not suffice."""
+    needed = []
+    for segment in volume.segments:
+        if (lacking := -spare_legs(segment, _reachable_legs(context, segment))) > 0:
+            legs = _outdated_legs(context, segment)
+            if len(legs) < lacking:
+                return []
+            needed += legs if segment.parity else legs[:1]
+    return needed
+
+
+def reverted_disks_advice(context: PlanningContext, volume: Volume) -> str:
+    """Says how to continue if the volume cannot do without a reverted disk; else empty."""
+    on = volume.user_attachment()
+    head = on.head if on and context.node_status[on.head].online else "HEAD"
+    force = f"`vastskyctl volume attach {volume.name} {head} --force`"
+    for segment in volume.segments:
+        outdated = (each for each in recovery_set(segment) if is_outdated(context, each))
+        disk = next(filter(None, map(context.records.disk_of, outdated)), None)
+        if disk is None or not _lacks_quorum(context, segment) or _runs(context, volume, segment):
+            continue
+        if last_resort_legs(context, volume):
+            step = f"accept the loss of all later writes: {force}"
+        elif lacks_data(context, volume):
+            step = f"give up the data: {deletion_command(context.records, volume)}"
+        else:
+            step = f"use its other legs, and accept the possible loss of the last writes: {force}"
+        return (
+            f"{disk_name(disk)} was reverted to older contents. Bring any other leg online; if"
+            f" there is none, {step}"
+        )
+    return ""
+
+
+def _runs(context: PlanningContext, volume: Volume, segment: Segment) -> bool:
+    status = volume_status(context, volume)
+    is_assembled = status and any(s.created and s.index == segment.index for s in status.segments)
+    return bool(is_assembled) and is_readable(context, segment)
+
+
 def _lacks_quorum(context: PlanningContext, segment: Segment) -> bool:
     legs = max(1, len(recovery_set(segment)))
     needed = recovery_quorum(legs, segment.parity, in_doubt=segment.in_doubt)
@@ -42,6 +96,8 @@ def _lacks_quorum(context: PlanningContext, segment: Segment) -> bool:
 
 def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> str:
     """Returns the next step for an attachment that waits; empty if enough legs are reachable."""
+    if advice := reverted_disks_advice(context, volume):
+        return advice
     if lacks_data(context, volume):
         return deletion_hint(context.records, volume)
     status = volume_status(context, volume)

@@ -44,6 +44,9 @@ class Disk(SparseRecord):
         "overwrites": 5,
         "hung": 5,
         "bad_sectors": 5,
+        "generation": 6,
+        "copy_generation": 6,
+        "stamp": 6,
     }
 
     id: DiskId
@@ -94,6 +97,12 @@ class Disk(SparseRecord):
     """It completes no requests, and takes no new extents."""
     bad_sectors: int = 0
     """The unreadable ranges that heads have met since it was last evacuated for them."""
+    generation: int = 0
+    """Its metadata has had at least this generation."""
+    copy_generation: int = 0
+    """The highest generation that another host has reported while this one had the disk."""
+    stamp: int = 0
+    """The stamp that a rebuild has found on it, which may be from another history."""
 
 
 class ExtentState(StrEnum):
@@ -111,6 +120,7 @@ class Extent(SparseRecord):
         "bad_sectors": 5,
         "repaired": 5,
         "left_s": 6,
+        "accepted": 6,
     }
 
     id: ExtentId
@@ -131,6 +141,8 @@ class Extent(SparseRecord):
     repaired: int = 0
     left_s: PointInTime = 0.0
     """When its leg last left the in-sync set; 0 if never or unknown."""
+    accepted: int = 0
+    """The number of its disk's reversion whose data a forced attach has accepted."""
 
 
 BUSY_REQUESTS_S = 10

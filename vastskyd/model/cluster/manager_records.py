@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
+from vastskyd.model.ages import Terms
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, DiskId, JobId, NodeId
 from vastskyd.model.record import PointInTime, SparseRecord
@@ -76,7 +77,12 @@ class KeptCa(SparseRecord):
 class Generation(SparseRecord):
     """The number of manager starts. It forms the upper half of each revision."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"terms": 6, "outdated_by": 6}
+
     number: int
+    terms: Terms = ()
+    outdated_by: NodeId | None = None
+    """A host that has seen later commits. No manager may lead with these records."""
 
 
 class Access(SparseRecord):

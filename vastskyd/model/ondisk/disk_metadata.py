@@ -11,6 +11,7 @@ from typing import ClassVar
 
 import msgspec
 
+from vastskyd.model.ages import Generations, Stamp
 from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, VolumeId
 from vastskyd.model.ranges import difference
@@ -53,6 +54,9 @@ class DiskDescription(SparseRecord):
         "disk_class": 2,
         "flush": 3,
         "history": 5,
+        "stamp": 6,
+        "witnessed": 6,
+        "outdated": 6,
     }
 
     cluster: ClusterId
@@ -85,6 +89,11 @@ class DiskDescription(SparseRecord):
     """As measured. An older release drops it."""
     history: int = 0
     """The history that has last used it (model/cluster/histories.py). An older release drops it."""
+    stamp: Stamp | None = None
+    """This and `witnessed` are from the last `Lineage`. An older release drops them."""
+    witnessed: Generations = ()
+    outdated: tuple[ExtentId, ...] = ()
+    """The extents that a reversion has set back or removed. An older release drops them."""
 
     @property
     def area(self) -> tuple[int, int]:

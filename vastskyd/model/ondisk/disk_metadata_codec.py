@@ -96,7 +96,7 @@ def _excess_bytes(description: DiskDescription) -> int:
 def _fitted(description: DiskDescription) -> DiskDescription:
     """Omits the zeroed ranges first. Omits settings before snapshots, because they can be entered
     again after a rebuild."""
-    description = _with_fewer_hosts(msgspec.structs.replace(description, zeroed=()))
+    description = _with_fewer_hosts(msgspec.structs.replace(description, zeroed=(), witnessed=()))
     fitted = _with_fewer_settings(description)
     if _excess_bytes(fitted) <= 0:
         return fitted

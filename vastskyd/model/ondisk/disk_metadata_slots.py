@@ -15,12 +15,14 @@ class Current(msgspec.Struct, frozen=True):
     """The valid metadata.
 
     `other_damaged` describes any damage to the other slot, which the next write repairs.
+    `is_alone`: the other slot is damaged or blank.
     """
 
     description: DiskDescription
     generation: int
     slot: int
     other_damaged: str = ""
+    is_alone: bool = False
 
 
 class Empty(msgspec.Struct, frozen=True):
@@ -75,7 +77,7 @@ def choose(slots: tuple[bytes, ...]) -> Found:
             return Damaged(
                 f"both slots have generation {newest.generation} but differ", newest.generation
             )
-    return Current(newest.description, newest.generation, newest.slot, "; ".join(damaged))
+    return msgspec.structs.replace(newest, other_damaged="; ".join(damaged), is_alone=not whole[1:])
 
 
 def next_slot(found: Found) -> NextWrite:

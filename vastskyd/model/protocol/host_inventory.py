@@ -8,6 +8,7 @@ from typing import ClassVar
 
 import msgspec
 
+from vastskyd.model.ages import Generations
 from vastskyd.model.cluster.records import Encryption, Role, Transport
 from vastskyd.model.cluster.serving import Share
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
@@ -81,7 +82,7 @@ class HostInventory(SparseRecord):
     started. `unreadable` describes enrolled disks that cannot be read.
     """
 
-    ADDED: ClassVar[Mapping[str, int]] = {"key_ids": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"key_ids": 3, "witnessed": 6, "leader": 6}
 
     node: NodeId
     roles: tuple[Role, ...]
@@ -95,6 +96,9 @@ class HostInventory(SparseRecord):
     exports: tuple[ExportInventory, ...] = ()
     stacks: tuple[StackInventory, ...] = ()
     key_ids: tuple[str, ...] = ()
+    witnessed: Generations = ()
+    leader: NodeId | None = None
+    """The sender of its desired state, while it has a session with that manager."""
 
 
 class ArrayMember(SparseRecord):

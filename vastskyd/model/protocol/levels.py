@@ -36,7 +36,7 @@ def adapt_request(request: Record, level: int | None) -> Any:
         return without_unused_fields(request)
     for part in (request, *getattr(request, "add_nfs", ()), *(getattr(request, "nfs", ()) or ())):
         for member, since in part.ADDED.items():
-            if since > level and not _has_default(part, member):
+            if since > level and member not in part.ADVISORY and not _has_default(part, member):
                 raise ConflictError(
                     f"the other host runs an older vastskyd, which does not support {member!r}",
                     hint="upgrade vastskyd there first; `vastskyd --version` shows the version",

@@ -5,6 +5,7 @@ from typing import ClassVar
 
 import msgspec
 
+from vastskyd.model.ages import Stamp, Terms
 from vastskyd.model.api.methods import ADMIN_METHODS, ADMIN_REQUESTS, Methods
 from vastskyd.model.api.requests import Done, UserRequest
 from vastskyd.model.api.statistics import VolumeStatistics
@@ -19,7 +20,7 @@ from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.protocol.host_inventory import ArrayMember, HostInventory
-from vastskyd.model.record import Duration, PointInTime, Record
+from vastskyd.model.record import Duration, PointInTime, Record, SparseRecord
 from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.model.state.reported_state import NodeReportedState
@@ -29,7 +30,7 @@ from vastskyd.model.units import MIB, SECTOR_BYTES
 
 
 class ApplyDesiredState(Record):
-    """Manager to node: the new desired state. Answer: Done, before the state is reached."""
+    """Manager to node: the new desired state. Answer: Received, before the state is reached."""
 
     desired: NodeDesiredState = msgspec.field(name="document")
 
@@ -41,6 +42,12 @@ class PatchDesiredState(ApplyDesiredState):
     base: int
     extents: tuple[ExtentId, ...]
     volumes: tuple[VolumeId, ...]
+
+
+class Received(SparseRecord):
+    """With `unknown_stamp`, the host has refused the state, whose database lacks that commit."""
+
+    unknown_stamp: Stamp | None = None
 
 
 class Probe(Record):
@@ -74,17 +81,26 @@ class EndPaths(Record):
     still in flight.
     """
 
+    ADDED: ClassVar[Mapping[str, int]] = {"terms": 6}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"terms"})
+
     extent: ExtentId
     epoch: int
+    terms: Terms = ()
+    """Those of the database that the head follows."""
 
 
 class FlushPaths(Record):
     """Head to storage host, instead of EndPaths if an earlier or the next connection is write-back:
     also flush the disk, and set the export's mode. Answer: Flushed."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"terms": 6}
+    ADVISORY: ClassVar[frozenset[str]] = frozenset({"terms"})
+
     extent: ExtentId
     epoch: int
     write_back: bool
+    terms: Terms = ()
 
 
 class Flushed(Record):
@@ -412,8 +428,8 @@ class Renewed(Record):
 # --- the methods -------------------------------------------------------------------------
 
 _NODE_METHODS: Methods = {
-    "apply_document": (ApplyDesiredState, Done),
-    "patch_document": (PatchDesiredState, Done),
+    "apply_document": (ApplyDesiredState, Received),
+    "patch_document": (PatchDesiredState, Received),
     "probe": (Probe, ProbeResult),
     "ping": (Ping, Done),
     "compare_history": (CompareHistory, CompareHistory),

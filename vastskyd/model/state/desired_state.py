@@ -9,6 +9,7 @@ from typing import ClassVar
 
 import msgspec
 
+from vastskyd.model.ages import Lineage
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.identity import ManagerHost
@@ -119,6 +120,7 @@ class ExtentSpec(SparseRecord):
         "sector_bytes": 1,
         "in_pool": 1,
         "unwiped": 2,
+        "accepted": 6,
     }
 
     id: ExtentId
@@ -147,6 +149,8 @@ class ExtentSpec(SparseRecord):
     """
     unwiped: tuple[int, int] = (0, 0)
     """With `wipe_first`: the start and end, within the extent, of a range that needs no zeros."""
+    accepted: int = 0
+    """Use the extent although this reversion of its disk has left it outdated."""
 
 
 class ExportServerSpec(SparseRecord):
@@ -182,6 +186,9 @@ class DiskSpec(SparseRecord):
         "histories": 5,
         "undeleted": 5,
         "overwrites": 5,
+        "generation": 6,
+        "copy_generation": 6,
+        "stamp": 6,
     }
 
     id: DiskId
@@ -205,6 +212,12 @@ class DiskSpec(SparseRecord):
     overwrites: DiskId | None = None
     """With `wipe`: the only disk of this cluster that may be destroyed; empty for none. Older
     managers do not say."""
+    generation: int = 0
+    """With a lower generation, the disk was reverted."""
+    copy_generation: int = 0
+    """Advance the generation unless it is above this."""
+    stamp: int = 0
+    """A stamp that the disk may have although the database lacks it."""
 
 
 class ReadGrant(SparseRecord):
@@ -521,7 +534,13 @@ class NodeSettings(SparseRecord):
 
 
 class NodeDesiredState(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"managers": 1, "backups": 2, "settings": 3, "history": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "managers": 1,
+        "backups": 2,
+        "settings": 3,
+        "history": 5,
+        "lineage": 6,
+    }
 
     revision: int
     """Increases with each desired state that the manager produces."""
@@ -532,3 +551,4 @@ class NodeDesiredState(SparseRecord):
     backups: BackupsDesiredState = BackupsDesiredState()
     settings: NodeSettings | None = None
     history: History | None = None
+    lineage: Lineage | None = None

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import ClassVar
 
+from vastskyd.model.ages import Stamp
 from vastskyd.model.cluster.flushes import FlushProfile
 from vastskyd.model.cluster.lost_ranges import Located, SalvageStatus, SegmentHolders
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, PoolCondition
@@ -54,6 +55,9 @@ class DiskStatus(SparseRecord):
         "flush": 3,
         "history": 5,
         "stalled_s": 5,
+        "generation": 6,
+        "has_lost_slot": 6,
+        "unknown_stamp": 6,
     }
 
     id: DiskId
@@ -94,6 +98,11 @@ class DiskStatus(SparseRecord):
     """The history in the disk's metadata."""
     stalled_s: Duration = 0.0
     """If it hangs: for how long it has had requests and completed none."""
+    generation: int = 0
+    """Its metadata has durably had at least this generation."""
+    has_lost_slot: bool = False
+    unknown_stamp: Stamp | None = None
+    """The disk is not used, because the database lacks this commit."""
 
 
 class DiskClaim(SparseRecord):
@@ -136,7 +145,12 @@ class ExtentCondition(StrEnum):
 class ExtentStatus(SparseRecord):
     """An extent as recorded in its disk's metadata."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "rate_bytes": 2}
+    ADDED: ClassVar[Mapping[str, int]] = {
+        "transport": 1,
+        "rate_bytes": 2,
+        "outdated": 6,
+        "was_complete": 6,
+    }
 
     id: ExtentId
     condition: ExtentCondition
@@ -151,6 +165,10 @@ class ExtentStatus(SparseRecord):
     message: str = ""
     rate_bytes: int = 0
     """While it is wiped: the recent bytes per second of one wipe on its disk; 0 if unknown."""
+    outdated: bool = False
+    """It has failed because its disk was reverted."""
+    was_complete: bool = False
+    """With `outdated`: it was in sync at the time to which the disk has returned."""
 
 
 class StorageReportedState(SparseRecord):

@@ -113,6 +113,7 @@ class FakeMedia:
     slow_s: float = 0.0
     queue: RateQueue = field(default_factory=RateQueue)
     done: int = 0
+    written_bytes: int = 0
     cache: WriteCache | None = None
     smart: SmartReading = WELL
     asleep: bool = False
@@ -158,6 +159,7 @@ class FakeMedia:
     def access(self, bio: Bio, *, allocates: bool = True) -> object:
         """Performs the I/O immediately. Raises IoError."""
         self.done += 1
+        self.written_bytes += GRAIN_BYTES * (bio.op in (Op.WRITE, Op.WRITE_META))
         if self.full and allocates and bio.op is Op.WRITE and not self.failed:
             raise MediumError(f"{self.serial}: no space left, grain {bio.grain}")
         is_bad = self._is_bad(bio)
@@ -336,7 +338,8 @@ class DiskBlock(Block):
 
     def activity(self) -> Activity:
         has_slot_access = self.media.slow_s > 0 and self.order.locked()
-        return Activity(self.media.done, self.took_s, len(self._taken) + has_slot_access)
+        waiting = len(self._taken) + has_slot_access
+        return Activity(self.media.done, self.took_s, waiting, 0, self.media.written_bytes)
 
     def in_flight(self) -> set[asyncio.Task[object]]:
         """Omits the reads before the first extent, for which no export waits."""
@@ -353,6 +356,7 @@ class DiskBlock(Block):
 def store_slot(media: FakeMedia, slot: int, content: bytes) -> None:
     """Overwrites the start of a slot. The bytes after `content` are unchanged, as on a disk."""
     media.slots[slot] = content + media.slots[slot][len(content) :]
+    media.written_bytes += len(content)
 
 
 def _padded(content: bytes) -> bytes:

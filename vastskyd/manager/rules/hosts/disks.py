@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.ages import follow_age, is_copy, outdate_copy
 from vastskyd.manager.rules.hosts.disk_discovery import MATCHES, forget_retired, refused_automatic
 from vastskyd.manager.rules.hosts.disk_health import follow_report, follow_smart
 from vastskyd.manager.state.caches import volume_obstacle
@@ -39,6 +40,7 @@ def follow_disks(context: PlanningContext) -> None:
                     wipe=False,
                     overwrites=None,
                     automatic=False,
+                    generation=status.generation,
                 )
                 forget_retired(context, online)
                 how = f" automatically: {MATCHES}" if disk.automatic else ""
@@ -58,6 +60,7 @@ def follow_disks(context: PlanningContext) -> None:
             _follow_disk(context, disk, status.condition, status.message)
             if disk.reported:  # a disk that returns is online at first
                 follow_report(context, context.records.disks[disk.id])
+            follow_age(context, context.records.disks[disk.id], status)
             _follow_latency(context, context.records.disks[disk.id], status.slow_ms)
             _follow_hang(context, context.records.disks[disk.id], status.stalled_s)
             _follow_path(context, context.records.disks[disk.id], status)
@@ -178,8 +181,11 @@ def follow_moved_disks(context: PlanningContext) -> None:
                 or disk.node == node
                 or not (disk.state in SERVING or _may_return(context, disk))
                 or status.condition is not DiskCondition.PRESENT
-                or not _has_left_host(context, disk)
+                or is_copy(context, disk, status)
             ):
+                continue
+            if not _has_left_host(context, disk):
+                outdate_copy(context, disk, status)
                 continue
             before = disk_name(disk)
             moved = context.records.update(

@@ -1,0 +1,94 @@
+"""Mutants of the detection of reverted disks, copies and rolled-back databases."""
+
+from tools.mutants.mutant import mutant
+
+_DISKS = "tests/sim/test_reverted_disks.py"
+_DATABASE = "tests/sim/test_reverted_database.py"
+_MANAGER = "tests/manager/test_ages.py"
+
+MUTANTS = (
+    mutant(
+        "age-disk-is-not-compared",
+        "a reverted leg counts as in sync",
+        "vastskyd/storage/disk_ages.py",
+        ("known = max(spec.generation, age.generation)", "known = 0"),
+        f"{_DISKS}::test_reverted_leg_is_rebuilt[-n2-1]",
+    ),
+    mutant(
+        "age-end-of-use-is-not-recorded",
+        "the last writes before a detach are reverted unnoticed",
+        "vastskyd/storage/disk_ages.py",
+        ("(age := self._ages.get(disk)) and age.advances_left:", "False:"),
+        f"{_DISKS}::test_outdated_leg_does_not_stand_in_for_an_offline_one",
+    ),
+    mutant(
+        "age-reverted-space-counts-as-zeroed",
+        "a new volume shows the data of a deleted one",
+        "vastskyd/storage/disk_ages.py",
+        ("replace(spec, wipe_first=True)", "spec"),
+        f"{_DISKS}::test_reused_space_neither_fails_the_disk_nor_shows_old_data",
+    ),
+    mutant(
+        "age-advance-counts-as-a-write",
+        "an idle cluster keeps writing and committing",
+        "vastskyd/storage/disk_ages.py",
+        ("age.written_bytes = own.written_bytes", "pass"),
+        f"{_DISKS}::test_volume_that_is_only_read_causes_no_commit_and_no_write",
+    ),
+    mutant(
+        "age-metadata-writes-catch-up",
+        "a disk that was reverted with its manager regains its generation",
+        "vastskyd/storage/disk_ages.py",
+        ("DATA_STEP if age.has_new_data else 1", "1"),
+        f"{_DATABASE}::test_only_manager_is_reverted_with_its_data_disk",
+    ),
+    mutant(
+        "age-lost-slot-is-a-reversion",
+        "one damaged slot costs all legs of a disk",
+        "vastskyd/model/ages.py",
+        (" + DATA_STEP * has_lost_slot", ""),
+        f"{_DISKS}::test_loss_of_the_newest_slot_is_no_reversion",
+    ),
+    mutant(
+        "age-copy-keeps-up",
+        "the copy of an idle disk replaces it",
+        "vastskyd/manager/rules/hosts/disks.py",
+        ("outdate_copy(context, disk, status)", "pass"),
+        f"{_DISKS}::test_copy_never_replaces_its_original[False]",
+    ),
+    mutant(
+        "age-copy-is-moved",
+        "an older copy replaces an offline disk",
+        "vastskyd/manager/rules/hosts/disks.py",
+        ("or is_copy(context, disk, status)", ""),
+        f"{_DISKS}::test_copy_never_replaces_its_original[False]",
+    ),
+    mutant(
+        "age-database-is-not-compared",
+        "hosts follow a database that was rolled back",
+        "vastskyd/model/ages.py",
+        ("return not any(first <= stamp <= last for first, last in terms)", "return False"),
+        f"{_DATABASE}::test_running_head_keeps_its_volume",
+    ),
+    mutant(
+        "age-head-is-not-checked",
+        "a rebooted head attaches a volume without its thin pool",
+        "vastskyd/node/cluster_node.py",
+        ("self._storage.database.check_head(request.terms)", "pass"),
+        f"{_DATABASE}::test_head_without_disks_does_not_follow_it[True]",
+    ),
+    mutant(
+        "age-report-outlasts-a-rebuild",
+        "a volume is assembled from a leg that is just being marked",
+        "vastskyd/node/agent.py",
+        ("self._first_revision = desired.revision", "pass"),
+        f"{_DATABASE}::test_only_manager_is_reverted_with_its_data_disk",
+    ),
+    mutant(
+        "age-stamp-needs-no-proof",
+        "a restricted storage host stops the manager",
+        "vastskyd/manager/rules/hosts/ages.py",
+        ("return is_true and ", "return "),
+        f"{_MANAGER}::test_only_a_real_and_unknown_stamp_proves_a_rollback",
+    ),
+)

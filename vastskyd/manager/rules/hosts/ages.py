@@ -1,0 +1,109 @@
+"""Records the generations of disks, and stamps the commits (docs/internals/ages.md)."""
+
+import heapq
+from collections.abc import Iterable, Iterator
+from itertools import islice
+
+from vastskyd.manager.state.access import access_of
+from vastskyd.manager.state.cluster_state import ClusterState, Transaction
+from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.model import ages
+from vastskyd.model.ages import Lineage, Stamp
+from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.records import Severity
+from vastskyd.model.ids import NodeId
+from vastskyd.model.state.reported_state import DiskCondition, DiskStatus
+
+# The generations of running hosts are recorded together, with these limits.
+BATCH_S, BATCH_DISKS = 10.0, 256
+
+# --- the database ---------------------------------------------------------------------------
+
+
+def stamp_commit(records: Transaction) -> None:
+    if (found := records.generation.get("manager")) and found.terms:
+        records.update(found, terms=ages.with_commit(found.terms))
+
+
+def lineage_of(records: ClusterState) -> Lineage | None:
+    found, cluster = records.generation.get("manager"), records.the_cluster()
+    if found is None or not found.terms:
+        return None
+    disks = (d for node in cluster.managers or (cluster.manager,) for d in records.disks_of(node))
+    return Lineage(
+        terms=found.terms,
+        stamp=ages.signed(found.terms[-1][1], cluster.sealing_key),
+        witnessed=tuple((each.id, each.generation) for each in islice(disks, ages.WITNESSED_MAX)),
+    )
+
+
+def proves_rollback(records: ClusterState, node: NodeId, stamp: Stamp) -> bool:
+    """A host also refuses a desired state that a later one has overtaken."""
+    is_true = access_of(records).trusts(node) or stamp.is_authentic(
+        records.the_cluster().sealing_key
+    )
+    return is_true and ages.lacks(records.generation["manager"].terms, stamp.number)
+
+
+# --- disks ----------------------------------------------------------------------------------
+
+
+def _known_generation(context: PlanningContext, disk: Disk) -> int:
+    status = context.node_status[disk.node].disks.get(disk.id)
+    return max(disk.generation, status.generation if status else 0)
+
+
+def record_generations(context: PlanningContext, disks: Iterable[Disk]) -> None:
+    for disk in disks:
+        generation = _known_generation(context, disk)
+        if disk.generation and ages.reversions(generation) > ages.reversions(disk.generation):
+            context.records.update(disk, generation=generation, clean=())
+            message = (
+                f"{disk_name(disk)} has returned with older contents, as from a snapshot;"
+                " its legs are outdated"
+            )
+            context.event(Severity.ERROR, "disk-reverted", disk.id, message)
+        elif generation > disk.generation:
+            context.records.update(disk, generation=generation)
+
+
+def record_batch(context: PlanningContext) -> None:
+    """Records the disks that are furthest ahead of their records."""
+    disks = context.records.disks
+    leads = ((_known_generation(context, d) - d.generation, d.id) for d in disks.values())
+    batch = heapq.nlargest(BATCH_DISKS, (each for each in leads if each[0]))
+    record_generations(context, [disks[disk] for _, disk in batch])
+
+
+def follow_age(context: PlanningContext, disk: Disk, status: DiskStatus) -> None:
+    """Records a generation that cannot wait for the next batch."""
+    was_reverted = ages.reversions(status.generation) > ages.reversions(disk.generation)
+    has_copy = disk.generation <= disk.copy_generation != 0
+    if was_reverted or has_copy or status.condition is not DiskCondition.PRESENT:
+        record_generations(context, [disk])
+
+
+# --- copies in other hosts ------------------------------------------------------------------
+
+
+def is_copy(context: PlanningContext, disk: Disk, other: DiskStatus) -> bool:
+    """Returns whether another host's device is older than the disk. Older releases do not say."""
+    known, has_lost_slot = _known_generation(context, disk), other.has_lost_slot
+    is_older = ages.is_older(other.generation, known, has_lost_slot=has_lost_slot)
+    return other.generation > 0 and is_older
+
+
+def outdate_copy(context: PlanningContext, disk: Disk, other: DiskStatus) -> None:
+    """Asks the disk's host for a generation above that of another host's device. Two reports do not
+    prove a copy, since the disk may just have been moved; this write does."""
+    if other.generation > disk.copy_generation:
+        context.records.update(disk, copy_generation=other.generation)
+
+
+def copies_on(context: PlanningContext, node: NodeId) -> Iterator[tuple[Disk, DiskStatus]]:
+    for status in context.node_status[node].disks.values():
+        disk = context.records.disks.get(status.id)
+        if disk is None or disk.node == node or disk.state is DiskState.ENROLLING:
+            continue
+        if status.condition is DiskCondition.PRESENT and is_copy(context, disk, status):
+            yield disk, status
