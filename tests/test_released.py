@@ -541,6 +541,9 @@ def test_a_manager_of_the_release_reads_todays_records(
     dropped = [each for each in dropped if not re.search(of_backups, each)]
     # An older manager does not check whether another cluster has a volume of that name.
     dropped = [each for each in dropped if not each.endswith(".work.name")]
+    # It compares no ages. The next newer manager takes them from the disks, and starts a new term.
+    of_ages = r"\.(disks\.\w+\.generation|generation\.manager\.terms)$"
+    dropped = [each for each in dropped if not re.search(of_ages, each)]
     assert [
         each for each in dropped if not re.search(r"\.disks\.\w+\.(disk_class|flush)$", each)
     ] == []

@@ -185,6 +185,7 @@ async def test_copy_never_replaces_its_original(site: Machines, rebuilds: bool) 
     if rebuilds:
         await site.ctl("cluster recover --again --allow-missing --abandon v")
         await asyncio.sleep(30)
+    assert not site.state().disks_of("n4")
     site.boot("n1")
     await asyncio.sleep(40)
     await site.ctl("volume attach v n3")

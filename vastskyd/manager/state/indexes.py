@@ -8,6 +8,7 @@ from operator import attrgetter
 from typing import Any, Final, TypeVar
 
 from vastskyd.manager.state.layered_table import LayeredTable
+from vastskyd.model.ages import reversions
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.labels import selectors
 from vastskyd.model.cluster.records import Layout, Volume
@@ -40,6 +41,7 @@ _SETS: Final[dict[type, dict[str, Callable[[Any], object]]]] = {
     Disk: {
         "online": lambda disk: disk.state is DiskState.ONLINE,
         "hung": attrgetter("hung"),
+        "reverted": lambda disk: reversions(disk.generation) > 0,
         "slow_flush": attrgetter("flush.slow"),
     },
     Volume: {
@@ -74,8 +76,8 @@ class Indexes:
 
     `on_disk` holds the sorted extents of each disk and `used_bytes` their total length. `in_work`
     holds the extents that are being prepared or deleted, `disks_of` the disks of each node, and
-    `online`, `hung` and `slow_flush` the disks with these properties. `kept` holds each volume's
-    released extents that are not being deleted yet.
+    `online`, `hung`, `reverted` and `slow_flush` the disks with these properties. `kept` holds each
+    volume's released extents that are not being deleted yet.
 
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
@@ -92,6 +94,7 @@ class Indexes:
 
     online: frozenset[DiskId]
     hung: frozenset[DiskId]
+    reverted: frozenset[DiskId]
     slow_flush: frozenset[DiskId]
     scheduled: frozenset[VolumeId]
     auto_legs: frozenset[VolumeId]

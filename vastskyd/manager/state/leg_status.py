@@ -74,7 +74,7 @@ def reachable(context: PlanningContext, extent: ExtentId) -> bool:
 
 def is_outdated(context: PlanningContext, extent: ExtentId) -> bool:
     """Returns whether the extent's disk was reverted to older contents."""
-    status = extent_status(context, extent)
+    status = extent_status(context, extent) if context.records.indexes.reverted else None
     return status is not None and status.outdated
 
 

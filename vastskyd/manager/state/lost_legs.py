@@ -61,6 +61,8 @@ def last_resort_legs(context: PlanningContext, volume: Volume) -> list[ExtentId]
 
 def reverted_disks_advice(context: PlanningContext, volume: Volume) -> str:
     """Says how to continue if the volume cannot do without a reverted disk; else empty."""
+    if not context.records.indexes.reverted:
+        return ""
     on = volume.user_attachment()
     head = on.head if on and context.node_status[on.head].online else "HEAD"
     force = f"`vastskyctl volume attach {volume.name} {head} --force`"

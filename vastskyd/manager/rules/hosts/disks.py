@@ -60,7 +60,8 @@ def follow_disks(context: PlanningContext) -> None:
             _follow_disk(context, disk, status.condition, status.message)
             if disk.reported:  # a disk that returns is online at first
                 follow_report(context, context.records.disks[disk.id])
-            follow_age(context, context.records.disks[disk.id], status)
+            if status.generation > disk.generation:
+                follow_age(context, context.records.disks[disk.id], status)
             _follow_latency(context, context.records.disks[disk.id], status.slow_ms)
             _follow_hang(context, context.records.disks[disk.id], status.stalled_s)
             _follow_path(context, context.records.disks[disk.id], status)
