@@ -1,8 +1,10 @@
 """Tests `vastskyctl cluster backup` and `cluster restore`."""
 
 import io
+import shutil
 import subprocess
 import tarfile
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -23,6 +25,7 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.node import bootstrap
 from vastskyd.node.backup import BackupView
 from vastskyd.node.credentials import Credentials
+from vastskyd.peers.authorities import Authorities
 from vastskyd.store import identity_file
 from vastskyd.store.database_file import RESTORED, SqliteDatabaseFile
 
@@ -187,3 +190,24 @@ def test_root_is_required(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> None
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     for command in (("backup", "-"), ("restore", "-")):
         assert "this command requires root" in hosts.run("m1", *command).stderr
+
+
+def test_a_ca_renewal_continues_after_a_restore(hosts: Hosts) -> None:
+    hosts.found("m1")
+    Authorities.load(hosts.state("m1") / "ca").begin(time.time(), new_key=True)
+    hosts.run("new", "restore", "-", "--yes", typed=hosts.run("m1", "backup", "-").stdout_bytes)
+    assert files(hosts.state("new") / "ca") == files(hosts.state("m1") / "ca")
+
+
+def test_a_key_in_a_credential_gets_a_new_certificate_too(hosts: Hosts) -> None:
+    hosts.found("m1")
+    (hosts.state("m1") / "tls/server-key.pem").unlink()
+    hosts.run("new", "restore", "-", "--yes", typed=hosts.run("m1", "backup", "-").stdout_bytes)
+    old, new = (files(hosts.state(name) / "tls")["server-cert.pem"] for name in ("m1", "new"))
+    assert old != new
+
+
+def test_backup_without_a_ca_is_refused(hosts: Hosts) -> None:
+    hosts.found("m1")
+    shutil.rmtree(hosts.state("m1") / "ca")
+    assert "the cluster's CA is missing" in hosts.run("m1", "backup", "-").stderr

@@ -54,14 +54,8 @@ def context_at(years: float, transaction: Transaction | None = None) -> Planning
     )
 
 
-def note(
-    context: PlanningContext,
-    nodes: Iterable[NodeId],
-    life: Validity = LIFE,
-    *,
-    joined: bool = False,
-) -> None:
-    shown = tuple(ShownCertificate(node=node, life=life, joined=joined) for node in nodes)
+def note(context: PlanningContext, nodes: Iterable[NodeId], life: Validity = LIFE) -> None:
+    shown = tuple(ShownCertificate(node=node, life=life) for node in nodes)
     note_certificates(context, NoteCertificates(shown=shown))
 
 
@@ -113,8 +107,7 @@ def test_expired_certificate_warning_explains_how_to_rejoin() -> None:
 
 def test_known_certificate_changes_no_record() -> None:
     context = context_at(1)
-    note(context, [S1], joined=True)
-    assert context.records.nodes[S1].certified_from_s == BEGAN_S
+    context.records.update(context.records.nodes[S1], certified_from_s=BEGAN_S)
     renewed = Validity(begins_s=BEGAN_S + YEAR_S, ends_s=BEGAN_S + 6 * YEAR_S)
     note(context, [S1, NodeId("gone")], renewed)
     assert context.records.nodes[S1].certified_from_s == BEGAN_S
@@ -181,7 +174,8 @@ def test_tokens_of_the_old_ca_end_when_the_new_one_signs() -> None:
 
 def test_replaced_host_does_not_get_its_key_recorded_again() -> None:
     context, later = context_at(1), Validity(begins_s=BEGAN_S + 1, ends_s=LIFE.ends_s)
-    new = ShownCertificate(node=S1, life=later, key="new", joined=True)
+    new = ShownCertificate(node=S1, life=later, key="new")
+    context.records.update(context.records.nodes[S1], certified_from_s=later.begins_s)
     old = ShownCertificate(node=S1, life=LIFE, key="old")
     note_certificates(context, NoteCertificates(shown=(new, old)))
     assert context.records.nodes[S1].key == "new"

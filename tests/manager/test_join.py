@@ -6,17 +6,20 @@ import msgspec
 import pytest
 
 from vastskyd.manager.commands.join import create_token, join
+from vastskyd.manager.commands.nodes import remove_node
 from vastskyd.manager.derived.health import network_notes
+from vastskyd.manager.rules.hosts.revocation import REVOKED_MAX, is_replaced, membership
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
-from vastskyd.model.api.requests import CreateToken
+from vastskyd.model.api.requests import CreateToken, RemoveNode
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST as FIRST
 from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import ConflictError, DeniedError, ExistsError, InvalidError
 from vastskyd.model.host_names import node_name, whole_node_name
 from vastskyd.model.ids import ClusterId, DiskId, NodeId
+from vastskyd.model.protocol.certificates import BACKDATED_S, ShownCertificate, Validity
 from vastskyd.model.protocol.peer_requests import Join, Joined
 
 NOW_S = 1_763_700_000.0
@@ -214,3 +217,36 @@ def test_host_cannot_join_on_an_export_port(context: PlanningContext) -> None:
         assert "vastskyd.toml" in caught.value.hint
     joined(context, "h2", "2", port=FIRST + 1)
     assert nodes[NodeId("h2")].export_port == FIRST + 3
+
+
+# --- revocation -------------------------------------------------------------------------------
+
+
+def rejects(context: PlanningContext, key: str, issued_s: float, *, restored: bool = False) -> bool:
+    node = context.records.nodes[NodeId("a")]
+    life = Validity(begins_s=issued_s - BACKDATED_S, ends_s=2 * NOW_S)
+    shown = ShownCertificate(node=node.id, life=life, key=key, restored=restored)
+    return is_replaced(membership(context.records, node), shown)
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_former_machine_is_rejected_with_any_date(
+    context: PlanningContext, is_removed: bool
+) -> None:
+    joined(context, "a", "1")
+    if is_removed:
+        remove_node(context, RemoveNode(node=NodeId("a")))
+    joined(context, "a", "2", replace=True)
+    for issued_s in (NOW_S - 1, NOW_S, NOW_S + 1e6):
+        assert rejects(context, "1", issued_s)
+        assert not rejects(context, "2", issued_s)
+    assert not rejects(context, "a later successor", NOW_S + 1)
+    assert not rejects(context, "1", NOW_S + 1, restored=True)
+    assert rejects(context, "1", NOW_S - 1, restored=True)
+
+
+def test_revoked_keys_are_bounded(context: PlanningContext) -> None:
+    for key in range(REVOKED_MAX + 5):
+        joined(context, "a", str(key), replace=True)
+    assert len(context.records.the_cluster().revoked_keys) == REVOKED_MAX
+    assert rejects(context, "0", NOW_S - 1)

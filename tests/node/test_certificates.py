@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
 
-import msgspec
 import pytest
 from cryptography import x509
 
@@ -39,7 +38,13 @@ from vastskyd.model.api.views import EventList
 from vastskyd.model.cluster.manager_records import Generation
 from vastskyd.model.cluster.records import CaChange, CaStep, Cluster, Role
 from vastskyd.model.cluster.records import Node as NodeRecord
-from vastskyd.model.errors import BusyError, DeniedError, InvalidError
+from vastskyd.model.errors import (
+    BusyError,
+    DamagedError,
+    DeniedError,
+    InvalidError,
+    UnreachableError,
+)
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import ShownCertificate, Validity
@@ -62,7 +67,9 @@ from vastskyd.peers.ca import (
     parse_certificate,
     shown_by,
 )
+from vastskyd.peers.join_token import parse_token
 from vastskyd.ports.host import Clock
+from vastskyd.ports.tasks import cancel_all
 from vastskyd.simulator.store import MemoryStore
 
 
@@ -123,7 +130,7 @@ class Hosts:
         def issuer() -> Issuer:
             return Authority(CertificateAuthority.load(directory), clock)
 
-        return CaFiles(directory, CLUSTER, clock, issuer)
+        return CaFiles(directory, clock, issuer)
 
     async def add(self, name: NodeId, aged: float = 0.0, to: Host | None = None) -> Host:
         def met(shown: ShownCertificate) -> None:
@@ -295,17 +302,39 @@ async def test_removed_host_is_rejected_by_all_nodes(hosts: Hosts) -> None:
     again.met(ShownCertificate(node=M1, life=gone.life))
 
 
+async def rejoin(manager: Host, tls: Path) -> None:
+    """Commits the join of this machine as S1, and nothing else."""
+    token = await asked(manager, requests.CreateToken(roles=(Role.STORAGE,)))
+    request = peer_requests.Join(
+        secret=parse_token(token.token).secret, node=S1, roles=(), addresses=("127.0.0.9",),
+        port=8884, rack="", csr_pem=NodeKey.load(tls).csr_pem(), replace=True,
+    )  # fmt: skip
+    await manager.manager.admit(request)
+
+
+async def test_leader_checks_its_records_for_replacements(hosts: Hosts, quickly: None) -> None:
+    manager = await hosts.add(M1)
+    old = await hosts.add(S1, -0.001, manager)  # its certificate is dated after the replacement
+    await until(lambda: manager.manager.records.nodes[S1].key)
+    await cancel_all(*hosts.running)
+    await rejoin(manager, hosts.lab.enrol(S1))
+    with pytest.raises(UnreachableError):
+        await old.node.hub.call(M1, requests.ShowStatus(), BOUND_S)
+    assert not await old.node.hub.probe(M1, (HOST,), manager.node.hub.port)
+    await rejoin(manager, old.tls)
+    assert await old.node.hub.probe(M1, (HOST,), manager.node.hub.port)
+
+
 async def test_rejoining_revokes_the_nodes_older_certificates(hosts: Hosts) -> None:
     manager = await hosts.add(M1)
     old, other = await hosts.add(S1, 1, manager), await hosts.add(S2, 0, manager)
     await until(lambda: {S1, S2} <= manager.node.hub.connected())
     new = hosts.lab.enrol(S1)
-    issued = parse_certificate((new / "server-cert.pem").read_text())
-    joined = msgspec.structs.replace(shown_by(issued, S1), joined=True)
-    await manager.certificates._certifier.joined(joined)
+    await rejoin(manager, new)
+    from_s = manager.manager.records.nodes[S1].certified_from_s
     for host, name in ((other, S2), (manager, M1)):
         await until(lambda host=host: host.certificates._is_replaced(shown_by(old.certificate, S1)))
-        assert str(joined.life.begins_s) in (host.tls / MEMBERS).read_text()
+        assert str(from_s) in (host.tls / MEMBERS).read_text()
         raw = await hosts.lab.raw(host.node, directory=old.tls, server=name)
         refused = await raw.ask("hello", hello(S1, purpose="probe"))
         assert "was replaced by a newer one" in refused[2][1]
@@ -457,3 +486,39 @@ async def test_damaged_ca_files_are_not_shared(hosts: Hosts, content: bytes | No
         assert await files.texts() == {}
         await files.adopt(intact)
         assert await files.texts() == intact
+
+
+async def test_clock_that_was_reset_changes_no_certificate(hosts: Hosts, quickly: None) -> None:
+    hosts.clock = MovedClock(-20)
+    manager = await hosts.add(M1)
+    await until(lambda: manager.certificates._failures and ca_change(manager).ends_s)
+    assert "is not valid before" in manager.certificates.expiry_message()
+    assert manager.life.includes(NOW_S)
+    assert authorities(manager) == [hosts.lab.ca.fingerprint]
+
+
+async def test_manager_renews_soon_after_its_clock_was_corrected(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("vastskyd.node.certificate_renewal._CLOCK_CHECK_S", 0.05)
+    hosts.clock = clock = MovedClock(4)
+    manager = await hosts.add(M1)
+    await until(lambda: manager.life.begins_s > NOW_S)
+    clock.ahead_s = 0.0
+    await until(lambda: manager.life.includes(NOW_S))
+
+
+async def test_expired_renewal_is_refused(lab: Lab) -> None:
+    files = CertificateFiles(S1, lab.enrol(S1), "", MovedClock(), lambda: None, lambda *_: None)
+    ca = lab.ca.extended(NOW_S)
+    issued = ca.issue(await files.csr_pem(), S1, (HOST,), NOW_S - 6 * YEAR_S)
+    with pytest.raises(DamagedError, match="expired on"):
+        await files.renew(peer_requests.Renewed(certificate_pem=issued, ca_pem=ca.certificate_pem))
+
+
+@pytest.mark.parametrize("years", [-9.5, 3])
+@pytest.mark.parametrize("new_key", [False, True])
+def test_next_ca_is_valid_whenever_the_last_one_is(years: float, new_key: bool) -> None:
+    ca, then_s = CertificateAuthority.create(CLUSTER, NOW_S), NOW_S + years * YEAR_S
+    life = life_of(ca.extended(then_s, new_key=new_key).certificate)
+    assert all(map(life.includes, (NOW_S, then_s, NOW_S + 9.9 * YEAR_S)))

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.peers.certificate_fixtures import PowerCut, interrupted
-from tests.peers.lab import CLUSTER, HOST, NOW_S, S1
+from tests.peers.lab import HOST, NOW_S, S1
 from vastskyd.model.protocol.certificates import CA_LIFE_S, DAY_S
 from vastskyd.peers.authorities import Authorities
 from vastskyd.peers.ca import (
@@ -30,7 +30,7 @@ def test_successor_is_created_promoted_and_replaces_the_old_ca(
     ca: CertificateAuthority, directory: Path
 ) -> None:
     assert Authorities.load(directory).certificates().trusted == (ca.certificate_pem,)
-    begun = Authorities.load(directory).begin(CLUSTER, NOW_S + 9 * DAY_S, new_key=True)
+    begun = Authorities.load(directory).begin(NOW_S + 9 * DAY_S, new_key=True)
     assert begun.next is not None
     assert begun.certificates().trusted == (ca.certificate_pem, begun.next.certificate_pem)
     assert CertificateAuthority.load(directory).fingerprint == ca.fingerprint
@@ -46,7 +46,7 @@ def test_interrupted_rotation_leaves_a_signing_ca(
 ) -> None:
     ends = set()
     for was_cut in interrupted(
-        PowerCut, lambda: Authorities.load(directory).begin(CLUSTER, NOW_S, new_key=True).promote()
+        PowerCut, lambda: Authorities.load(directory).begin(NOW_S, new_key=True).promote()
     ):
         now = Authorities.load(directory)
         key = NodeKey.create()
@@ -67,7 +67,7 @@ def test_cas_with_the_same_key_are_interchangeable(
     directory: Path, tmp_path: Path, new_key: bool
 ) -> None:
     """An extension of the CA therefore does not affect running connections."""
-    begun = Authorities.load(directory).begin(CLUSTER, NOW_S, new_key=new_key)
+    begun = Authorities.load(directory).begin(NOW_S, new_key=new_key)
     assert begun.next is not None
     now = begun.signing, begun.next
     for number, (signer, trusted) in enumerate((now, now[::-1])):
@@ -98,7 +98,7 @@ def shakes_hands(client: ssl.SSLContext, server: ssl.SSLContext) -> bool:
 
 
 def test_a_ca_lasts_ten_years(directory: Path) -> None:
-    begun = Authorities.load(directory).begin(CLUSTER, NOW_S + 2430 * DAY_S, new_key=False)
+    begun = Authorities.load(directory).begin(NOW_S + 2430 * DAY_S, new_key=False)
     (old, new) = map(life_of, parse_authorities("".join(begun.certificates().trusted)))
     assert old.is_due(CA_LIFE_S, NOW_S + 2434 * DAY_S)
     assert new.begins_s == old.begins_s

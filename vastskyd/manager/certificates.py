@@ -13,6 +13,7 @@ import msgspec
 
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.commands.managers import shares_ca
+from vastskyd.manager.rules.hosts.revocation import membership
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import CaChange, CaStep
@@ -32,6 +33,7 @@ from vastskyd.model.protocol.certificates import (
     NoteCertificates,
     ShownCertificate,
     Validity,
+    day,
 )
 from vastskyd.model.protocol.manager_requests import KeepCa
 from vastskyd.model.record import Record
@@ -69,6 +71,9 @@ class Records(Protocol):
 
     @property
     def shares_records(self) -> bool: ...
+
+    async def last_known(self) -> ClusterState:
+        """Returns this host's copy of the shared records."""
 
     async def execute(self, request: Record) -> Record: ...
 
@@ -129,6 +134,7 @@ class Certifier:
         self._restarted_s = float("-inf")
         self._due = asyncio.Event()
         self._generation: int | None = None
+        self._changing_ca = asyncio.Lock()
 
     @property
     def leads(self) -> bool:
@@ -148,13 +154,40 @@ class Certifier:
             raise ConflictError("the new leader has not loaded the CA yet")
         self._issued_s[node] = self._clock.monotonic_s()
         if node == self._node:
-            issued = self._issuer.issue(request.csr_pem, node, self._addresses, is_manager=True)
-            return peer_requests.Renewed(certificate_pem=issued, ca_pem=self._issuer.ca_pem())
+            return await self._issue_own(request)
         answer = await self._manager.execute(IssueCertificate(node=node, csr_pem=request.csr_pem))
         if not isinstance(answer, peer_requests.Renewed):
             raise TypeError(f"issue_certificate is answered by {type(answer).__name__}")
         log.info("node %s gets a new certificate", node)
         return answer
+
+    async def issue_without_leader(
+        self, request: peer_requests.RenewCertificate
+    ) -> peer_requests.Renewed:
+        """Issues a standby's own certificate, without which it cannot take part in an election.
+        Its CA files are missing or outdated, unlike its copy of the records."""
+        async with self._changing_ca:
+            kept = (await self._manager.last_known()).authority.get("ca")
+            if not self.follows:
+                raise ConflictError("this manager has become the leader")
+            if kept is not None:
+                await self._ca.adopt(kept.texts)
+            if (await self._ca.read()).signing.life.is_over(self._clock.now_s()):
+                # With the same key, so the managers trust each other without having to agree.
+                await self._ca.begin(new_key=False)
+                await self._ca.promote()
+            return await self._issue_own(request)
+
+    async def _issue_own(self, request: peer_requests.RenewCertificate) -> peer_requests.Renewed:
+        begins_s = (await self._ca.read()).signing.life.begins_s
+        if self._clock.now_s() < begins_s:  # a clock that was reset must not cost a certificate
+            raise ConflictError(
+                f"the cluster's CA is not valid before {day(begins_s)}",
+                hint="check the clock with `timedatectl`; if it is right, run `vastskyctl cluster"
+                " renew-ca`",
+            )
+        issued = self._issuer.issue(request.csr_pem, self._node, self._addresses, is_manager=True)
+        return peer_requests.Renewed(certificate_pem=issued, ca_pem=self._issuer.ca_pem())
 
     def met(self, shown: ShownCertificate) -> None:
         """Records the certificate of a host that connected, and updates the host's trust."""
@@ -163,18 +196,17 @@ class Certifier:
 
     async def admit(self, request: peer_requests.Join) -> peer_requests.Joined:
         joined = await self._manager.admit(request)
-        shown = shown_by(parse_certificate(joined.certificate_pem), joined.node)
-        try:
-            await self.joined(msgspec.structs.replace(shown, joined=True))
-        except VastskyError as error:
-            log.warning("older certificates of node %s are still accepted: %s", joined.node, error)
+        self._answers.pop(joined.node, None)
+        self._shown[joined.node] = shown_by(parse_certificate(joined.certificate_pem), joined.node)
+        self._due.set()
         return joined
 
-    async def joined(self, shown: ShownCertificate) -> None:
-        """Records the certificate of a host that joined. Earlier ones are no longer accepted."""
-        self._answers.pop(shown.node, None)
-        await self._manager.execute(NoteCertificates(shown=(shown,)))
-        self._due.set()
+    def member(self, node: NodeId) -> peer_requests.Belonging | None:
+        """Returns the node's entry in the next list of members, if this manager leads."""
+        records = self._manager.records
+        if records is None or node not in records.nodes:
+            return None
+        return membership(records, records.nodes[node])
 
     async def run(self, apply: ApplyTrust) -> None:
         """Runs until cancelled. `apply` applies the trust settings on this host."""
@@ -196,7 +228,8 @@ class Certifier:
         records = self._manager.records
         if records is None:
             return
-        await self._load_shared_ca(records)
+        async with self._changing_ca:
+            await self._load_shared_ca(records)
         cas = await self._replace_ca(records)
         # Before any host learns of a step: new certificates restart etcd, which may end this term.
         if shares_ca(records.the_cluster()):
@@ -276,7 +309,8 @@ class Certifier:
             if isinstance(answer, peer_requests.Trusting):
                 self._answers[node] = answer
                 life = Validity(begins_s=answer.begins_s, ends_s=answer.ends_s)
-                self._shown[node] = ShownCertificate(node=node, life=life)
+                key = self._shown[node].key if node in self._shown else ""
+                self._shown[node] = ShownCertificate(node=node, life=life, key=key)
 
     async def _renew_servers(self, trust: peer_requests.TellTrust, apply: ApplyTrust) -> None:
         """Restarts outdated export servers, one host at a time, so that copies stay available."""
@@ -348,7 +382,7 @@ class Certifier:
                 await self._ca.forget()
         elif trust and (cas.next is None or cas.next.key == cas.signing.key):
             await self._ca.begin(new_key=True)
-        elif cas.next is None and cas.signing.life.is_due(CA_LIFE_S, now_s):
+        elif cas.next is None and cas.signing.life.ends_soon(CA_LIFE_S, now_s):
             await self._ca.begin(new_key=False)
         elif cas.next is not None and not trust and self._may_sign(records, cas, now_s):
             await self._ca.promote()
@@ -384,8 +418,5 @@ def _has_completed_step(answer: peer_requests.Trusting | None, cas: ClusterCas) 
 
 
 def _current_trust(records: ClusterState, cas: ClusterCas | None) -> peer_requests.TellTrust:
-    members = tuple(
-        peer_requests.Belonging(node=node.id, from_s=node.certified_from_s, key=node.key)
-        for _, node in sorted(records.nodes.items())
-    )
+    members = tuple(membership(records, node) for _, node in sorted(records.nodes.items()))
     return peer_requests.TellTrust(members=members, authorities=() if cas is None else cas.trusted)

@@ -17,11 +17,8 @@ from vastskyd.ports.host import Clock
 class CaFiles:
     """The CA in a directory. `make_issuer` loads the signing CA."""
 
-    def __init__(
-        self, directory: Path, cluster: ClusterId, clock: Clock, make_issuer: Callable[[], Issuer]
-    ) -> None:
+    def __init__(self, directory: Path, clock: Clock, make_issuer: Callable[[], Issuer]) -> None:
         self._directory = directory
-        self._cluster = cluster
         self._clock = clock
         self._make_issuer = make_issuer
         self._issuer = make_issuer()
@@ -38,7 +35,7 @@ class CaFiles:
 
     async def begin(self, *, new_key: bool) -> None:
         def act(now: Authorities) -> None:
-            now.begin(self._cluster, self._clock.now_s(), new_key=new_key)
+            now.begin(self._clock.now_s(), new_key=new_key)
 
         await self._do(act)
 

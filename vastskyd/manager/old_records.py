@@ -40,7 +40,7 @@ def salvaged(database: DatabaseFile, cluster: ClusterId) -> ClusterState | None:
     return None
 
 
-def restored(database: DatabaseFile, cluster: ClusterId) -> ClusterState | None:
+def restored(database: DatabaseFile, cluster: ClusterId, manager: NodeId) -> ClusterState | None:
     try:
         found = read(database.restored())
     except (DamagedError, DeviceError) as error:
@@ -50,9 +50,11 @@ def restored(database: DatabaseFile, cluster: ClusterId) -> ClusterState | None:
         return None
     if are_founding_records(found):
         return found
-    # Hosts remember which certificates were replaced after the backup; do not override that.
+    # Hosts remember which certificates were replaced after the backup; do not override that,
+    # except for this manager's own.
     for node in list(found.nodes.values()):
-        found.nodes[node.id] = msgspec.structs.replace(node, certified_from_s=0.0)
+        from_s = max(node.certified_from_s, 1.0) if node.id == manager else 0.0
+        found.nodes[node.id] = msgspec.structs.replace(node, certified_from_s=from_s)
     return found
 
 

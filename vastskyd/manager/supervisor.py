@@ -139,9 +139,9 @@ class ManagerSupervisor:
             old_records.check_cluster(store, self._identity.cluster)
             return self._make_manager(store)
         except (NotFoundError, DamagedError) as error:
-            return self._rebuilding(error, await self._last_known())
+            return self._rebuilding(error, await self.last_known())
 
-    async def _last_known(self) -> ClusterState:
+    async def last_known(self) -> ClusterState:
         return salvage(() if self._shared is None else await self._shared.last_known())
 
     def _most_are_connected(self) -> bool:
@@ -172,7 +172,7 @@ class ManagerSupervisor:
         """Returns recovery mode for a local database that cannot be used."""
         cluster, is_damaged = self._identity.cluster, isinstance(why, DamagedError)
         before = old_records.salvaged(self._database, cluster) if is_damaged else None
-        restored = old_records.restored(self._database, cluster)
+        restored = old_records.restored(self._database, cluster, self._identity.node)
         if restored is not None and are_founding_records(restored):
             return FoundingMode(
                 self._identity, self._database, self._peers, self._clock, self._issuer, restored
@@ -428,7 +428,7 @@ class ManagerSupervisor:
             case RecoveryMode() if isinstance(request, _RECOVERY):
                 return self._current.trusts(peer)
             case Standby() as standby if self._shared and isinstance(request, _RECOVERY):
-                known = await self._last_known()
+                known = await self.last_known()
                 if not known.cluster:  # a new manager has a better reason to refuse
                     await self._without_majority(standby)
                 return bool(known.cluster) and access_of(known).trusts(peer)
@@ -489,11 +489,11 @@ class ManagerSupervisor:
         if not standby.lacks_majority(most_are_connected=self._most_are_connected()):
             if standby.leader and standby.leader not in self._peers.connected():
                 # Until the first manager has shared its records, its leadership does not expire.
-                old_records.check_ca(await self._last_known(), self._issuer, self._identity.node)
+                old_records.check_ca(await self.last_known(), self._issuer, self._identity.node)
             raise standby.refusal()
         await self.rivals.check_connected()
         why = ConflictError("too few managers are left", hint="start them if they are not lost")
-        known = await self._last_known()
+        known = await self.last_known()
         old_records.check_ca(known, self._issuer, self._identity.node)
         return self._rebuilding(why, known, alone=True)
 

@@ -29,10 +29,12 @@ from vastskyd.model.errors import (
     VastskyError,
 )
 from vastskyd.model.ids import ClusterId, NodeId
+from vastskyd.model.protocol.certificates import MANAGER_NAME, RESTORED_NAME
 from vastskyd.model.record import PointInTime, Record
 from vastskyd.model.units import GIB, MIB
 from vastskyd.peers import private_files
-from vastskyd.peers.ca import CA_CERT, CertificateAuthority, NodeKey
+from vastskyd.peers.authorities import Authorities
+from vastskyd.peers.ca import CA_CERT, NODE_CERT, parse_certificate
 from vastskyd.store import identity_file
 from vastskyd.store.database_copy import content_of, copy_database, read_copy
 from vastskyd.store.database_file import DATABASE, RESTORED
@@ -41,7 +43,7 @@ from vastskyd.store.etcd.gateway import Gateway
 from vastskyd.store.etcd.members import SOCKET
 
 _TOP: Final = "vastsky"
-_DIRECTORIES: Final = ("tls", "ca")
+_DIRECTORIES: Final = ("tls", "ca", "ca/next")
 _NAME: Final = re.compile(r"[a-z][a-z0-9.-]{0,99}")
 _FILE_MAX_BYTES: Final = MIB
 _RECORDS_MAX_BYTES: Final = GIB
@@ -124,7 +126,25 @@ def collect(state_dir: Path, now_s: float) -> Backup:
         records = content_of(read_records(Gateway(SOCKET)))
     else:
         records = copy_database(state_dir / DATABASE)
-    return Backup(identity, texts, links, records, now_s)
+    backup = _with_shared_ca(Backup(identity, texts, links, records, now_s))
+    if f"ca/{CA_CERT}" not in backup.texts:
+        raise DeviceError(
+            f"the cluster's CA is missing from {state_dir / 'ca'}",
+            hint="restore that directory from an earlier backup",
+        )
+    return backup
+
+
+def _with_shared_ca(backup: Backup) -> Backup:
+    """Takes the CA from the records of several managers, because only the leader's files are
+    current. Backups of releases before 0.8.0 contain a standby's files."""
+    rows = read_copy(backup.records) if backup.records else ()
+    kept = read(row for row in rows if row[0] == "authority").authority.get("ca")
+    if kept is None:
+        return backup
+    texts = {name: text for name, text in backup.texts.items() if not name.startswith("ca/")}
+    texts |= {f"ca/{name}": text for name, text in kept.texts.items()}
+    return msgspec.structs.replace(backup, texts=texts)
 
 
 def _stable_files(state_dir: Path) -> tuple[dict[str, str], dict[str, str]]:
@@ -144,6 +164,8 @@ def _files(state_dir: Path) -> tuple[dict[str, str], dict[str, str]]:
     links: dict[str, str] = {}
     try:
         for directory in _DIRECTORIES:
+            if directory != "tls" and not (state_dir / directory).exists():
+                continue
             for path in sorted((state_dir / directory).iterdir()):
                 name = f"{directory}/{path.name}"
                 if path.is_symlink():
@@ -247,7 +269,7 @@ def _known_entries(archive: tarfile.TarFile) -> Iterator[tuple[str, tarfile.TarI
         if number >= _FILES_MAX:
             raise DamagedError(f"the backup has more than {_FILES_MAX} files")
         top, _, name = entry.name.removeprefix("./").partition("/")
-        directory, _, file = name.partition("/")
+        directory, _, file = name.rpartition("/")
         is_known = name in known or (directory in _DIRECTORIES and _NAME.fullmatch(file))
         if top == _TOP and is_known and (entry.isfile() or entry.issym()):
             yield name, entry
@@ -274,11 +296,10 @@ def restore(backup: Backup, state_dir: Path) -> None:
     as the database: the disks are more current, so recovery uses the backup only for data that no
     disk has."""
     check_empty(state_dir)
-    for directory in _DIRECTORIES:
-        inside = {
-            n.partition("/")[2]: t for n, t in backup.texts.items() if n.startswith(directory)
-        }
-        private_files.write(state_dir / directory, inside)
+    texts = {Path(name): text for name, text in _with_shared_ca(backup).texts.items()}
+    for directory in map(Path, _DIRECTORIES):
+        if inside := {path.name: text for path, text in texts.items() if path.parent == directory}:
+            private_files.write(state_dir / directory, inside)
     for name, target in backup.links.items():
         private_files.replace_link(state_dir / name, target)
     _renew_certificate(backup, state_dir)
@@ -300,14 +321,14 @@ def restore(backup: Backup, state_dir: Path) -> None:
 
 def _renew_certificate(backup: Backup, state_dir: Path) -> None:
     """Hosts reject the saved certificate if another host has joined under its name since. It stays
-    if the backup lacks the CA, or the host's key, which may be a credential."""
-    identity, tls = backup.identity, state_dir / "tls"
+    if the backup lacks the CA. The host's key is not needed, because it may be a credential."""
+    identity, marks = backup.identity, (MANAGER_NAME, RESTORED_NAME)
     with suppress(NotFoundError, DamagedError, ConflictError):
-        key, ca = NodeKey.load(tls), CertificateAuthority.load(state_dir / "ca")
-        issued = ca.issue(
-            key.csr_pem(), identity.node, identity.addresses, time.time(), is_manager=True
-        )
-        key.save(tls, issued, backup.texts.get(f"tls/{CA_CERT}", ca.certificate_pem))
+        cas = Authorities.load(state_dir / "ca")
+        key = parse_certificate(backup.texts.get(f"tls/{NODE_CERT}", "")).public_key()
+        issued = cas.signing.certify(key, identity.node, identity.addresses, time.time(), marks)
+        trusted = "".join(cas.certificates().trusted)
+        private_files.write(state_dir / "tls", {CA_CERT: trusted, NODE_CERT: issued})
 
 
 def is_readable(written: IO[bytes], backup: Backup) -> bool:

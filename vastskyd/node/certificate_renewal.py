@@ -11,6 +11,7 @@ from typing import Protocol
 import msgspec
 
 from vastskyd.manager.certificates import Certifier
+from vastskyd.manager.rules.hosts.revocation import is_replaced
 from vastskyd.model.errors import (
     DeniedError,
     InvalidError,
@@ -41,6 +42,8 @@ log = logging.getLogger(__name__)
 
 # Checked often, because clocks jump and hosts may be suspended.
 _CHECK_INTERVAL_S = 3600.0
+# A manager needs a valid certificate soon after its clock was corrected.
+_CLOCK_CHECK_S = 10.0
 _RETRY_FIRST_S = 60.0
 _RETRY_MAX_S = 6 * 3600.0
 # A change of managers waits for the certificates of the new ones.
@@ -114,7 +117,7 @@ class Certificates:
         self._ca_kept_by = ca_kept_by
         self._members = {each.node: each for each in own.members()}
         # The latest certificate of each machine, to end its session if it is replaced.
-        self._accepted: dict[tuple[NodeId, str], ShownCertificate] = {}
+        self._accepted: dict[NodeId, dict[str, ShownCertificate]] = {}
         self._life: Validity | None = None
         self._due = asyncio.Event()
         self._servers_due = asyncio.Event()
@@ -128,6 +131,8 @@ class Certificates:
         and only the others reach `handler`."""
 
         async def answer(peer: NodeId, request: Record) -> Record:
+            if self._cut_if_replaced(peer):  # it may have connected before this manager led
+                raise UnreachableError(f"the session with {peer} has ended")
             if isinstance(request, _REQUESTS):
                 return await self.answer(peer, request)
             if isinstance(request, peer_requests.RelayJoin) and peer in self._managers.hosts:
@@ -147,6 +152,7 @@ class Certificates:
             group.create_task(self._renew_servers(), name="certificates of export servers")
             if self._certifier is not None:
                 group.create_task(self._certifier.run(self._apply_trust), name="certifier")
+                group.create_task(self._follow_clock(), name="validity of the certificate")
 
     # --- renewal ----------------------------------------------------------------------------
 
@@ -164,6 +170,12 @@ class Certificates:
             except TimeoutError:
                 pass
             self._due.clear()
+
+    async def _follow_clock(self) -> None:
+        while True:
+            await self._clock.sleep(_CLOCK_CHECK_S)
+            if self.expiry_message():
+                self._due.set()
 
     def _rest_s(self) -> float:
         if not self._failures:
@@ -183,21 +195,27 @@ class Certificates:
         if not (is_due or _has_old_issuer(own) or self._is_awaited or was_manager):
             return
         request = peer_requests.RenewCertificate(csr_pem=await self._own.csr_pem())
-        if self._certifier is not None and self._managers.leader == self._node:
-            # A follower's CA may have been replaced. It is the last resort after an expiry.
-            if self._managers.are_several and not (self._certifier.leads or self.expiry_message()):
-                raise UnreachableError("no manager leads the cluster yet")
-            renewed = await self._certifier.issue(self._node, request)
-        else:
-            answer = await self._peers.call(self._managers.leader, request, _ASK_TIMEOUT_S)
-            if not isinstance(answer, peer_requests.Renewed):
-                raise TypeError(f"renew_certificate is answered by {type(answer).__name__}")
-            renewed = answer
+        try:
+            renewed = await self._ask_leader(request)
+        except (UnreachableError, NotLeadingError):
+            if not (self._certifier and self._certifier.follows and self.expiry_message()):
+                raise
+            renewed = await self._certifier.issue_without_leader(request)
         await self._own.renew(renewed)
         self._life = (await self._own.read()).life
         log.info(
             "this host's certificate was renewed and now expires on %s", day(self._life.ends_s)
         )
+
+    async def _ask_leader(self, request: peer_requests.RenewCertificate) -> peer_requests.Renewed:
+        if self._certifier is not None and self._managers.leader == self._node:
+            if self._certifier.follows:  # its CA may have been replaced
+                raise UnreachableError("no manager leads the cluster yet")
+            return await self._certifier.issue(self._node, request)
+        answer = await self._peers.call(self._managers.leader, request, _ASK_TIMEOUT_S)
+        if not isinstance(answer, peer_requests.Renewed):
+            raise TypeError(f"renew_certificate is answered by {type(answer).__name__}")
+        return answer
 
     def _is_new_manager(self, own: HostCertificates) -> bool:
         """Returns whether this host is a manager whose certificate lacks the manager name, which
@@ -218,7 +236,7 @@ class Certificates:
         if self._life is None:
             log.error("this host's certificate cannot be used: %s", error)
         elif expired := self.expiry_message():
-            log.error("%s: %s", expired, rejoin_hint("this host"))
+            log.error("%s (%s): %s", expired, error, self.expiry_hint())
         else:
             log.warning(
                 "this host's certificate expires on %s and could not be renewed; will retry: %s",
@@ -227,11 +245,20 @@ class Certificates:
             )
 
     def expiry_message(self) -> str:
-        """Returns a message if the certificate has expired, otherwise an empty string. Without a
-        valid certificate the host cannot connect to others."""
-        if self._life is None or not self._life.is_over(self._clock.now_s()):
+        """Returns a message if the certificate has expired or is not valid yet, otherwise an empty
+        string. Without a valid certificate the host cannot connect to others."""
+        now_s = self._clock.now_s()
+        if self._life is None or self._life.includes(now_s):
             return ""
-        return f"this host's certificate expired on {day(self._life.ends_s)}"
+        if self._life.is_over(now_s):
+            return f"this host's certificate expired on {day(self._life.ends_s)}"
+        return f"this host's certificate is not valid before {day(self._life.begins_s)}"
+
+    def expiry_hint(self) -> str:
+        remedy = rejoin_hint("this host")
+        if self._certifier is not None:
+            remedy = "`journalctl -u vastskyd` says why this manager has not renewed it"
+        return f"its clock shows {day(self._clock.now_s())}; if that is right, {remedy}"
 
     def renewed(self) -> None:
         """Triggers a reread of the certificate, after something else has replaced it."""
@@ -275,10 +302,21 @@ class Certificates:
             raise DeniedError(removal_message(node))
 
     def _is_replaced(self, shown: ShownCertificate) -> bool:
-        member = self._members.get(shown.node)
-        if member is None or (member.key and member.key == shown.key):
-            return False
-        return shown.life.begins_s < member.from_s
+        recorded = None if self._certifier is None else self._certifier.member(shown.node)
+        member = self._members.get(shown.node) if recorded is None else self._latest(recorded)
+        return member is not None and is_replaced(member, shown)
+
+    def _latest(self, told: peer_requests.Belonging) -> peer_requests.Belonging:
+        """After a database rebuild the manager does not know when the node has joined."""
+        return told if told.from_s else self._members.get(told.node, told)
+
+    def _cut_if_replaced(self, node: NodeId) -> bool:
+        machines = self._accepted.get(node, {})
+        replaced = [key for key, shown in machines.items() if self._is_replaced(shown)]
+        for key in replaced:
+            del machines[key]
+            self._own.cut(node, "its certificate is revoked")
+        return bool(replaced)
 
     def check_current(self, shown: ShownCertificate) -> None:
         """Raises DeniedError if another host has joined under the peer's name. That suffices for a
@@ -289,7 +327,7 @@ class Certificates:
                 hint="another host has joined under that name; join this one under a new name:"
                 " `vastskyctl join TOKEN --node NAME`",
             )
-        self._accepted[shown.node, shown.key] = shown
+        self._accepted.setdefault(shown.node, {})[shown.key] = shown
 
     async def answer(self, peer: NodeId, request: Record) -> Record:
         """Answers a request of _REQUESTS from an authenticated peer."""
@@ -305,8 +343,7 @@ class Certificates:
         )
 
     async def _apply_members(self, told: tuple[peer_requests.Belonging, ...]) -> None:
-        # After a database rebuild the manager sends 0, because it does not know the time.
-        members = {e.node: e if e.from_s else self._members.get(e.node, e) for e in told}
+        members = {each.node: self._latest(each) for each in told}
         if members == self._members:
             return
         await self._own.keep_members(tuple(members.values()))
@@ -314,10 +351,9 @@ class Certificates:
         known = members.keys() | self._managers.hosts.keys() | {self._node}
         for node in self._peers.connected() - known:
             self._own.cut(node, "it is no longer in the cluster")
-        for machine, shown in list(self._accepted.items()):
-            if shown.node not in known or self._is_replaced(shown):
-                del self._accepted[machine]
-                self._own.cut(shown.node, "its certificate is revoked")
+        self._accepted = {node: each for node, each in self._accepted.items() if node in known}
+        for node in list(self._accepted):
+            self._cut_if_replaced(node)
 
     async def _apply_trust(self, wanted: peer_requests.TellTrust) -> peer_requests.Trusting:
         await self._apply_members(wanted.members)

@@ -36,7 +36,7 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import NodeId, check_rack
 from vastskyd.model.protocol import peer_requests
-from vastskyd.model.protocol.certificates import ShownCertificate, rejoin_hint
+from vastskyd.model.protocol.certificates import ShownCertificate
 from vastskyd.model.record import Record
 from vastskyd.node import bootstrap
 from vastskyd.node.certificate_renewal import Certificates
@@ -349,8 +349,8 @@ class Host:
         try:
             return await across_restarts(lambda: self._node().forward(keyed), self._since_s)
         except UnreachableError as error:
-            if expired := self._certificate_expired():
-                raise UnreachableError(expired, hint=rejoin_hint("this host")) from error
+            if fault := self._own_fault():
+                raise fault from error
             if self._hub and self._member and self._hub.was_removed(self._member.managers.hosts):
                 raise RemovedError(error.message, hint=error.hint) from error
             raise
@@ -368,8 +368,11 @@ class Host:
             raise ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
         return self._member
 
-    def _certificate_expired(self) -> str:
-        return "" if self._certificates is None else self._certificates.expiry_message()
+    def _own_fault(self) -> UnreachableError | None:
+        """Returns what prevents all connections of this host."""
+        if self._certificates is not None and (invalid := self._certificates.expiry_message()):
+            return UnreachableError(invalid, hint=self._certificates.expiry_hint())
+        return None
 
     async def init(self, request: requests.InitCluster) -> views.Initialised:
         check_rack(request.rack)
@@ -553,8 +556,8 @@ class Host:
 
     def _problems(self) -> tuple[str, ...]:
         problems = [] if self._member is None else list(self._member.progress.problems())
-        if expired := self._certificate_expired():
-            return (f"{expired}: {rejoin_hint('this host')}", *problems)
+        if fault := self._own_fault():
+            return (f"{fault.message}: {fault.hint}", *problems)
         if self._identity is not None and self._hub is not None:
             manager = self._identity.manager
             if self._member is not None:

@@ -56,7 +56,6 @@ class ManagerStorage:
             self.database = SqliteDatabaseFile(bootstrap.database(config))
             self.issuer = CaFiles(
                 bootstrap.ca_directory(config),
-                identity.cluster,
                 clock,
                 partial(bootstrap.issuer, config, clock, may_lack=bool(identity.managers)),
             )

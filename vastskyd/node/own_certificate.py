@@ -85,6 +85,10 @@ class CertificateFiles:
                 raise DamagedError(
                     f"the new certificate is not valid before {day(life.begins_s)}", hint=_CLOCKS
                 )
+            if life.is_over(now_s):
+                raise DamagedError(
+                    f"the new certificate expired on {day(life.ends_s)}", hint=_CLOCKS
+                )
             is_later = life.ends_s >= own.life.ends_s + DAY_S or now_s < own.life.begins_s
             is_other = issuer != own.issuer or names_manager(certificate) != own.is_manager
             if not is_other and not is_later:

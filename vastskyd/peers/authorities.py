@@ -14,7 +14,6 @@ import msgspec
 from cryptography import x509
 
 from vastskyd.model.errors import NotFoundError
-from vastskyd.model.ids import ClusterId
 from vastskyd.model.protocol.certificates import CaCertificate, ClusterCas
 from vastskyd.peers import private_files
 from vastskyd.peers.ca import (
@@ -60,14 +59,11 @@ class Authorities(msgspec.Struct, frozen=True):
         following, before = (None if each is None else _ca(each) for each in others)
         return ClusterCas(signing=_ca(self.signing.certificate), next=following, before=before)
 
-    def begin(self, cluster: ClusterId, now_s: float, *, new_key: bool) -> "Authorities":
+    def begin(self, now_s: float, *, new_key: bool) -> "Authorities":
         """Creates the successor. Without `new_key` it differs only in its later expiry, and hosts
         accept certificates from either CA."""
         shutil.rmtree(self.directory / _NEXT, ignore_errors=True)
-        following = (
-            CertificateAuthority.create(cluster, now_s) if new_key else self.signing.extended(now_s)
-        )
-        following.save(self.directory / _NEXT)
+        self.signing.extended(now_s, new_key=new_key).save(self.directory / _NEXT)
         return Authorities.load(self.directory)
 
     def promote(self) -> "Authorities":

@@ -28,10 +28,11 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import ClusterId, NodeId, node_id
 from vastskyd.model.protocol.certificates import (
+    BACKDATED_S,
     CA_LIFE_S,
-    DAY_S,
     MANAGER_NAME,
     NODE_LIFE_S,
+    RESTORED_NAME,
     ShownCertificate,
     Validity,
     day,
@@ -69,9 +70,6 @@ _CERTIFICATE: Final = re.compile(
 # A rotation needs 3 (signing CA, successor, predecessor); QEMU accepts 16.
 _AUTHORITIES_MAX: Final = 8
 
-# The clock of a joining host may not be set yet.
-_CLOCK_SKEW_S: Final = DAY_S
-
 
 class CertificateAuthority(msgspec.Struct, frozen=True):
     """The CA's certificate and private key. Only the manager has them."""
@@ -81,14 +79,20 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
 
     @staticmethod
     def create(cluster: ClusterId, now_s: float) -> "CertificateAuthority":
-        life = Validity(begins_s=now_s - _CLOCK_SKEW_S, ends_s=now_s + CA_LIFE_S)
+        life = Validity(begins_s=now_s - BACKDATED_S, ends_s=now_s + CA_LIFE_S)
         name = ca_name(cluster)
         return CertificateAuthority._create(name, ec.generate_private_key(ec.SECP256R1()), life)
 
-    def extended(self, now_s: float) -> "CertificateAuthority":
-        """Returns an interchangeable CA with the same key and a later expiry."""
-        life = Validity(begins_s=life_of(self.certificate).begins_s, ends_s=now_s + CA_LIFE_S)
-        return CertificateAuthority._create(self.certificate.subject, self.key, life)
+    def extended(self, now_s: float, *, new_key: bool = False) -> "CertificateAuthority":
+        """Returns a successor, which is interchangeable with this CA if it has the same key. It is
+        valid whenever this one is, because the clock may be wrong."""
+        old = life_of(self.certificate)
+        life = Validity(
+            begins_s=min(old.begins_s, now_s - BACKDATED_S),
+            ends_s=max(old.ends_s, now_s + CA_LIFE_S),
+        )
+        key = ec.generate_private_key(ec.SECP256R1()) if new_key else self.key
+        return CertificateAuthority._create(self.certificate.subject, key, life)
 
     @staticmethod
     def _create(
@@ -135,9 +139,19 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
         is_manager: bool = False,
     ) -> str:
         """Returns a certificate as PEM. Only the public key of the request is used."""
-        public_key = csr_key(csr_pem)
-        names: list[x509.GeneralName] = [x509.DNSName(node_id(node))]
-        names += [x509.DNSName(MANAGER_NAME)] if is_manager else []
+        marks = (MANAGER_NAME,) if is_manager else ()
+        return self.certify(csr_key(csr_pem), node, addresses, now_s, marks)
+
+    def certify(
+        self,
+        public_key: "CertificatePublicKeyTypes",
+        node: NodeId,
+        addresses: tuple[str, ...],
+        now_s: float,
+        marks: tuple[str, ...],
+    ) -> str:
+        """Returns a certificate as PEM, with `marks` as additional DNS names."""
+        names: list[x509.GeneralName] = [x509.DNSName(each) for each in (node_id(node), *marks)]
         names += [x509.IPAddress(ip_address(address)) for address in addresses]
         # Not critical, because QEMU before 10.2 refuses a critical usage without keyEncipherment,
         # which RFC 8813 forbids for elliptic curve keys.
@@ -151,7 +165,7 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
                 f"the cluster's CA expired on {day(ca_ends_s)} according to this host's clock",
                 hint="check the clock with `timedatectl`; the CA is renewed before it expires",
             )
-        life = Validity(begins_s=now_s - _CLOCK_SKEW_S, ends_s=min(now_s + NODE_LIFE_S, ca_ends_s))
+        life = Validity(begins_s=now_s - BACKDATED_S, ends_s=min(now_s + NODE_LIFE_S, ca_ends_s))
         certificate = (
             certificate_builder(self.certificate.subject, common_name(node), public_key, life)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
@@ -269,11 +283,15 @@ def check_certificate_key(certificate: x509.Certificate, key: NodeKey) -> None:
 
 def names_manager(certificate: x509.Certificate) -> bool:
     """Returns whether the certificate was issued to one of the cluster's managers."""
+    return _has_name(certificate, MANAGER_NAME)
+
+
+def _has_name(certificate: x509.Certificate, name: str) -> bool:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except x509.ExtensionNotFound:
         return False
-    return MANAGER_NAME in names.value.get_values_for_type(x509.DNSName)
+    return name in names.value.get_values_for_type(x509.DNSName)
 
 
 def certified_node(certificate: x509.Certificate) -> str:
@@ -315,7 +333,8 @@ def life_of(certificate: x509.Certificate) -> Validity:
 
 def shown_by(certificate: x509.Certificate, node: NodeId) -> ShownCertificate:
     key = public_key_digest(certificate.public_key())
-    return ShownCertificate(node=node, life=life_of(certificate), key=key)
+    restored = _has_name(certificate, RESTORED_NAME)
+    return ShownCertificate(node=node, life=life_of(certificate), key=key, restored=restored)
 
 
 def _time_s(certificate: x509.Certificate, side: str) -> float:
@@ -342,7 +361,7 @@ def key_pem(key: ec.EllipticCurvePrivateKey) -> str:
 def certificate_builder(
     issuer: x509.Name,
     subject: x509.Name,
-    key: ec.EllipticCurvePublicKey,
+    key: "CertificatePublicKeyTypes",
     life: Validity,
 ) -> x509.CertificateBuilder:
     return (

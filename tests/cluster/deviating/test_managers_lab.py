@@ -30,7 +30,7 @@ def test_a_write_goes_on_without_the_manager_that_led(cluster: Cluster) -> None:
         writer = Writer(cluster[OTHER], device, "managers").begin()
         writer.goes_on()
         backup = "mkdir -p /var/backups && systemctl start vastsky-backup@var-backups.service"
-        cluster[OTHER].run(backup, 120)  # a standby skips it
+        cluster[OTHER].run(f"{backup} && ls /var/backups/*.tar.gz", 120)
         cluster[MANAGER].run(f"{backup} && ls /var/backups/*.tar.gz", 120)
         (ca,) = trusted(cluster)
         cluster.ctl("cluster renew-ca --yes")

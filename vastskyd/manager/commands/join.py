@@ -5,6 +5,7 @@ from itertools import count
 from typing import Protocol
 
 from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, check_ca_loaded, make_way
+from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.former_managers import note_departure
 from vastskyd.model.api.requests import CreateToken, Token
@@ -21,7 +22,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.host_names import whole_node_name
 from vastskyd.model.ids import ClusterId, NodeId, node_id
 from vastskyd.model.protocol import peer_requests
-from vastskyd.model.protocol.certificates import IssueCertificate
+from vastskyd.model.protocol.certificates import BACKDATED_S, IssueCertificate
 from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.model.times import format_duration, shown_time
 
@@ -115,10 +116,13 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     replaces = before is not None and before.key != key
     if before is None or replaces:
         note_departure(context, name)
+    if before is not None and replaces:
+        revoke_key(context.records, before)
     host = before.host if before is not None and not (replaces or request.host) else request.host
     # A desired state would stop the volumes that it still runs, and that the records lack.
     unseen = request.survivor and (before is None or before.unseen)
-    node = context.records.update(node, key=key, host=host, unseen=unseen)
+    from_s = int(context.wall_s) - BACKDATED_S  # certificates have whole seconds
+    node = context.records.update(node, key=key, host=host, unseen=unseen, certified_from_s=from_s)
     cluster = context.records.the_cluster()
     manager = context.records.nodes[cluster.manager]
     certificate = issuer.issue(request.csr_pem, node.id, node.addresses)

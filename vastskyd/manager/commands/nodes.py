@@ -5,6 +5,7 @@ import msgspec
 from vastskyd.manager.rules.hosts.certificates import warn_of_tokens
 from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, displace, make_way
 from vastskyd.manager.rules.hosts.nodes import remove
+from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.former_managers import exposure_warnings, note_departure
@@ -130,4 +131,5 @@ def remove_node(context: PlanningContext, request: RemoveNode) -> None:
         )
     remove(context, node)
     note_departure(context, node.id)
+    revoke_key(context.records, node)
     warn_of_tokens(context, node)

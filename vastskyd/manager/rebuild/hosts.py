@@ -255,7 +255,7 @@ class HostRecords:
             if known.unseen and not known.is_expected and role not in known.roles:
                 self._transaction.put(msgspec.structs.replace(known, roles=(*known.roles, role)))
             return
-        server = self._inventories.servers.get(name)
+        server, before = self._inventories.servers.get(name), self._source.before.nodes.get(name)
         self._transaction.put(
             Node(
                 id=name,
@@ -264,5 +264,6 @@ class HostRecords:
                 port=0,
                 export_port=self._export_port(name),
                 unseen=True,
+                key="" if before is None else before.key,  # so that a replacement revokes it
             )
         )

@@ -136,6 +136,7 @@ class Cluster(SparseRecord):
         "departed_managers": 5,
         "history": 5,
         "forced_attaches": 5,
+        "revoked_keys": 6,
     }
 
     id: ClusterId
@@ -176,6 +177,8 @@ class Cluster(SparseRecord):
     """In order of precedence."""
     history: History = History()
     forced_attaches: tuple[ForcedAttach, ...] = ()
+    revoked_keys: tuple[tuple[NodeId, str], ...] = ()
+    """The names and keys of the latest machines that were removed or replaced, oldest first."""
 
 
 class Node(SparseRecord):

@@ -4,8 +4,9 @@ Only the manager's own vastskyd sends the two requests defined here. Other nodes
 the certificate of their session.
 """
 
+from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Final
+from typing import ClassVar, Final
 
 from vastskyd.model.api.requests import ChangeRequest
 from vastskyd.model.cluster.records import CaChange, CaStep
@@ -14,7 +15,11 @@ from vastskyd.model.record import PointInTime, Record
 
 # An additional name in manager certificates. It contains a dot, so no node can have it.
 MANAGER_NAME: Final = "manager.vastsky"
+# Marks the certificate that `cluster restore` issues, which may be for a revoked key.
+RESTORED_NAME: Final = "restored.vastsky"
 DAY_S: Final = 86_400.0
+# Certificates are backdated, because the clock of a joining host may not be set yet.
+BACKDATED_S: Final = DAY_S
 NODE_LIFE_S: Final = 1826 * DAY_S
 CA_LIFE_S: Final = 3650 * DAY_S
 # A certificate is renewed when this fraction of its lifetime is left: 20 months of five years.
@@ -32,10 +37,16 @@ class Validity(Record):
 
         A certificate that is not valid yet was issued while a clock was wrong, and is also renewed.
         """
-        return now_s >= self.ends_s - whole_s * _RENEWED_LEFT or now_s < self.begins_s
+        return self.ends_soon(whole_s, now_s) or now_s < self.begins_s
+
+    def ends_soon(self, whole_s: float, now_s: float) -> bool:
+        return now_s >= self.ends_s - whole_s * _RENEWED_LEFT
 
     def is_over(self, now_s: float) -> bool:
         return now_s >= self.ends_s
+
+    def includes(self, now_s: float) -> bool:
+        return self.begins_s <= now_s < self.ends_s
 
 
 class HostCertificates(Record):
@@ -85,16 +96,16 @@ class IssueCertificate(ChangeRequest):
 
 
 class ShownCertificate(Record):
-    """A certificate that a node presented, or received when it `joined`.
+    """A certificate that a node presented. `key` is the digest of its public key, and `restored`
+    says that it contains RESTORED_NAME. Only releases before 0.8.0 use `joined`."""
 
-    After a join, the node's earlier certificates are rejected. `key` is the digest of its public
-    key.
-    """
+    ADDED: ClassVar[Mapping[str, int]] = {"restored": 6}
 
     node: NodeId
     life: Validity
     key: str = ""
     joined: bool = False
+    restored: bool = False
 
 
 class NoteCertificates(ChangeRequest):

@@ -319,13 +319,15 @@ class StartMember(Record):
 
 class Belonging(Record):
     """A cluster member. Its certificates issued before `from_s` are rejected, unless they are for
-    its current `key`: the manager that renews one may have an earlier clock."""
+    its current `key`: the manager that renews one may have an earlier clock. `revoked` lists the
+    keys of its former machines, whose certificates may have any date."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"key": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"key": 5, "revoked": 6}
 
     node: NodeId
     from_s: PointInTime = 0.0
     key: str = ""
+    revoked: tuple[str, ...] = ()
 
 
 class TellTrust(Record):

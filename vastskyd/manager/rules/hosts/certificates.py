@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.revocation import is_replaced, membership
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import CaChange, CaStep, Node, Severity
@@ -27,14 +28,10 @@ def note_certificates(context: PlanningContext, request: NoteCertificates) -> No
         node = context.records.nodes.get(shown.node)
         if node is None:
             continue
-        is_earlier = not shown.joined and shown.life.begins_s < node.certified_from_s
-        if is_earlier and shown.key not in ("", node.key):
+        if shown.key and is_replaced(membership(context.records, node), shown):
             continue  # a replaced host connected before this one knew of its successor
         noted = msgspec.structs.replace(
-            node,
-            certified_from_s=shown.life.begins_s if shown.joined else node.certified_from_s,
-            certified_until_s=shown.life.ends_s,
-            key=shown.key or node.key,
+            node, certified_until_s=shown.life.ends_s, key=shown.key or node.key
         )
         if noted != node:
             context.records.put(noted)
