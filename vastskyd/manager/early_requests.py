@@ -8,7 +8,7 @@ from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import NotYetError
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, NoSpaceError, RefusedError
-from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates
+from vastskyd.model.protocol.certificates import ChangeAddresses, IssueCertificate, NoteCertificates
 from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
 from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
@@ -31,6 +31,7 @@ _URGENT = (
     requests.RemoveNode,
     requests.RenewCa,
     requests.RevokeTokens,
+    ChangeAddresses,
     IssueCertificate,
     NoteCertificates,
     KeepCa,

@@ -384,12 +384,14 @@ async def join_cluster(
     NotFoundError if the host lacks one of its addresses. A dry run does not contact the manager."""
     token = parse_token(request.token)
     wanted = request.addresses or config.addresses
-    addresses = await asyncio.to_thread(_own_addresses, wanted, token, here, request.fewer_networks)
+    addresses = await asyncio.to_thread(
+        joining_addresses, wanted, token, here, request.fewer_networks
+    )
     applicant = _applicant(config, request, token, addresses)
     identity = _planned_identity(token, applicant)
     if request.dry_run:
         return identity
-    key, began_s = _stored_key(config, credentials), asyncio.get_running_loop().time()
+    key, began_s = stored_key(config, credentials), asyncio.get_running_loop().time()
     attempt = partial(join, token, applicant, key, now_s=clock.now_s())
     # A node that is replaced may first have to give up the manager role.
     joined = await across_restarts(attempt, lambda: math.inf if request.replace else began_s)
@@ -446,7 +448,7 @@ def _planned_identity(token: JoinToken, applicant: Applicant) -> Identity:
     )
 
 
-def _own_addresses(
+def joining_addresses(
     wanted: tuple[str, ...], token: JoinToken, here: Addresses, fewer: bool
 ) -> tuple[str, ...]:
     # A cluster on loopback addresses has all its nodes on this host.
@@ -458,7 +460,7 @@ def _own_addresses(
     return addresses
 
 
-def _stored_key(config: Config, credentials: Credentials) -> NodeKey:
+def stored_key(config: Config, credentials: Credentials) -> NodeKey:
     """Returns the host's key. A new key is stored before its first use: if the manager's answer is
     lost, it recognises the host by the key at the next attempt."""
     if credentials.node_key():

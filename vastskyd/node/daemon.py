@@ -44,7 +44,7 @@ from vastskyd.node.cluster_node import ClusterNode, Ports
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.desired_state_file import DesiredStateFile
 from vastskyd.node.export_certificates import ServerCertificates
-from vastskyd.node.joining import from_disks
+from vastskyd.node.joining import from_disks, rejoin
 from vastskyd.node.joining.first_boot import join_with_credential
 from vastskyd.node.kernel import HostKernel
 from vastskyd.node.manager_client import across_restarts, with_key
@@ -226,7 +226,7 @@ class Host:
         self._member = ClusterNode(identity, ports, *tuning(self._new_config), dead_after_s)
         self._member.tell(self._view_changed.set)
         self._member.identity_changed = self._change_identity
-        self._preflight = Preflight(self._member)
+        self._preflight = Preflight(self._member, self._addresses)
         servers = ServerCertificates(
             ports.exports, config.runtime_path, self._clock, _run, uses=kernel.use_servers
         )
@@ -350,7 +350,7 @@ class Host:
             return await across_restarts(lambda: self._node().forward(keyed), self._since_s)
         except UnreachableError as error:
             if fault := self._own_fault():
-                raise fault from error
+                raise UnreachableError(fault.message, hint=fault.hint) from error
             if self._hub and self._member and self._hub.was_removed(self._member.managers.hosts):
                 raise RemovedError(error.message, hint=error.hint) from error
             raise
@@ -368,11 +368,11 @@ class Host:
             raise ConflictError("this host belongs to no cluster", hint=NO_CLUSTER)
         return self._member
 
-    def _own_fault(self) -> UnreachableError | None:
+    def _own_fault(self) -> VastskyError | None:
         """Returns what prevents all connections of this host."""
         if self._certificates is not None and (invalid := self._certificates.expiry_message()):
             return UnreachableError(invalid, hint=self._certificates.expiry_hint())
-        return None
+        return None if self._preflight is None else self._preflight.lost_addresses
 
     async def init(self, request: requests.InitCluster) -> views.Initialised:
         check_rack(request.rack)
@@ -418,8 +418,9 @@ class Host:
 
     async def join(self, request: requests.JoinCluster) -> views.Initialised:
         check_rack(request.rack)
+        await rejoin.await_identity(lambda: self._member)
         identity, warnings = self._identity, list[str]()
-        if identity is None or not self._is_renewal(request):
+        if identity is None or not rejoin.is_renewal(identity, request):
             identity = await self._enter_cluster(
                 lambda: self._join(request, warnings.append), dry_run=request.dry_run
             )
@@ -466,17 +467,6 @@ class Host:
             self._join_config(), self._clock, request, self._credentials, self._addresses, warn
         )
 
-    def _is_renewal(self, request: requests.JoinCluster) -> bool:
-        """Returns whether the request is for the current cluster, with the same name and roles."""
-        now = self._identity
-        return (
-            now is not None
-            and (Role.MANAGER not in now.roles or bool(now.managers))  # the leader decides
-            and parse_token(request.token).cluster == now.cluster
-            and request.node in ("", now.node)
-            and {*request.roles} in (set(), {*now.roles} - {Role.MANAGER})
-        )
-
     async def _join_again(
         self, before: Identity, request: requests.JoinCluster, warn: Callable[[str], None]
     ) -> Identity:
@@ -485,16 +475,12 @@ class Host:
             is_survivor = bootstrap.is_survivor(self._config, parse_token(request.token))
             if is_survivor and self._member is not None:
                 await from_disks.refuse_if_managed(self._member)
-            wanted = msgspec.structs.replace(
-                request,
-                node=before.node,
-                roles=before.roles,
-                rack=request.rack or before.rack,
-                addresses=request.addresses or before.addresses,
-                replace=True,
-                fewer_networks=request.fewer_networks or not request.addresses,
-            )
-            self._identity = await self._join(wanted, warn)
+            if rejoin.is_only_manager(before):
+                self._identity = await rejoin.renumber_manager(
+                    self._node(), self._config, request, self._credentials, self._addresses, warn
+                )
+            else:
+                self._identity = await self._join(rejoin.for_member(request, before), warn)
             self._reread_certificates()
             if self._identity != before or is_survivor:
                 self._identity_changed.set()
@@ -557,7 +543,7 @@ class Host:
     def _problems(self) -> tuple[str, ...]:
         problems = [] if self._member is None else list(self._member.progress.problems())
         if fault := self._own_fault():
-            return (f"{fault.message}: {fault.hint}", *problems)
+            return tuple(dict.fromkeys((f"{fault.message}: {fault.hint}", *problems)))
         if self._identity is not None and self._hub is not None:
             manager = self._identity.manager
             if self._member is not None:

@@ -8,7 +8,9 @@ from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Encryption, Transport
 from vastskyd.model.errors import VastskyError
 from vastskyd.node.cluster_node import ClusterNode
+from vastskyd.node.joining.rejoin import lost_addresses
 from vastskyd.node.prerequisites import find_missing, needs_of
+from vastskyd.ports.host import Addresses
 
 _INTERVAL_S = 10.0
 _ASK_TIMEOUT_S = 5.0
@@ -28,7 +30,9 @@ def missing_for(
 class Preflight:
     """Repeats the check, so that a repair takes effect without a restart."""
 
-    def __init__(self, node: ClusterNode) -> None:
+    def __init__(self, node: ClusterNode, here: Addresses) -> None:
+        self.lost_addresses: VastskyError | None = None
+        self._here = here
         self._node = node
         self._settings: tuple[Transport | None, Encryption] = (None, Encryption.NONE)
 
@@ -42,10 +46,14 @@ class Preflight:
         """Updates the node's problems. Queries the manager only if the result depends on the
         cluster's settings."""
         identity = self._node.identity
+        with contextlib.suppress(VastskyError):
+            self.lost_addresses = await lost_addresses(identity, self._here)
         missing = missing_for(identity)
         if missing and missing != missing_for(identity, None):
             await self._refresh_settings()
             missing = missing_for(identity, *self._settings)
+        if lost := self.lost_addresses:
+            missing = (f"{lost.message}: {lost.hint}", *missing)
         self._node.progress.set_missing(missing)
         return missing
 

@@ -22,7 +22,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.host_names import whole_node_name
 from vastskyd.model.ids import ClusterId, NodeId, node_id
 from vastskyd.model.protocol import peer_requests
-from vastskyd.model.protocol.certificates import BACKDATED_S, IssueCertificate
+from vastskyd.model.protocol.certificates import BACKDATED_S, ChangeAddresses, IssueCertificate
 from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.model.times import format_duration, shown_time
 
@@ -100,8 +100,7 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
             if set(roles) <= set(JOINING_ROLES)
             else _MANAGERS,
         )
-    if not 1 <= len(request.addresses) <= ADDRESSES_MAX:
-        raise InvalidError("a node needs one address per data network, at most four")
+    _check_address_count(request.addresses)
     key = issuer.key_of(request.csr_pem)
     name = _name(context, request, key)
     _check_addresses(context, name, request, key)
@@ -165,7 +164,7 @@ def _check_roles(context: PlanningContext, known: Node, roles: tuple[Role, ...])
         )
 
 
-def _secret(context: PlanningContext, request: Join) -> JoinSecret:
+def _secret(context: PlanningContext, request: Join | ChangeAddresses) -> JoinSecret:
     """Returns the record of the request's token. Only the manager's clock decides whether it has
     expired, because a new host's clock may be wrong."""
     secret = context.records.secrets.get(_digest(request.secret))
@@ -198,13 +197,32 @@ def _name(context: PlanningContext, request: Join, key: str) -> NodeId:
     return whole_node_name(request.host)
 
 
+def _check_address_count(addresses: tuple[str, ...]) -> None:
+    if not 1 <= len(addresses) <= ADDRESSES_MAX:
+        raise InvalidError("a node needs one address per data network, at most four")
+
+
+def _may_have_moved(context: PlanningContext, node: Node) -> bool:
+    """Returns whether a member may take this node's address, as when hosts exchange theirs. A
+    manager's address also identifies its etcd member."""
+    status, cluster = context.node_status[node.id], context.records.the_cluster()
+    managers = (*cluster.managers, *cluster.new_managers, *cluster.abandoned_managers)
+    return not (status.online or status.reached_by or node.id in (cluster.manager, *managers))
+
+
 def _check_addresses(context: PlanningContext, name: NodeId, request: Join, key: str) -> None:
     known = context.records.nodes.get(name)
-    if known is not None and not (key and known.key == key):
+    is_member = known is not None and bool(key) and known.key == key
+    if known is not None and not is_member:
         _check_replacement(context, known, request)
     for other in context.records.nodes.values():
         shared = set(other.addresses) & set(request.addresses)
-        if other.id != name and shared:
+        if other.id != name and shared and is_member and _may_have_moved(context, other):
+            context.warnings.append(
+                f"{', '.join(sorted(shared))} belonged to node {other.id}, which has to join again"
+                " with its new address"
+            )
+        elif other.id != name and shared:
             raise ConflictError(
                 f"{', '.join(sorted(shared))} belongs to node {other.id}",
                 hint=(
@@ -292,3 +310,28 @@ def issue_certificate(
     is_manager = node.id in (cluster.manager, *cluster.managers, *cluster.new_managers)
     certificate = issuer.issue(request.csr_pem, node.id, node.addresses, is_manager=is_manager)
     return peer_requests.Renewed(certificate_pem=certificate, ca_pem=issuer.ca_pem())
+
+
+def change_addresses(
+    context: PlanningContext, issuer: Issuer, request: ChangeAddresses
+) -> peer_requests.Renewed:
+    """Records the new addresses of the only manager, and returns its certificate for them."""
+    _secret(context, request)
+    _check_address_count(request.addresses)
+    cluster = context.records.the_cluster()
+    if cluster.managers or cluster.new_managers:
+        raise ConflictError(
+            "the cluster is changing its managers",
+            hint=f"return to one: `vastskyctl cluster set --manager {cluster.manager}`",
+        )
+    for other in context.records.nodes.values():
+        shared = ", ".join(sorted({*other.addresses} & {*request.addresses}))
+        if shared and other.id != cluster.manager and not _may_have_moved(context, other):
+            raise ConflictError(f"{shared} belongs to node {other.id}", hint="use another address")
+    node = context.records.update(
+        context.records.node(cluster.manager), addresses=request.addresses
+    )
+    message = f"node {node.id} joined again, at {', '.join(node.addresses)}"
+    context.event(Severity.INFO, "node-joined", node.id, message)
+    wanted = IssueCertificate(node=node.id, csr_pem=request.csr_pem)
+    return issue_certificate(context, issuer, wanted)

@@ -28,7 +28,7 @@ from vastskyd.manager.commands import (
 from vastskyd.manager.rules.hosts import certificates
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
-from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates
+from vastskyd.model.protocol.certificates import ChangeAddresses, IssueCertificate, NoteCertificates
 from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
 from vastskyd.model.record import Record
 
@@ -92,6 +92,7 @@ def commands(issuer: join.Issuer) -> Mapping[type[Record], Command]:
         requests.RevokeTokens: lambda context, _: certificates.revoke_tokens(context),
         requests.RenewCa: lambda context, _: certificates.renew_ca(context),
         # Requests of the manager's own daemon
+        ChangeAddresses: lambda context, request: join.change_addresses(context, issuer, request),
         IssueCertificate: lambda context, request: join.issue_certificate(context, issuer, request),
         NoteCertificates: certificates.note_certificates,
         NoteManagers: managers.note_managers,

@@ -21,11 +21,18 @@ from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.errors import BusyError, ConflictError, VastskyError
-from vastskyd.model.protocol.certificates import IssueCertificate, NoteCertificates
+from vastskyd.model.protocol.certificates import ChangeAddresses, IssueCertificate, NoteCertificates
 from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
 
 # Only daemons send these, and they name no volume.
-INTERNAL: Final = (IssueCertificate, KeepCa, NoteCertificates, NoteManagers, NoteManagerStep)
+INTERNAL: Final = (
+    ChangeAddresses,
+    IssueCertificate,
+    KeepCa,
+    NoteCertificates,
+    NoteManagers,
+    NoteManagerStep,
+)
 
 _Allows = Callable[[r.ChangeRequest], bool]
 

@@ -1,6 +1,6 @@
 """Defines when certificates are renewed, and the manager's records of them.
 
-Only the manager's own vastskyd sends the two requests defined here. Other nodes are identified by
+Only the manager's own vastskyd sends the requests defined here. Other nodes are identified by
 the certificate of their session.
 """
 
@@ -92,6 +92,14 @@ class IssueCertificate(ChangeRequest):
     """Requests a certificate for `node`, which is already authenticated. Answer: Renewed."""
 
     node: NodeId
+    csr_pem: str
+
+
+class ChangeAddresses(ChangeRequest):
+    """Gives the only manager new addresses. `secret` is a join token's. Answer: Renewed."""
+
+    secret: str
+    addresses: tuple[str, ...]
     csr_pem: str
 
 

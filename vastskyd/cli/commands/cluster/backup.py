@@ -3,7 +3,6 @@ vastskyd."""
 
 import os
 import re
-import socket
 import stat
 import subprocess
 import sys
@@ -116,10 +115,10 @@ def _check(output: IO[bytes], archive: "Backup", file: str) -> None:
 def restore(file: str, dry_run: bool, config: Path | None, yes: bool) -> None:
     """Restore a lost manager on this host from a backup.
 
-    This host takes over the lost manager's name. It must have the same addresses and must not
-    belong to a cluster. Afterwards, run `vastskyctl cluster recover` to rebuild the database from
-    the disks, which are more recent. Only events, join tokens, backup targets, and volume and
-    cluster settings are taken from the backup.
+    This host takes over the lost manager's name and addresses, and must not belong to a cluster.
+    Afterwards, run `vastskyctl cluster recover` to rebuild the database from the disks, which are
+    more recent. Only events, join tokens, backup targets, and volume and cluster settings are taken
+    from the backup. If this host has other addresses, then run `vastskyctl join` with them.
 
     \b
     Examples:
@@ -164,7 +163,9 @@ def _read(file: str) -> "Backup":
 
 
 def _show(view: "BackupView") -> None:
-    missing = [address for address in view.addresses if not _is_local(address)]
+    from vastskyd.kernel.addresses import can_bind  # noqa: PLC0415 - slow to load
+
+    missing = [address for address in view.addresses if not can_bind(address)]
     lacks = f" (this host does not have {', '.join(missing)})" if missing else ""
     print_properties(
         ("Cluster", f"{view.cluster_name} ({view.cluster})"),
@@ -173,17 +174,6 @@ def _show(view: "BackupView") -> None:
         ("Records", f"{view.nodes} nodes, {view.disks} disks, {view.volumes} volumes"),
         ("Created", shown_time(view.made_s) if view.made_s else "unknown"),
     )
-
-
-def _is_local(address: str) -> bool:
-    """Whether the address belongs to this host: only local addresses can be bound."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.bind((address, 0))
-        except OSError:
-            return False
-    return True
 
 
 def _restart() -> None:

@@ -346,7 +346,8 @@ def join(token: str, roles: tuple[Role, ...], **fields: Any) -> None:
 
     Joining again is how a host recovers from a certificate that expired while it was off. It keeps
     its name, disks and volumes. Give --address for each network to change its addresses at the same
-    time.
+    time. That also works on a cluster's only manager; all other hosts must then join again with a
+    new token.
 
     The command waits and warns like `cluster init`. A dry run does not contact the manager, and
     assumes NBD with TLS.
