@@ -250,3 +250,27 @@ def test_revoked_keys_are_bounded(context: PlanningContext) -> None:
         joined(context, "a", str(key), replace=True)
     assert len(context.records.the_cluster().revoked_keys) == REVOKED_MAX
     assert rejects(context, "0", NOW_S - 1)
+
+
+# --- addresses and clocks ---------------------------------------------------------------------
+
+
+def test_only_a_member_takes_the_address_of_an_offline_node(context: PlanningContext) -> None:
+    for name, key in ("a1", "b2", "c3", "d4"):
+        joined(context, name, key)
+    online(context, "c")
+    context.records.update(context.records.the_cluster(), managers=(MANAGER, NodeId("d")))
+    for name, key, number in ("e52", "a13", "a14"):
+        with pytest.raises(ConflictError, match="belongs to node"):
+            joined(context, name, key, addresses=(f"10.0.0.{number}",))
+    assert "belonged to node b" in joined(context, "a", "1", addresses=("10.0.0.2",)).warnings[0]
+
+
+def test_token_from_a_clock_that_was_ahead_is_refused(context: PlanningContext) -> None:
+    ahead = msgspec.structs.replace(context, wall_s=NOW_S + 1e8, new_token=lambda n: "1" * n)
+    secret = create_token(ahead, NoIssuer(), CreateToken(roles=(Role.HEAD,))).token
+    request = Join(secret=secret, node="a", roles=(), addresses=(), port=1, rack="", csr_pem="")
+    with pytest.raises(DeniedError, match="clock was set back"):
+        join(context, NoIssuer(), request)
+    with pytest.raises(DeniedError, match="no longer knows"):
+        joined(context, "a", "1", secret=secret)

@@ -77,4 +77,11 @@ MUTANTS = (
         ("if each not in spec.undeleted", "if each"),
         f"{_SPLIT}::test_deletion_on_the_old_side_never_deletes_the_recovered_volume",
     ),
+    mutant(
+        "history-below-disks",
+        "a clock in the past starts an earlier history",
+        "vastskyd/manager/supervisor.py",
+        ("History(number=d.history)", "History()"),
+        "tests/sim/test_wrong_clocks.py::test_new_history_is_later_than_those_on_the_disks",
+    ),
 )

@@ -97,4 +97,18 @@ MUTANTS = (
         ("if life.is_over(now_s):", "if False:"),
         "tests/node/test_certificates.py::test_expired_renewal_is_refused",
     ),
+    mutant(
+        "future-token-accepted",
+        "a wrong clock makes a token valid for years",
+        "vastskyd/manager/commands/join.py",
+        ("if _is_ahead(context, secret):", "if False:"),
+        "tests/manager/test_join.py",
+    ),
+    mutant(
+        "address-in-use-taken",
+        "a member takes a running node's address",
+        "vastskyd/manager/commands/join.py",
+        (" and is_member and _may_have_moved(context, other)", " and is_member"),
+        "tests/manager/test_join.py",
+    ),
 )

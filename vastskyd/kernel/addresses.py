@@ -62,17 +62,6 @@ class HostAddresses:
         return ()
 
 
-def can_bind(address: str) -> bool:
-    """Returns whether the address seems to be this host's. `HostAddresses.has` is exact."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    try:
-        with socket.socket(family, socket.SOCK_DGRAM) as probe:
-            probe.bind((address, 0))
-    except OSError:
-        return False
-    return True
-
-
 def _pyroute2() -> Any:
     import pyroute2  # noqa: PLC0415  # slow to import, and rarely needed
 

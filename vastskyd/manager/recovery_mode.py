@@ -35,6 +35,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import InventoriedHost
 from vastskyd.model.record import Record
+from vastskyd.model.times import format_duration, shown_time
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.store import DatabaseFile
@@ -278,7 +279,7 @@ class RecoveryMode:
             missing=rebuilt.missing,
             blocked=rebuilt.blocked,
             listens_s=self._connect_time_left_s(),
-            notes=(*rebuilt.notes, *self._notes(lost)),
+            notes=(*rebuilt.notes, *self._notes(lost), *self._lost_schedules(rebuilt)),
             lost=lost,
             in_use=tuple(sorted(rebuilt.in_use.values())),
             warnings=tuple(self._warnings()),
@@ -294,6 +295,15 @@ class RecoveryMode:
         if not self._before.cluster:
             yield LOST_NOTE
 
+    def _lost_schedules(self, rebuilt: Rebuilt) -> Iterator[str]:
+        """A backup cannot tell a deleted volume from one on missing disks, so it keeps neither."""
+        if self._are_recent or not rebuilt.missing:
+            return
+        for volume in sorted(self._before.volumes.values(), key=lambda each: each.name):
+            is_scheduled = any(plan.schedule for plan in volume.backups)
+            if is_scheduled and volume.id not in rebuilt.records.volumes:
+                yield f"volume {volume.name} is missing; if it returns, schedule its backups again"
+
     def _left_behind(self) -> set[NodeId]:
         """Returns the hosts that lose the manager role."""
         managers = {each.node for each in self._identity.managers}
@@ -305,6 +315,15 @@ class RecoveryMode:
             yield (
                 f"{absent} must be switched off, not just unreachable: otherwise both sides may"
                 " write to a volume (a split brain)"
+            )
+        is_backup = not self._are_recent and bool(self._before.generation)
+        if (events := self._before.events) and (is_backup or self._left_behind()):
+            time_s = max(events.values(), key=lambda each: each.number).time_s
+            age = format_duration(max(0.0, self._clock.now_s() - time_s))
+            source = f"the records on {self._identity.node}" if self._are_recent else "the backup"
+            yield (
+                f"the last event in {source} is from {shown_time(time_s)} ({age} ago): any later"
+                " backup targets, schedules and policies are lost, even if other managers return"
             )
 
     def starts_history(self, records: ClusterState) -> bool:

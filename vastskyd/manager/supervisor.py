@@ -25,7 +25,7 @@ from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.histories import latest, next_history
+from vastskyd.model.cluster.histories import History, latest, next_history
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.errors import (
     ConflictError,
@@ -551,6 +551,7 @@ class ManagerSupervisor:
         cluster, now_s = records.the_cluster(), self._clock.now_s()
         history = latest(cluster.history, self.rivals.latest_history)
         if is_new:
+            history = latest(history, *(History(number=d.history) for d in records.disks.values()))
             history = next_history(history, self._identity.node, now_s, cluster.sealing_key)
         records.update(cluster, history=history)
 

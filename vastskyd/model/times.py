@@ -1,8 +1,18 @@
-"""Formats times and durations for display."""
+"""Compares stored times with the clock, and formats times and durations for display."""
 
 from datetime import UTC, datetime
 
 _UNITS = (("d", 2 * 86400, 86400), ("h", 3600, 3600), ("min", 60, 60))
+
+
+def has_passed(duration_s: float, since_s: float, now_s: float) -> bool:
+    """Returns whether the duration has passed since a stored wall-clock time. A time that is as far
+    in the future counts too: a wrong clock then doubles a wait at most.
+
+    >>> [has_passed(60, since_s, 1000) for since_s in (940, 990, 1010, 9000)]
+    [True, False, False, True]
+    """
+    return abs(now_s - since_s) >= duration_s
 
 
 def format_duration(duration_s: float) -> str:

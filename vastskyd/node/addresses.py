@@ -1,6 +1,7 @@
 """Chooses and checks the addresses by which a host is known in its cluster."""
 
 import ipaddress
+import socket
 
 from vastskyd.model.cluster.network import is_loopback, own_address
 from vastskyd.model.errors import InvalidError, NotFoundError
@@ -69,6 +70,17 @@ def require_networks(addresses: tuple[str, ...], manager: tuple[str, ...], here:
         hint=f"{_own_addresses(here)}; {_GIVE}; or, if it is not connected to all of them, add"
         " `--fewer-networks`: data then reaches it by fewer paths",
     )
+
+
+def can_bind(address: str) -> bool:
+    """Returns whether the address seems to be this host's. `Addresses.has` is exact."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    try:
+        with socket.socket(family, socket.SOCK_DGRAM) as probe:
+            probe.bind((address, 0))
+    except OSError:
+        return False
+    return True
 
 
 def _own_addresses(here: Addresses, *, loopback: bool = False) -> str:

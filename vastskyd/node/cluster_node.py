@@ -358,8 +358,9 @@ class ClusterNode:
         except UnreachableError as error:
             if self._peers.connected().isdisjoint(self.managers.hosts):
                 error.hint = (
-                    f"check vastskyd on {', '.join(self.managers.hosts)}, and join this host again"
-                    " if it was removed; if all managers of"
+                    f"check vastskyd on {', '.join(self.managers.hosts)}; if this host was removed,"
+                    " or the managers were replaced or renumbered, run `vastskyctl join TOKEN`"
+                    " here; if all managers of"
                     f" cluster {self.identity.cluster} are lost and it has no backup, run"
                     f" {FROM_DISKS} on one host, then `vastskyctl join TOKEN` on the others"
                 )

@@ -543,7 +543,7 @@ class Host:
     def _problems(self) -> tuple[str, ...]:
         problems = [] if self._member is None else list(self._member.progress.problems())
         if fault := self._own_fault():
-            return tuple(dict.fromkeys((f"{fault.message}: {fault.hint}", *problems)))
+            problems = list(dict.fromkeys((f"{fault.message}: {fault.hint}", *problems)))
         if self._identity is not None and self._hub is not None:
             manager = self._identity.manager
             if self._member is not None:

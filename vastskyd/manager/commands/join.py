@@ -70,7 +70,7 @@ def create_token(context: PlanningContext, issuer: Issuer, request: CreateToken)
         )
     check_ca_loaded(context)
     for secret in list(context.records.secrets.values()):
-        if secret.expires_s + _EXPIRED_KEPT_S < context.wall_s:
+        if secret.expires_s + _EXPIRED_KEPT_S < context.wall_s or _is_ahead(context, secret):
             context.records.delete(secret)
     cluster = context.records.the_cluster()
     plain = context.new_token(_SECRET_DIGITS)
@@ -176,7 +176,15 @@ def _secret(context: PlanningContext, request: Join | ChangeAddresses) -> JoinSe
             f"{shown_time(context.wall_s)}",
             hint=_MAKE_ANOTHER,
         )
+    if _is_ahead(context, secret):
+        raise DeniedError(
+            "the manager's clock was set back since the token was created", hint=_MAKE_ANOTHER
+        )
     return secret
+
+
+def _is_ahead(context: PlanningContext, secret: JoinSecret) -> bool:
+    return secret.expires_s - context.wall_s > _VALID_MAX_S + BACKDATED_S
 
 
 def _name(context: PlanningContext, request: Join, key: str) -> NodeId:

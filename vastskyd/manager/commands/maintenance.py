@@ -11,13 +11,11 @@ from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import MaintainNode, ResumeNode, StopCluster
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.maintenance import DEPARTURE_S, NEVER_S, Maintenance
+from vastskyd.model.cluster.maintenance import DEPARTURE_S, MAINTENANCE_MAX_S, NEVER_S, Maintenance
 from vastskyd.model.cluster.records import Node, Severity
 from vastskyd.model.errors import CancelledError, ConflictError, InvalidError
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.times import format_duration
-
-MAINTENANCE_MAX_S = 30 * 86_400.0
 
 
 def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:

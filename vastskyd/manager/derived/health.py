@@ -126,7 +126,9 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
 def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
     """Returns the step that a failover, or an overdue planned move, has yet to complete."""
     on = volume.attachment
-    if on is None or not on.due_s or on.due_s > context.wall_s or awaits_start(context, volume):
+    if on is None or not on.due_s or awaits_start(context, volume):
+        return ""
+    if 0 < on.due_s - context.wall_s <= 2 * context.policy.attach_timeout_s:  # or a clock was wrong
         return ""
     step = None if has_arrived(context, volume) else _MOVE_STEPS.get(on.state)
     return f"it is not served on {on.head} yet: {step}" if step else ""

@@ -263,7 +263,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         hint = (
             "it rejoins automatically after it starts; if it has not within a minute, run"
             " `vastskyctl join TOKEN`"
-            f" on it; if it is lost permanently: `vastskyctl node remove {node.id}`"
+            " on it, with --replace if it was reinstalled;"
+            f" if it is lost permanently: `vastskyctl node remove {node.id}`"
         )
         yield problem("node-unseen", " was offline when the manager's database was rebuilt", hint)
         return
@@ -271,7 +272,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         yield problem(
             "node-unseen",
             " was offline when the manager's database was rebuilt: when it returns, add it with"
-            " `vastskyctl cluster recover --again`",
+            " `vastskyctl cluster recover --again`; if it was reinstalled, run `vastskyctl join"
+            " TOKEN --replace` on it instead",
             f"if it is lost permanently: `vastskyctl node remove {node.id}`",
         )
         return
@@ -333,7 +335,11 @@ def _describe_absence(
     context: PlanningContext, node: Node, node_status: NodeStatus
 ) -> tuple[str, str]:
     if node_status.reached_by is not None:
-        return f"is unreachable from the manager, but {node_status.reached_by} reaches it", ""
+        hint = (
+            "check the network between them; if all managers were replaced or renumbered while"
+            f" {node.id} was off, run `vastskyctl join TOKEN` on it"
+        )
+        return f"is unreachable from the manager, but {node_status.reached_by} reaches it", hint
     away_s = context.monotonic_s - node_status.since_s
     message = f"is unreachable (for {format_duration(away_s)})"
     left_s = rebuild_delay_s(context, node.id) - away_s

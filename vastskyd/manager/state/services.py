@@ -1,6 +1,7 @@
 """Looks up what heads report of the services that follow a volume."""
 
 from vastskyd.manager.state.absences import awaits_start
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import is_attached, volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
@@ -70,3 +71,10 @@ def how_to_detach(volume: Volume) -> str:
 def lists_own_head(volume: Volume) -> bool:
     """Returns whether `standby` begins with the volume's head, even if no others were requested."""
     return bool(volume.serving and (volume.serving.share or volume.serving.store))
+
+
+def start_command(records: ClusterState, volume: Volume) -> str:
+    """Returns the command that starts the volume's services on a head that a rebuild has found."""
+    heads = filter(None, map(records.nodes.get, volume.standby))
+    head = next((each.id for each in heads if not each.unseen), "HEAD")
+    return f"`vastskyctl volume attach {volume.name} {head}`"

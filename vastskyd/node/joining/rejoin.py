@@ -7,7 +7,6 @@ from contextlib import suppress
 import msgspec
 
 from vastskyd.config.settings import Config
-from vastskyd.kernel.addresses import can_bind
 from vastskyd.model.api.requests import JoinCluster
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
@@ -15,6 +14,7 @@ from vastskyd.model.errors import ConflictError, UnreachableError
 from vastskyd.model.protocol.certificates import ChangeAddresses
 from vastskyd.model.protocol.peer_requests import Renewed
 from vastskyd.node import bootstrap
+from vastskyd.node.addresses import can_bind
 from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.credentials import Credentials
 from vastskyd.peers.ca import CA_CERT
@@ -106,7 +106,10 @@ async def lost_addresses(identity: Identity, here: Addresses) -> UnreachableErro
     # Binding is much cheaper than asking for a route.
     if any(map(can_bind, own)) or await asyncio.to_thread(any, map(here.has, own)):
         return None
-    hint = f"repair the network, or run {_JOIN} here with the new address"
+    hint = (
+        "if it is a copy of another host, stop vastskyd and vastsky-etcd, and delete"
+        f" /var/lib/vastsky; otherwise repair the network, or run {_JOIN} here with the new address"
+    )
     if identity.managers:
         hint += (
             "; if most managers have new addresses, first run `vastskyctl cluster recover --again"

@@ -118,7 +118,7 @@ def restore(file: str, dry_run: bool, config: Path | None, yes: bool) -> None:
     This host takes over the lost manager's name and addresses, and must not belong to a cluster.
     Afterwards, run `vastskyctl cluster recover` to rebuild the database from the disks, which are
     more recent. Only events, join tokens, backup targets, and volume and cluster settings are taken
-    from the backup. If this host has other addresses, then run `vastskyctl join` with them.
+    from the backup. If this host has other addresses, then run `vastskyctl join TOKEN` with them.
 
     \b
     Examples:
@@ -163,7 +163,7 @@ def _read(file: str) -> "Backup":
 
 
 def _show(view: "BackupView") -> None:
-    from vastskyd.kernel.addresses import can_bind  # noqa: PLC0415 - slow to load
+    from vastskyd.node.addresses import can_bind  # noqa: PLC0415 - slow to load
 
     missing = [address for address in view.addresses if not can_bind(address)]
     lacks = f" (this host does not have {', '.join(missing)})" if missing else ""

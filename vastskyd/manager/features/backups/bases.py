@@ -16,6 +16,7 @@ from vastskyd.manager.state.extension import Evidence, Recovered
 from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.model.cluster.backups import BackupPlan
 from vastskyd.model.cluster.records import LegState, Segment, Volume
+from vastskyd.model.times import has_passed
 
 FULL_EVERY_S = 30 * DAY_S
 _INSTANT_S = 0.001
@@ -33,7 +34,7 @@ def full_every_s(plan: BackupPlan) -> float:
 
 
 def is_incremental(volume: Volume, plan: BackupPlan, wall_s: float) -> bool:
-    if not (plan.base and plan.legs) or abs(wall_s - plan.full_s) >= full_every_s(plan):
+    if not (plan.base and plan.legs) or has_passed(full_every_s(plan), plan.full_s, wall_s):
         return False
     return plan.legs == legs_mark(volume.segments[: int(plan.legs.split()[0])])
 

@@ -36,6 +36,7 @@ from vastskyd.model.cluster.volume_settings import BACKED_UP, values_of
 from vastskyd.model.errors import ConflictError, FailedError, NoSpaceError
 from vastskyd.model.state.backup_state import FoundBackup
 from vastskyd.model.state.capabilities import Capability
+from vastskyd.model.times import has_passed
 from vastskyd.model.units import SECTOR_BYTES
 
 _DETACH_TIMEOUT_S = 60.0
@@ -168,7 +169,7 @@ def _detach(context: PlanningContext, volume: Volume, *, complete: bool) -> None
     is_stuck = (
         not complete
         and on.state is AttachmentState.DETACHING
-        and abs(context.wall_s - on.since_s) >= _DETACH_TIMEOUT_S
+        and has_passed(_DETACH_TIMEOUT_S, on.since_s, context.wall_s)
     )
     if is_stuck or (on.state in HEAD_HAS_VOLUME and context.is_gone(on.head)):
         fence_dead_head(context, volume)

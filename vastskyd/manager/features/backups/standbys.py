@@ -23,6 +23,7 @@ from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.errors import NotFoundError, VastskyError, from_code
 from vastskyd.model.state.backup_state import FoundBackup
 from vastskyd.model.state.desired_state import VolumeSpec
+from vastskyd.model.times import has_passed
 
 # Updates that are due wait without a job while this many tasks exist.
 _TASKS_MAX = 128
@@ -40,7 +41,9 @@ def with_origin(volume: Volume, **members: object) -> Volume:
 
 def is_update_due(volume: Volume, wall_s: float) -> bool:
     origin = volume.origin
-    return bool(origin and origin.backup and 0 < origin.every_s <= abs(wall_s - origin.checked_s))
+    if not (origin and origin.backup and origin.every_s > 0):
+        return False
+    return has_passed(origin.every_s, origin.checked_s, wall_s)
 
 
 def start_due_updates(context: PlanningContext) -> None:

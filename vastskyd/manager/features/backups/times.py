@@ -5,6 +5,7 @@ from datetime import UTC, datetime, time, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from vastskyd.model.cluster.backups import BackupPlan, BackupSchedule, Origin
+from vastskyd.model.times import has_passed
 
 HOUR_S = 3600.0
 DAY_S = 24 * HOUR_S
@@ -87,4 +88,4 @@ def is_late(plan: BackupPlan, wall_s: float) -> bool:
 
 def is_outdated(origin: Origin, wall_s: float) -> bool:
     """Allows one interval for each cluster's schedule, and an hour for the transfers."""
-    return bool(origin.backup) and wall_s - origin.made_s > 2 * origin.every_s + HOUR_S
+    return bool(origin.backup) and has_passed(2 * origin.every_s + HOUR_S, origin.made_s, wall_s)

@@ -41,11 +41,13 @@ def _order(
     *,
     is_client: bool = False,
 ) -> CertificateOrder:
-    now_s = float(int(context.wall_s))
+    times_s = [float(int(context.wall_s))]
+    if life_s == _CA_LIFE_S:  # never replaced, so it must be valid even if the clock is wrong now
+        times_s.append(float(int(context.records.the_cluster().created_s)))
     return CertificateOrder(
         subject=subject,
-        begins_s=now_s - DAY_S,  # for clients whose clocks are behind
-        ends_s=now_s + life_s,
+        begins_s=min(times_s) - DAY_S,  # for clients whose clocks are behind
+        ends_s=max(times_s) + life_s,
         ca=ca,
         names=names,
         is_client=is_client,

@@ -10,6 +10,7 @@ import msgspec
 from vastskyd.manager.features.objects.state import Store, gateway_key, part_of, store_with_id
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.extension import Evidence, Recovered
+from vastskyd.manager.state.services import start_command
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.stores import StoreSet, StoreSettings
@@ -104,5 +105,5 @@ def _notes(records: Transaction, store: Store) -> Iterator[str]:
         if is_stopped and not (own and own.deleting):
             yield (
                 f"volume {volume.name} of object store {store.name} is detached; start it with"
-                f" `vastskyctl volume attach {volume.name} {next(iter(volume.standby), 'HEAD')}`"
+                f" {start_command(records, volume)}"
             )

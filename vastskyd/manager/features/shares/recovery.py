@@ -7,6 +7,7 @@ import msgspec
 from vastskyd.manager.features.shares.state import is_share
 from vastskyd.manager.state.cluster_state import Transaction
 from vastskyd.manager.state.extension import Evidence, Recovered
+from vastskyd.manager.state.services import start_command
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import Share
 
@@ -67,8 +68,4 @@ def _unconfirmed(name: str, found: Share) -> _Checked:
 def stopped_shares(records: Transaction) -> Iterator[str]:
     for volume in sorted(filter(is_share, records.volumes.values()), key=lambda each: each.name):
         if volume.state is VolumeState.AVAILABLE and not volume.attachment:
-            head = next(iter(volume.standby), "HEAD")
-            yield (
-                f"share {volume.name} is stopped; start it with"
-                f" `vastskyctl volume attach {volume.name} {head}`"
-            )
+            yield f"share {volume.name} is stopped; start it with {start_command(records, volume)}"

@@ -11,6 +11,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import staying_users
 from vastskyd.model.cluster.records import Attachment, Role, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
+from vastskyd.model.times import has_passed
 
 # How long a volume that has moved attracts those that it left behind, unless their head is still
 # in maintenance.
@@ -129,7 +130,9 @@ def _attracts(context: PlanningContext, on: Attachment) -> bool:
     if on.origin is None:
         return False
     origin = context.records.nodes.get(on.origin)
-    return context.wall_s - on.since_s < FOLLOW_S or bool(origin and origin.maintenance)
+    return not has_passed(FOLLOW_S, on.since_s, context.wall_s) or bool(
+        origin and origin.maintenance
+    )
 
 
 def _companions(context: PlanningContext, head: NodeId) -> list[tuple[Volume, Attachment]]:

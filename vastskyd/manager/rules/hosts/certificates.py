@@ -10,7 +10,7 @@ from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import CaChange, CaStep, Node, Severity
 from vastskyd.model.errors import BusyError
 from vastskyd.model.protocol.certificates import DAY_S, WARNED_S, NoteCertificates, day, rejoin_hint
-from vastskyd.model.times import shown_time
+from vastskyd.model.times import has_passed, shown_time
 
 # A host that is only restarting is back before this time.
 _CA_WAIT_S: Final = 600.0
@@ -106,7 +106,8 @@ def certificate_problems(context: PlanningContext) -> list[str]:
 
 def _ca_warning(context: PlanningContext) -> str:
     ca = context.records.the_cluster().ca
-    if ca.step is not CaStep.NONE and ca.waits_for and context.wall_s - ca.since_s > _CA_WAIT_S:
+    is_late = has_passed(_CA_WAIT_S, ca.since_s, context.wall_s)
+    if ca.step is not CaStep.NONE and ca.waits_for and is_late:
         return (
             f"the cluster's CA is being replaced since {day(ca.since_s)}, and waits for"
             f" {', '.join(ca.waits_for)}: start these hosts, upgrade vastskyd there if it is older"
@@ -140,6 +141,6 @@ def _warned_recently(context: PlanningContext, node: Node) -> bool:
     return any(
         event.kind == "certificate-ends"
         and event.subject == node.id
-        and context.wall_s - event.time_s < _EVENT_AGAIN_S
+        and not has_passed(_EVENT_AGAIN_S, event.time_s, context.wall_s)
         for event in context.records.events.values()
     )

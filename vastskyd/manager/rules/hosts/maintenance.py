@@ -20,7 +20,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.manager.state.waits import joined
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
+from vastskyd.model.cluster.maintenance import DEPARTURE_S, MAINTENANCE_MAX_S, NEVER_S, Maintenance
 from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
@@ -49,7 +49,7 @@ def follow_maintenance(context: PlanningContext) -> None:
         restarts = bool(plan.life and context.all_running_jobs(JobKind.MANAGE))
         if restarts and report and report.boot_id == plan.boot_id and report.life != plan.life:
             _put(context, node, plan := msgspec.structs.replace(plan, life=report.life))
-        if context.wall_s >= plan.until_s:
+        if _has_expired(context, node, plan):
             end_maintenance(context, node, "its time limit has expired")
         elif plan.until_back and online and _has_returned(context, node, plan):
             end_maintenance(context, node, "it is back")
@@ -73,6 +73,15 @@ def follow_maintenance(context: PlanningContext) -> None:
         elif plan.forced and not plan.empty and context.is_dead(node.id):
             for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
                 context.end_job(job, f"{node.id} is unreachable, and its rebuild is postponed")
+
+
+def _has_expired(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
+    """An impossibly distant limit means that the clock was wrong, or is now. The node's absence
+    counts instead, so that its legs are rebuilt eventually."""
+    if context.wall_s + MAINTENANCE_MAX_S < plan.until_s < NEVER_S:
+        status = context.node_status[node.id]
+        return not status.online and context.monotonic_s - status.since_s >= MAINTENANCE_MAX_S
+    return context.wall_s >= plan.until_s
 
 
 def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bool:

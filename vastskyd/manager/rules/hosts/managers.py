@@ -11,6 +11,7 @@ from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import CancelledError, FailedError, NotLeadingError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import MemberCondition
+from vastskyd.model.times import has_passed
 
 AUTO_MANAGERS = 3
 OTHER_MANAGERS_HINT = "choose other managers first: `vastskyctl cluster set --manager NODE`"
@@ -44,7 +45,7 @@ def add_managers(context: PlanningContext) -> None:
         return
     for job in context.all_running_jobs(JobKind.MANAGE):
         # A job has a hint once it is overdue by the monotonic clock.
-        is_stuck = job.hint and abs(context.wall_s - job.started_s) > _GIVE_UP_S
+        is_stuck = job.hint and has_passed(_GIVE_UP_S, job.started_s, context.wall_s)
         if is_stuck and len(cluster.new_managers) > 1:
             if all(_had_time(context, node) for node in cluster.new_managers):
                 error = f"{job.about} could not become the managers ({job.message})"
@@ -56,7 +57,7 @@ def add_managers(context: PlanningContext) -> None:
     wanted = _choose(context)
     if len(wanted) > 1 and {*wanted} != {*cluster.managers}:
         ends_s = (j.ended_s for j in context.records.jobs.values() if j.kind is JobKind.MANAGE)
-        if all(abs(context.wall_s - end_s) > _SETTLE_S for end_s in ends_s):
+        if all(has_passed(_SETTLE_S, end_s, context.wall_s) for end_s in ends_s):
             start_change(context, wanted)
 
 

@@ -50,7 +50,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import spare_legs, write_quorum
 from vastskyd.model.state.reported_state import LegCondition
-from vastskyd.model.times import format_duration
+from vastskyd.model.times import format_duration, has_passed
 from vastskyd.model.units import format_size
 
 _COMPLETE = (LegState.IN_SYNC, LegState.JOINING)
@@ -199,7 +199,7 @@ def _arriving_elsewhere(
         for volume in context.records.volumes.values()
         if (on := volume.attachment) and on.origin == node.id != on.head and not volume.shared
         if on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING)
-        if abs(context.wall_s - on.since_s) < timeout_s
+        if not has_passed(timeout_s, on.since_s, context.wall_s)
     ]
 
 

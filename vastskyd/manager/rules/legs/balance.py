@@ -26,6 +26,7 @@ from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import AttachmentState, LegState, Segment, Volume
 from vastskyd.model.errors import CancelledError, ConflictError
 from vastskyd.model.ids import DiskId, NodeId, VolumeId
+from vastskyd.model.times import has_passed
 
 MOVING_JOBS = (JobKind.REBALANCE, JobKind.RELOCATE)
 
@@ -137,7 +138,8 @@ def settled_head(context: PlanningContext, volume: Volume) -> NodeId | None:
     on = volume.user_attachment()
     if on is None or on.state is not AttachmentState.ATTACHED:
         return None
-    return on.head if context.wall_s - on.since_s >= context.policy.local_copy_delay_s else None
+    is_settled = has_passed(context.policy.local_copy_delay_s, on.since_s, context.wall_s)
+    return on.head if is_settled else None
 
 
 def _next_attached(context: PlanningContext) -> Iterator[VolumeId]:

@@ -38,6 +38,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, SegmentStatus
+from vastskyd.model.times import has_passed
 from vastskyd.model.units import format_size
 
 # A segment that cannot be scrubbed for this long is skipped.
@@ -152,8 +153,8 @@ def _is_due(context: PlanningContext, volume: Volume) -> bool:
     last_s = volume.created_s if last is None else last.ended_s
     if last is not None and last.skipped:
         interval_s = min(interval_s, AGAIN_S)
-    again_s = volume.scrub_failed_s + min(interval_s, AGAIN_S)
-    return context.wall_s >= last_s + interval_s and context.wall_s >= again_s
+    may_retry = has_passed(min(interval_s, AGAIN_S), volume.scrub_failed_s, context.wall_s)
+    return may_retry and has_passed(interval_s, last_s, context.wall_s)
 
 
 def _is_start_hour(context: PlanningContext) -> bool:
@@ -337,7 +338,7 @@ def _wait(context: PlanningContext, volume: Volume, scrub: Scrub, *, waits: bool
         since_s = context.wall_s if waits else 0.0
         changed = msgspec.structs.replace(scrub, waits_since_s=since_s)
         context.records.update(volume, scrub=changed)
-    elif waits and context.wall_s - scrub.waits_since_s >= WAIT_MAX_S:
+    elif waits and has_passed(WAIT_MAX_S, scrub.waits_since_s, context.wall_s):
         if volume.attachment is None or context.node_status[volume.attachment.head].online:
             why = _obstacle(context, volume, scrub) or _DISKS_BUSY
             _skip(context, volume, scrub, ConflictError(why))

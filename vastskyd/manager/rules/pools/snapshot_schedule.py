@@ -13,6 +13,7 @@ from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX, SnapshotSchedule
 from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
+from vastskyd.model.times import has_passed
 
 
 def make_due_snapshots(context: PlanningContext) -> None:
@@ -40,7 +41,7 @@ def is_snapshot_due(context: PlanningContext, volume: Volume) -> bool:
         return False
     # Only the newest counts, so a step of the clock in either direction causes at most one more.
     automatic = [] if volume.pool is None else volume.pool.automatic()
-    return not automatic or abs(context.wall_s - automatic[-1].made_s) >= schedule.every_s
+    return not automatic or has_passed(schedule.every_s, automatic[-1].made_s, context.wall_s)
 
 
 def _with_due_snapshot(

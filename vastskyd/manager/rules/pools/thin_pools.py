@@ -43,6 +43,7 @@ from vastskyd.model.errors import BusyError, ConflictError, DeviceError, Vastsky
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import PoolReport
+from vastskyd.model.times import has_passed
 from vastskyd.model.units import format_size
 
 # A group that waits for one member delays the later steps of the others.
@@ -293,7 +294,7 @@ def _member_error(
             return ConflictError("its head was downgraded", hint=hint)
         if status.pool and status.pool.failed_device == member.device:
             return DeviceError(status.message, hint=hint)
-    if abs(context.wall_s - snapshot.made_s) > _GROUP_WAIT_S:
+    if has_passed(_GROUP_WAIT_S, snapshot.made_s, context.wall_s):
         return BusyError(f"its group was not ready within {_GROUP_WAIT_S:g} s", hint=hint)
     return _space_error(context, volume, snapshot)
 
