@@ -8,6 +8,7 @@ import pytest
 from vastskyd.manager.commands.join import create_token, join
 from vastskyd.manager.commands.nodes import remove_node
 from vastskyd.manager.derived.health import network_notes
+from vastskyd.manager.rules.hosts.certificates import note_certificates
 from vastskyd.manager.rules.hosts.revocation import REVOKED_MAX, is_replaced, membership
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
@@ -19,7 +20,12 @@ from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import ConflictError, DeniedError, ExistsError, InvalidError
 from vastskyd.model.host_names import node_name, whole_node_name
 from vastskyd.model.ids import ClusterId, DiskId, NodeId
-from vastskyd.model.protocol.certificates import BACKDATED_S, ShownCertificate, Validity
+from vastskyd.model.protocol.certificates import (
+    BACKDATED_S,
+    NoteCertificates,
+    ShownCertificate,
+    Validity,
+)
 from vastskyd.model.protocol.peer_requests import Join, Joined
 
 NOW_S = 1_763_700_000.0
@@ -243,6 +249,16 @@ def test_former_machine_is_rejected_with_any_date(
     assert not rejects(context, "a later successor", NOW_S + 1)
     assert not rejects(context, "1", NOW_S + 1, restored=True)
     assert rejects(context, "1", NOW_S - 1, restored=True)
+
+
+@pytest.mark.parametrize("later_s", [-60, 60])
+def test_restored_records_learn_of_a_replacement(context: PlanningContext, later_s: int) -> None:
+    name = joined(context, "a", "1").node
+    context.records.update(context.records.nodes[name], certified_from_s=0.0)
+    life = Validity(begins_s=NOW_S + later_s - BACKDATED_S, ends_s=2 * NOW_S)
+    shown = ShownCertificate(node=name, life=life, key="2")
+    note_certificates(context, NoteCertificates(shown=(shown,)))
+    assert rejects(context, "1", NOW_S + 1e6) == (later_s > 0)
 
 
 def test_revoked_keys_are_bounded(context: PlanningContext) -> None:

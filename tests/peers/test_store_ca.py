@@ -12,7 +12,8 @@ from vastskyd.manager.features.objects.certificates import internal_pair, new_ca
 from vastskyd.model.cluster.stores import KeyPair
 from vastskyd.peers.store_ca import certify
 
-CONTEXT = SimpleNamespace(wall_s=time.time(), certify=certify)
+RECORDS = SimpleNamespace(the_cluster=lambda: SimpleNamespace(created_s=time.time()))
+CONTEXT = SimpleNamespace(records=RECORDS, wall_s=time.time(), certify=certify)
 NAMES = ("s3.example.com", "192.0.2.20", "2001:db8::20")
 
 

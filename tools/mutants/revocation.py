@@ -111,4 +111,11 @@ MUTANTS = (
         (" and is_member and _may_have_moved(context, other)", " and is_member"),
         "tests/manager/test_join.py",
     ),
+    mutant(
+        "replaced-before-rollback",
+        "old records keep accepting a replaced machine",
+        "vastskyd/manager/rules/hosts/certificates.py",
+        ("if is_successor(context.records, node, shown):", "if False:"),
+        "tests/manager/test_join.py",
+    ),
 )

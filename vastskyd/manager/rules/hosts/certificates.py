@@ -4,8 +4,14 @@ from typing import Final
 
 import msgspec
 
-from vastskyd.manager.rules.hosts.revocation import is_replaced, membership
+from vastskyd.manager.rules.hosts.revocation import (
+    is_replaced,
+    is_successor,
+    membership,
+    revoke_key,
+)
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.former_managers import note_departure
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import CaChange, CaStep, Node, Severity
 from vastskyd.model.errors import BusyError
@@ -30,6 +36,10 @@ def note_certificates(context: PlanningContext, request: NoteCertificates) -> No
             continue
         if shown.key and is_replaced(membership(context.records, node), shown):
             continue  # a replaced host connected before this one knew of its successor
+        if is_successor(context.records, node, shown):
+            revoke_key(context.records, node)
+            note_departure(context, node.id)
+            node = context.records.update(node, certified_from_s=shown.life.begins_s)
         noted = msgspec.structs.replace(
             node, certified_until_s=shown.life.ends_s, key=shown.key or node.key
         )

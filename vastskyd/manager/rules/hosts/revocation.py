@@ -8,7 +8,7 @@ from typing import Final
 
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.model.cluster.records import Node
-from vastskyd.model.protocol.certificates import ShownCertificate
+from vastskyd.model.protocol.certificates import BACKDATED_S, ShownCertificate
 from vastskyd.model.protocol.peer_requests import Belonging
 
 # Earlier machines are still rejected by the dates of their certificates.
@@ -34,3 +34,11 @@ def is_replaced(member: Belonging, shown: ShownCertificate) -> bool:
         return False
     is_revoked = shown.key in member.revoked and not shown.restored
     return is_revoked or shown.life.begins_s < member.from_s
+
+
+def is_successor(records: ClusterState, node: Node, shown: ShownCertificate) -> bool:
+    """Returns whether an accepted certificate shows a replacement that the records lack, because
+    they were recovered from an older copy."""
+    is_other = bool(node.key and shown.key) and shown.key != node.key
+    is_later = shown.life.begins_s + BACKDATED_S > node.joined_s
+    return is_other and is_later and node.id != records.the_cluster().manager
