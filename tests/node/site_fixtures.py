@@ -140,12 +140,14 @@ class Site:
         return answer
 
     async def until(self, host: str, holds: Callable[[views.ClusterStatus], object]) -> None:
-        async with asyncio.timeout(HANG_LIMIT_S):
-            while True:
-                with suppress(UnreachableError, NotLeadingError):
-                    if holds(await self.status(host)):
-                        return
-                await asyncio.sleep(0.1)
+        now_s, seen = asyncio.get_running_loop().time, None
+        deadline_s = now_s() + HANG_LIMIT_S
+        while now_s() < deadline_s:
+            with suppress(UnreachableError, NotLeadingError):
+                if holds(seen := await self.status(host)):
+                    return
+            await asyncio.sleep(0.1)
+        pytest.fail(f"the condition never held; last status: {seen}")
 
 
 def has_three_managers(status: views.ClusterStatus) -> bool:
