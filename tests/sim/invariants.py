@@ -25,6 +25,7 @@ from tests.sim.snapshots import Contents
 from tools.cluster.pauses import LIMIT_S, Outage, divide
 from vastskyd.manager.state.cluster_state import ClusterState, read
 from vastskyd.manager.state.leg_status import required_segments
+from vastskyd.model.ages import reversions
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import LegState, Segment, Volume
@@ -41,6 +42,7 @@ NOTICED_S = 15.0
 # A snapshot's time passes through a report and a commit, which may be slow.
 SNAPSHOT_TIME_ERROR_S = 5.0
 
+_CHECKED = ("disks", "generation", "jobs", "volumes")
 _COMPLETE = (LegState.IN_SYNC, LegState.JOINING)
 
 
@@ -167,6 +169,13 @@ class NoRebuildWithoutFault(_Invariant):
                 continue
             elif len(segment.in_sync()) < self._copies(volume, segment) and self._is_calm(faulty):
                 self._violated(f"{volume.name}: new segment {segment.index} lacks copies")
+
+    def check_ages(self, changed: ClusterState) -> None:
+        """None of the faults sets a disk or the database back."""
+        if any(reversions(disk.generation) for disk in changed.disks.values()):
+            self._violated("a disk counts as reverted")
+        if any(each.outdated_by for each in changed.generation.values()):
+            self._violated("the database counts as rolled back")
 
     def _copies(self, volume: Volume, segment: Segment) -> int:
         """Returns how many legs a new segment needs, apart from copies that are being added."""
@@ -314,7 +323,8 @@ class Invariants:
             store.observers.append(self._committed)
 
     def _committed(self, puts: tuple[tuple[str, str, bytes], ...]) -> None:
-        changed = read(sorted(row for row in puts if row[0] in ("jobs", "volumes")))
+        changed = read(sorted(row for row in puts if row[0] in _CHECKED))
+        self._rebuilds.check_ages(changed)
         for volume in changed.volumes.values():
             self._rebuilds.committed(volume)
         for job in changed.jobs.values():
