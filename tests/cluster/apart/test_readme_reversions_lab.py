@@ -1,6 +1,7 @@
-"""A data disk of the README's cluster is reverted, and then the state of all its managers."""
+"""A data disk of the README's cluster is reverted, or the state of all its managers."""
 
 import shutil
+import time
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,8 @@ from tests.cluster.apart.readme_fixtures import (
     write_file,
 )
 from tools.cluster.cluster import Cluster, eventually
+from vastskyd.model.ondisk.disk_metadata import AREA_START_BYTES, SLOT_BYTES, SLOT_OFFSETS_BYTES
+from vastskyd.model.ondisk.disk_metadata_slots import choose
 
 pytestmark = pytest.mark.lab
 
@@ -24,7 +27,14 @@ STOP = "systemctl stop vastskyd vastsky-etcd"
 STATE = "vastsky vastsky-etcd"
 
 
-def revert_data_disk(cluster: Cluster, image: Path) -> None:
+def generation(disk: Path) -> int:
+    with disk.open("rb") as file:
+        start = file.read(AREA_START_BYTES)
+    return choose(tuple(start[at : at + SLOT_BYTES] for at in SLOT_OFFSETS_BYTES)).generation
+
+
+def test_leg_on_a_reverted_disk_is_rebuilt(readme: Cluster, tmp_path: Path) -> None:
+    cluster, image = readme, tmp_path / "image"
     head, store = cluster[FIRST], cluster[max(set(cluster.stores_of(VOLUME)) - {FIRST})]
     disk = store.folder / "disk-d1.raw"
     write_file(head, "before")
@@ -32,6 +42,10 @@ def revert_data_disk(cluster: Cluster, image: Path) -> None:
     files = write_file(head, "after")
     head.run(f"umount {FOLDER}", LIMIT_S)
     administer(head, f"volume detach {VOLUME}")
+    began_s, old = time.monotonic(), generation(image)
+    eventually("the disk has recorded the detach", lambda: generation(disk) > old, 30)
+    print(f"generation {old} became {generation(disk)} in {time.monotonic() - began_s:.1f} s")
+    administer(store, "status")  # this follows the host's report in its session
     store.run("sync", LIMIT_S)
     store.kill()
     shutil.copyfile(image, disk)
@@ -42,13 +56,15 @@ def revert_data_disk(cluster: Cluster, image: Path) -> None:
     assert "has returned with older contents" in administer(head, "events --lines 30")
 
 
-def roll_back_managers(cluster: Cluster) -> None:
+def test_rolled_back_managers_wait_for_a_recovery(readme: Cluster) -> None:
+    cluster = readme
     head, each = cluster[FIRST], cluster.hosts.each
     older = write_file(head, "older")
     each(
         lambda guest: guest.run(f"{STOP} && tar -C /var/lib -Scf /root/old.tar {STATE}", 90), HOSTS
     )
     each(lambda guest: guest.run("systemctl start vastskyd", LIMIT_S), HOSTS)
+    cluster.await_managers(LIMIT_S)
     cluster.await_no_problems(LIMIT_S)
     administer(head, f"snapshot create {VOLUME}@a")
     files = write_file(head, "newer")
@@ -71,8 +87,3 @@ def roll_back_managers(cluster: Cluster) -> None:
     administer(head, f"volume clone {VOLUME}@a then --attach {FIRST}")
     assert mount(head, "/dev/vastsky/then", "/mnt") == older
     cluster.await_no_problems(LIMIT_S)
-
-
-def test_older_disk_and_older_database_serve_no_old_data(readme: Cluster, tmp_path: Path) -> None:
-    revert_data_disk(readme, tmp_path / "image")
-    roll_back_managers(readme)
