@@ -83,5 +83,8 @@ async def test_lost_address_is_reported_until_the_change_is_complete(
     lost = "no longer has its address 127.0.0.1:"
     await site.until("host1", lambda now: lost in str(now.problems))
     assert str(site.hosts["host1"].local().problems).count(lost) == 1
+    before = identity_file.load(site.state("host1"))
     assert "warning" not in await site.join("host1", "host1")
+    site.hosts["host1"]._change_identity(before)  # as the former services may
+    assert identity_file.load(site.state("host1")).addresses == ("127.0.0.11",)
     await site.until("host1", lambda now: now.health == "ok")

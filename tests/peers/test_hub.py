@@ -330,3 +330,11 @@ async def test_cancelled_dialing_leaks_nothing() -> None:
     dialing.cancel()
     await asyncio.wait({dialing})
     assert dialing.cancelled()
+
+
+async def test_stopping_closes_a_connection_that_was_just_accepted(lab: Lab) -> None:
+    hub = (await lab.node(M1)).hub
+    with socket.create_connection((HOST, hub.port), BOUND_S) as client:
+        hub._acceptor._accept(hub._acceptor._listener)
+        await hub.stop()
+        assert client.recv(1) == b""

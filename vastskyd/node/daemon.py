@@ -287,6 +287,8 @@ class Host:
 
     def _change_identity(self, identity: Identity) -> None:
         """Records a change of the cluster's managers, which may add or remove this host."""
+        if self._identity and identity.addresses != self._identity.addresses:
+            return  # from services that a join is about to restart
         identities.save(self._config.state_path, identity)
         self._identity = identity
         self._identity_changed.set()

@@ -71,6 +71,8 @@ class Acceptor:
         self._log = options.log
         self._tasks: set[asyncio.Task[None]] = set()
         self._unauthenticated: Counter[str] = Counter()
+        # A task that is cancelled before it has started cannot close its connection.
+        self._unserved: set[socket.socket] = set()
         self._anonymous = 0
         self._listener: socket.socket | None = None
         self._pause: asyncio.TimerHandle | None = None
@@ -90,6 +92,8 @@ class Acceptor:
             listener.close()
         if self._pause is not None:
             self._pause.cancel()
+        while self._unserved:
+            self._unserved.pop().close()
         await cancel_all(*self._tasks)
 
     def _spawn(self, coroutine: Coroutine[None, None, None], name: str) -> None:
@@ -120,6 +124,7 @@ class Acceptor:
             connection.close()
             return
         self._unauthenticated[address] += 1
+        self._unserved.add(connection)
         self._spawn(self._receive(connection, address), f"receiving {address}")
 
     def _is_full(self, address: str) -> bool:
@@ -129,6 +134,7 @@ class Acceptor:
 
     async def _receive(self, connection: socket.socket, address: str) -> None:
         """Serves the connection until it is closed or has become a session."""
+        self._unserved.discard(connection)
         try:
             stream = await accept_stream(connection, self._options.tls().server, self._limits)
             adopted = False
