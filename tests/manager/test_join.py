@@ -285,7 +285,9 @@ def test_only_a_member_takes_the_address_of_an_offline_node(context: PlanningCon
 def test_token_from_a_clock_that_was_ahead_is_refused(context: PlanningContext) -> None:
     ahead = msgspec.structs.replace(context, wall_s=NOW_S + 1e8, new_token=lambda n: "1" * n)
     secret = create_token(ahead, NoIssuer(), CreateToken(roles=(Role.HEAD,))).token
-    request = Join(secret=secret, node="a", roles=(), addresses=(), port=1, rack="", csr_pem="")
+    request = Join(
+        secret=secret, node="a", roles=(), addresses=("10.0.0.1",), port=1, rack="", csr_pem=""
+    )
     with pytest.raises(DeniedError, match="clock was set back"):
         join(context, NoIssuer(), request)
     with pytest.raises(DeniedError, match="no longer knows"):

@@ -318,8 +318,9 @@ async def test_leader_checks_its_records_for_replacements(hosts: Hosts, quickly:
     await until(lambda: manager.manager.records.nodes[S1].key)
     await cancel_all(*hosts.running)
     await rejoin(manager, hosts.lab.enrol(S1))
+    renewal = peer_requests.RenewCertificate(csr_pem=NodeKey.load(old.tls).csr_pem())
     with pytest.raises(UnreachableError):
-        await old.node.hub.call(M1, requests.ShowStatus(), BOUND_S)
+        await old.node.hub.call(M1, renewal, BOUND_S)
     assert not await old.node.hub.probe(M1, (HOST,), manager.node.hub.port)
     await rejoin(manager, old.tls)
     assert await old.node.hub.probe(M1, (HOST,), manager.node.hub.port)

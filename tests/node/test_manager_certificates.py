@@ -108,6 +108,7 @@ async def test_standby_backup_restores_the_current_ca(site: Site) -> None:
     CertificateAuthority.create(saved.identity.cluster, time.time()).save(site.root / "old/ca")
     await site.reinstall(*HOSTS)
     await restore(site, replace(saved, texts=saved.texts | read_files(site.root / "old")))
+    assert read_files(site.state("host2") / "ca") == current
     await site.run("host2", "cluster recover --yes --allow-missing")
     for host in ("host1", "host3"):
         await site.join(host, "host2", "--replace")
