@@ -137,6 +137,10 @@ CASES = {
     "the last leg fails a write": ([seen("a", ""), seen("a", "a", "a")], ["a"]),
     "and a leg returns": ([seen("a", ""), seen("a", "a", "a"), seen("ab", "ab", "a")], ["a"]),
     "a resync fails": ([seen("ab", "ab", syncing=True, sync_source="b")], ["b"]),
+    "after its source has failed": (
+        [seen("b", "", syncing=True, failed_sources=("a",)), seen("b", "b", sync_source="b")],
+        ["ab"],
+    ),
     "a rebuild fails": (MOVED[:2], ["a"]),
     "and the head crashes": ([*MOVED[:2], seen("ac", "ac", epoch=2)], ["ac"]),
     "with the other leg": (
@@ -144,6 +148,8 @@ CASES = {
         ["a"],
     ),
     "a move and a restart": ([*MOVED, seen("cd", "cd", is_first=True)], ["acd"]),
+    "a log may be full": ([*MOVED, seen("cd", "cd", is_cut=True)], ["acd"]),
+    "or was as the holder left": ([*MOVED[:2], seen("acd", "acd", is_cut=True), MOVED[3]], ["acd"]),
     "all legs move": ([*MOVED, seen("de", "de")], ["a"]),
     "a move and a detach": (
         [*MOVED, seen("cd", "cd", detaching=True), seen("cd", "cd", epoch=2, was_clean=True)],

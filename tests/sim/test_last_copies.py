@@ -68,6 +68,20 @@ async def test_its_disk_is_in_use_until_it_is_discarded(cluster: SimCluster) -> 
 
 
 @simulated(apart)
+async def test_it_is_salvaged_from_a_disk_that_refuses_writes(cluster: SimCluster) -> None:
+    source, kept = await replicas(cluster)
+    source.damage(BAD)
+    kept.media.fails_writes = True
+    await cluster.ask(requests.SetProtected(volume="v", protected=True))
+    await until_lost(cluster)
+    assert cluster.state().disks[kept.disk.id].state == "failed"
+    await cluster.ask(requests.SetProtected(volume="v", protected=False))
+    assert "bring the disk online" not in "".join((await cluster.status()).problems)
+    await cluster.do(requests.SalvageVolume(volume="v"))
+    assert not await unreadable(cluster)
+
+
+@simulated(apart)
 async def test_its_dead_host_is_neither_removed_nor_replaced(cluster: SimCluster) -> None:
     kept = await unplug_last_copy(cluster)
     cluster.world.power_cut(kept.disk.node)

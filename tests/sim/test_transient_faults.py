@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim import liveness, runs
-from tests.sim.transient_storm import HEAD, NAME, Fault, Setup, TransientStorm
+from tests.sim.transient_storm import HEAD, NAME, POLICY, Fault, Setup, TransientStorm
 from tests.tiers import long_except
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.model.api import requests
@@ -15,9 +15,13 @@ from vastskyd.model.device_names import MirrorName
 from vastskyd.ports.devicemapper import MirrorTable
 from vastskyd.simulator.kernel.devicemapper.mirrors import FakeMirrorDm
 from vastskyd.simulator.kernel.parity import ParityArray
+from vastskyd.simulator.kernel.raid1 import Raid1Array
+
+# These seeds have found faults.
+FOUND = (100314, 100419, 100869, 200018, 300217, 400349, 400363, 400438, 400471)
 
 
-@pytest.mark.parametrize("seed", long_except(range(1, 12), 1))
+@pytest.mark.parametrize("seed", long_except((*range(1, 12), *FOUND), 1))
 def test_storm(seed: int) -> None:
     TransientStorm.run_seed(seed)
 
@@ -82,8 +86,7 @@ def test_parity_starts_again_after_a_read_error_in_its_rebuild(
     async def main() -> None:
         storm = await prepared(Setup(Layout.RAID5, 3, transport=Transport.NVME))
         cluster, (host, media) = storm.cluster, storm.disk_of(storm.extents()[0])
-        blocks = cluster.world.hosts[HEAD].kernel.blocks.values()
-        (array,) = (each for each in blocks if isinstance(each, ParityArray))
+        array = parity_array(storm)
         host.pull(media.serial)
         await cluster.until("it is being rebuilt", 60, lambda: array.sync_done)
         (host, target), (_, source), _ = map(storm.disk_of, storm.extents())
@@ -101,6 +104,77 @@ def test_parity_starts_again_after_a_read_error_in_its_rebuild(
         await cluster.attach(force=is_target_lost)
         await cluster.checker.read_all(HEAD, NAME)
         liveness.waive("no rebuild is admitted")
+
+    runs.run(main())
+
+
+def parity_array(storm: TransientStorm) -> ParityArray:
+    blocks = storm.world.hosts[HEAD].kernel.blocks.values()
+    (array,) = (each for each in blocks if isinstance(each, ParityArray))
+    return array
+
+
+def test_a_parity_leg_is_retried_after_md_has_failed_another() -> None:
+    """The failed leg still has a path, and cannot leave the set while the other holds I/O."""
+
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID5, 3, hosts="single"))
+        array, (_, media) = parity_array(storm), storm.disk_of(storm.extents()[0])
+        media.plain_errors = True
+        array.fault(array.members[1])
+        reads = (storm.checker.read(HEAD, NAME, number) for number in range(8))
+        both = asyncio.gather(storm.inject(30, Fault(media, "fails_reads")), *reads)
+        await storm.cluster.until("the reads end", 90, both.done)
+        assert all(both.result()[1:])
+        await storm.verify()
+
+    runs.run(main())
+
+
+def test_a_failed_parity_array_holds_no_request() -> None:
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID5, 3))
+        host, _ = storm.disk_of(storm.extents()[0])
+        storm.world.power_cut(host.name)
+        reads = asyncio.gather(*(storm.checker.read(HEAD, NAME, number) for number in range(8)))
+        await asyncio.sleep(0.1)
+        array = parity_array(storm)
+        for member in array.members[:2]:
+            array.fault(member)
+        await storm.cluster.until("the reads end", 30, reads.done)
+        assert not all(reads.result())
+        liveness.waive("the array has failed")
+
+    runs.run(main())
+
+
+def test_a_journal_outlasts_full_disks_of_which_one_is_the_heads() -> None:
+    """Only the remote replica can hold the write, so that one must stay."""
+
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID5, 3, hosts="converged", spares=0))
+        state = storm.cluster.state()
+        (journal,) = state.volume(NAME).journals
+        disks = [storm.disk_of(state.extents[leg.extent]) for leg in journal.legs]
+        assert HEAD in {host.name for host, _ in disks}
+        outage = storm.inject(30, *(Fault(media, "full") for _, media in disks))
+        _, is_written = await asyncio.gather(outage, storm.checker.write(HEAD, NAME, 7))
+        assert is_written
+        await storm.verify()
+        assert not storm.notes
+
+    runs.run(main())
+
+
+def test_a_restart_outlasts_the_attach_timeout() -> None:
+    async def main() -> None:
+        storm = await prepared(Setup(Layout.RAID1, 2, write_back=True, spares=0))
+        faults = [Fault(storm.disk_of(each)[1], "failed") for each in storm.extents()]
+        storm.cluster.spawn(storm.checker.write(HEAD, NAME, 7))
+        await storm.inject(POLICY.attach_timeout_s + 30, *faults)
+        assert {"cache-lost", "attach-failed"} <= set(await storm.cluster.events())
+        await storm.verify()
+        assert not storm.notes
 
     runs.run(main())
 
@@ -142,7 +216,10 @@ def test_a_mirror_leg_fails_as_its_rebuild_ends(monkeypatch: pytest.MonkeyPatch)
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [233, 357])
-def test_a_volume_whose_journal_has_failed_can_be_attached_again(seed: int) -> None:
+def test_a_volume_whose_journal_has_failed_can_be_attached_again(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(Raid1Array, "_error_of")  # the head sees the journal's error too late
     assert any("attach again" in note for note in TransientStorm.run_seed(seed))
 
 

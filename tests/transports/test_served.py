@@ -88,9 +88,13 @@ def test_a_domain_members_result_is_reported_without_a_restart(host, monkeypatch
         publish("ok")
         status = host.do("status", ID)
         assert (status.ready, status.problem) == (True, "")
+    assert host.do("status", ID).old_acls
+    (host.directory / "acls-inherited").touch()
+    assert not host.do("status", ID).old_acls
     assert (host.directory / "domain.json").stat().st_mode & 0o077 == 0
     host.do("serve", SHARE)
     assert not (host.directory / "member").exists()
+    assert not host.do("status", ID).old_acls
 
 
 def test_one_failed_server_does_not_keep_the_other_from_its_clients(host):
@@ -314,3 +318,18 @@ def test_clients_are_the_peers_of_listening_ports(tmp_path):
     (tmp_path / "7/net/tcp").write_text("\n".join(["sl local_address rem_address st", *table]))
     assert clients.of_process(7, tmp_path) == ("192.0.2.5", "192.0.2.7")
     assert clients.of_process(8, tmp_path) == ()
+
+
+def test_steps_of_an_older_release_do_not_format_a_protected_volume(host):
+    host.do("serve", SERVICE)
+    (host.directory / "steps").write_text("# 0.7.0")
+    serving = replace(SERVICE.serving, mount=Mount(create=True, if_blank=True))
+    host.do("serve", replace(SERVICE, serving=serving))
+    assert "check_blank" in (host.directory / "steps").read_text()
+
+
+@pytest.mark.parametrize("create", [True, False], ids=["unprotected", "formatted"])
+def test_the_check_for_data_is_stopped_if_it_is_no_longer_wanted(host, create):
+    for mount in (Mount(create=True, if_blank=True), Mount(create=create)):
+        host.do("serve", replace(SERVICE, serving=replace(SERVICE.serving, mount=mount)))
+    assert any(each.startswith("stop") and "mount" in each for each in host.log) == create

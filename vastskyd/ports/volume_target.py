@@ -38,6 +38,13 @@ class ServedVolume(msgspec.Struct, frozen=True):
     """Set for a volume of an object store. Its floating address is in the host's namespace."""
     encrypted: bool = False
     """If so, unwritten blocks do not read as zeros."""
+    cipher_device: str = ""
+    """The device below dm-crypt, while `Mount.if_blank` needs it."""
+
+    def ends_blank_check(self, old: "ServedVolume") -> bool:
+        """Whether the volume is now to be formatted without the check that `old` may still run."""
+        before, now = old.serving.mount, self.serving.mount
+        return bool(before and now and before.if_blank and now.create and not now.if_blank)
 
 
 class ServiceStatus(msgspec.Struct, frozen=True):
@@ -52,6 +59,8 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     """Set while the volume's gateway runs."""
     space: tuple[int, int] = (0, 0)
     """The used and available bytes of a mounted file system, except an object store's."""
+    old_acls: bool = False
+    """Whether 0.7.0 has created this share in a domain, and its ACLs have not been reset."""
 
 
 class VolumeTarget(Protocol):

@@ -10,7 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import reduce
 
-from vastskyd.head.planning.observed import ObservedDevices, kernel_name
+import msgspec
+
+from vastskyd.head.planning.observed import ObservedDevices, kernel_name, member_state
 from vastskyd.head.planning.refused_writes import is_current
 from vastskyd.model.cluster.lost_ranges import Holding, SegmentHolders
 from vastskyd.model.cluster.records import Layout, LegState, Transport
@@ -49,6 +51,7 @@ class Logs:
     queueing: frozenset[ExtentId] = frozenset()
     detaching: bool = False
     is_first: bool = False
+    failed_sources: tuple[ExtentId, ...] = ()
 
     def perhaps_logged(self, extent: ExtentId) -> Ranges:
         log = self.logs[extent]
@@ -76,7 +79,14 @@ def logs_of(
         is_cut=not array.logs_bad_blocks,
         was_clean=array.read_only and not array.needs_resync,
         sync_source=writers.get(array.sync_source),
+        failed_sources=_failed_sources(array, observed),
     )
+
+
+def _failed_sources(array: MdArray, observed: ObservedDevices) -> tuple[ExtentId, ...]:
+    legs = observed.members(array) if _is_syncing(array) else ()
+    failed = (leg for leg in legs if member_state(array, leg) is MemberState.FAULTY)
+    return tuple(sorted(leg.name.extent for leg in failed))
 
 
 def _queues_errors(extent: ExtentId, observed: ObservedDevices) -> bool:
@@ -139,6 +149,8 @@ def advance(before: SegmentHolders, now: Logs) -> SegmentHolders:
         queueing=tuple(sorted(now.reliable & now.queueing)),
         detaching=now.detaching,
         syncing=now.syncing,
+        is_cut=now.is_cut,
+        failed_sources=now.failed_sources,
     )
 
 
@@ -164,16 +176,18 @@ def _after_writes(
 
 def _unwritten(before: SegmentHolders, now: Logs) -> dict[ExtentId, Ranges]:
     """Returns the ranges in which each leg has taken no write, which would have cleared its entry.
-    A crash or another error can bring an entry back."""
+    A crash or another error can bring an entry back, and a full log keeps one that it cannot split
+    (block/badblocks.c, _badblocks_clear)."""
     earlier = dict(before.logs)
     if earlier:  # a rebuilt leg begins with the entries that all others had
         earlier = dict.fromkeys(now.reliable, reduce(intersection, earlier.values())) | earlier
     was_detached = before.detaching and now.was_clean and now.epoch == before.epoch + 1
     was_watched = before.assembly == now.assembly and not now.is_first
+    is_exact = (was_watched or was_detached) and not (before.is_cut or now.is_cut)
     has_failed = {*before.reliable} - now.reliable
     return {
         leg: intersection(earlier.get(leg, ()), now.logs.get(leg, ()))
-        if (was_watched or was_detached) and leg not in has_failed
+        if is_exact and leg not in has_failed
         else ()
         for leg in sorted({*earlier, *now.logs})
     }
@@ -189,9 +203,10 @@ def _overwritten_by_resync(before: SegmentHolders, now: Logs) -> tuple[Ranges, _
     lost_before = reduce(intersection, earlier.values(), _ALL)
     new = without_ranges(lost, lost_before)
     is_steady = before.assembly == now.assembly and {*earlier} == {*now.logs} == now.reliable
-    source = now.sync_source if is_steady else None
+    failed = (*before.failed_sources, *now.failed_sources)
+    source = now.sync_source if is_steady and not failed else None
     if source is None or intersection(new, earlier[source]):
-        return new, frozenset((*earlier, *now.logs))
+        return new, frozenset((*earlier, *now.logs, *failed))
     return new, frozenset([source])
 
 
@@ -212,6 +227,7 @@ class VolumeHolders:
         recorded = unknown if spec.holders is None else spec.holders
         self.segments = {each.index: each for each in recorded}
         self._syncing: dict[int, bool] = {}
+        self._members: dict[int, list[ExtentId]] = {}  # while a segment is syncing
 
     def follow(self, spec: VolumeSpec, observed: ObservedDevices) -> None:
         has_bad_blocks = spec.id in observed.with_bad_blocks
@@ -231,13 +247,17 @@ class VolumeHolders:
                 else:
                     self.segments.pop(index, None)
                 self._syncing[index] = _is_syncing(array)
+                legs = observed.members(array) if self._syncing[index] else ()
+                self._members[index] = [leg.name.extent for leg in legs]
 
     def _before(self, segment: SegmentSpec, array: MdArray) -> SegmentHolders:
         index, legs = segment.index, _accepted(segment)
         if index in self.segments:
             return self.segments[index]
         if not array.read_only:
-            return complete(index, array.assembly, legs, syncing=self._syncing.get(index, True))
+            found = complete(index, array.assembly, legs, syncing=self._syncing.get(index, True))
+            dropped = tuple(leg for leg in self._members.get(index, ()) if leg not in legs)
+            return msgspec.structs.replace(found, failed_sources=dropped)
         # The previous head has not reported these entries. A forced attach may have left any leg.
         if segment.in_doubt or len(legs) == 1:
             return SegmentHolders(index=index)

@@ -79,7 +79,12 @@ class Raid1Array(FakeArray):
         self.events_cleared = 0
         self._bitmap_lock = asyncio.Lock()
         self._turn = 0
-        self.has_log = kernel.logs_bad_blocks and not is_journal(parse_array_uuid(uuid)[1])
+        self._is_journal = is_journal(parse_array_uuid(uuid)[1])
+        self.has_log = kernel.logs_bad_blocks and not self._is_journal
+
+    @property
+    def has_usable_log(self) -> bool:
+        return self.has_log and all(len(bad_ranges(m)) < _LOG_MAX for m in self.members if m.bad)
 
     def _log(self, members: list[Member], grain: int) -> bool:
         """Returns whether the members' logs have taken the grain."""
@@ -95,12 +100,22 @@ class Raid1Array(FakeArray):
         return [member for member in self.in_sync() if grain not in member.bad]
 
     async def _put(self, members: list[Member], bio: Bio) -> list[Member]:
-        """Writes data. Like md, it clears log entries without storing the logs."""
+        """Writes data. Like md, it clears log entries without storing the logs, and cannot split
+        an entry of a full log (block/badblocks.c, _badblocks_clear)."""
         written = await self._send(members, bio)
-        for member in written:
-            if member.bad:
-                member.bad -= {bio.grain - DATA_GRAIN}
+        for member in (each for each in written if each.bad):
+            grain = bio.grain - DATA_GRAIN
+            splits = {grain - 1, grain + 1} <= member.bad
+            if not (splits and len(bad_ranges(member)) >= _LOG_MAX):
+                member.bad -= {grain}
         return written
+
+    async def _error_of(self, member: Member, bio: Bio) -> IoError | None:
+        """md flags a leg before the others have answered (raid1_end_write_request)."""
+        error = await super()._error_of(member, bio)
+        if error and self._is_journal and bio.op is Op.WRITE:
+            member.refused = True
+        return error
 
     def _write_failed(self, member: Member, bio: Bio, error: IoError) -> None:
         """Logs the block, and keeps the leg (drivers/md/raid1.c, narrow_write_error). After other
@@ -116,6 +131,8 @@ class Raid1Array(FakeArray):
 
     def shown_state(self, member: Member) -> MemberState:
         """A leg with a write error may count as failed, as in kernel/md/attributes.py."""
+        if member.refused and self._is_journal and not all(m.refused for m in self.in_sync()):
+            return MemberState.FAULTY
         if member.refused and member.protected:
             for other in (each for each in self.in_sync() if each.bad < member.bad):
                 masked = _masked(other) if member.state is MemberState.IN_SYNC else ()
@@ -267,7 +284,7 @@ class Raid1Array(FakeArray):
             first = [m for m in whole if not m.write_mostly] or whole
             member = whole[0] if pending else first[self._turn % len(first)]
             try:
-                return await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
+                return await self._ask(member, Bio(Op.READ, DATA_GRAIN + grain))
             except IoError as error:
                 if isinstance(error, MediumError) and len(self.in_sync()) > 1:
                     async with self._grain_lock(grain):
@@ -286,7 +303,7 @@ class Raid1Array(FakeArray):
         read = Bio(Op.READ, DATA_GRAIN + grain)
         for other in (each for each in self._having(grain) if each is not member):
             try:
-                value = await other.block.submit(read)
+                value = await self._ask(other, read)
             except IoError:
                 continue
             write = Bio(Op.WRITE, read.grain, value)
@@ -368,7 +385,7 @@ class Raid1Array(FakeArray):
             having = self._having(grain)
             for member in having if len(having) > 1 else ():
                 try:
-                    found.append(await member.block.submit(Bio(Op.READ, DATA_GRAIN + grain)))
+                    found.append(await self._ask(member, Bio(Op.READ, DATA_GRAIN + grain)))
                 except MediumError:
                     unreadable.append(member)
                 except IoError:
@@ -440,7 +457,7 @@ class Raid1Array(FakeArray):
             if source is None:
                 raise IoError(f"{self.name}: grain {grain} is a bad block")
             try:
-                return await source.block.submit(Bio(Op.READ, DATA_GRAIN + grain))
+                return await self._ask(source, Bio(Op.READ, DATA_GRAIN + grain))
             except IoError as error:
                 is_medium = isinstance(error, MediumError)
                 if is_medium and (value := await self._correct(source, grain)) is not None:

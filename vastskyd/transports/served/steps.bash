@@ -113,11 +113,42 @@ prepare_file_system() {
     ((status < 4)) || fail "cannot check the file system: $output"
 }
 
-# The range includes ext4's first backup superblock, in case a file system's start was erased.
+# This can take hours, during which programs can write behind it. A retry begins where it failed.
 check_blank() {
+    local at_mib size_bytes before written percent shown=0
+    count_writes
+    before=$written
+    size_bytes=$(blockdev --getsize64 "$DEVICE") || fail "cannot read the volume's size"
+    # An encrypted volume begins with 1 MiB of encrypted zeros (LinuxCrypt.format).
+    check_zeros "if=$DEVICE" bs=1M count=1
+    [[ ! -s $SETTINGS/check-at ]] || check_stored "$(<"$SETTINGS/check-at")"
+    for ((at_mib = 1; at_mib << 20 < size_bytes; at_mib += 128)); do
+        percent=$((100 * (at_mib << 20) / size_bytes))
+        ((percent == shown)) || echo "checking that the volume is blank: $((shown = percent))%"
+        echo "$at_mib" >"$SETTINGS/check-at"
+        check_stored "$at_mib"
+    done
+    count_writes
+    ((written == before)) || fail "the protected volume was written to during the check for data"
+    check_zeros "if=$DEVICE" bs=1M count=1 # I/O statistics can be disabled
+}
+
+# Sets the caller's `written`, in sectors (Documentation/block/stat.rst).
+count_writes() {
+    must "flush the volume" sync "$DEVICE"
+    read -r _ _ _ _ _ _ written _ <"/sys/class/block/$(basename "$(realpath "$DEVICE")")/stat" ||
+        fail "cannot read the volume's I/O statistics"
+}
+
+# check_stored OFFSET-MIB: reads 128 MiB.
+check_stored() { check_zeros "if=$STORED_DEVICE" "skip=$((STORED_OFFSET + ($1 << 20)))" bs=8M count=16; }
+
+# check_zeros DD-OPERAND...: dm-crypt's writes bypass the page cache of STORED_DEVICE.
+check_zeros() {
     local count
-    count=$(head -c 129M "$DEVICE" | tr -d '\0' | wc -c) || fail "cannot read the volume"
-    ((count == 0)) || fail "the volume is protected, and has data of an unknown format; to erase it," \
+    count=$(dd "$@" iflag=direct,skip_bytes status=none | tr -d '\0' | wc -c) || fail "cannot read the volume"
+    ((count)) || return 0
+    fail "the volume is protected, and has data of an unknown format; to erase it," \
         "run \`vastskyctl volume set $NAME --no-protect\`, and repeat --mkfs"
 }
 
@@ -208,7 +239,7 @@ change_owner() {
 check_share_names() {
     local name history='' own advice="mount /dev/vastsky/$NAME, rename it, and adopt the volume again"
     advice="run \`vastskyctl share delete $NAME --keep-volume\`, $advice"
-    for name in files state state/nfs state/history; do
+    for name in files state state/nfs state/history state/acls-inherited; do
         [[ ! -L $MOUNT/$name ]] || fail "$MOUNT/$name is a symbolic link"
     done
     for name in files state; do
@@ -258,9 +289,11 @@ prepare_share() {
         sync "$MOUNT/state/history"
     fi
     if [[ -n $DOMAIN_SID && ! -L $MOUNT/state/domain ]]; then
+        must "mark the file system" touch "$MOUNT/state/acls-inherited"
         must "mark the file system" ln -sT "$DOMAIN_SID" "$MOUNT/state/domain"
         flush
     fi
+    [[ ! -e $MOUNT/state/acls-inherited ]] || : >"$SETTINGS/acls-inherited"
     [[ -d $SETTINGS/etc ]] || mkdir "$SETTINGS/etc"
     volume_smb_options >"$SETTINGS/etc/volume.conf"
 }

@@ -14,6 +14,7 @@ import msgspec
 from vastskyd.kernel.networks import Interface, interfaces, networks
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
+from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
@@ -89,6 +90,7 @@ class ServedVolumes:
         ]
         has_space = mounted and applied.volume.serving.store is None
         logins = smb_domain.problem(applied.volume, directory.path)
+        has_acls = mounted and applied.volume.serving.domain is not None
         status = ServiceStatus(
             mounted=mounted,
             ready=all(state.running for state in states.values())
@@ -97,6 +99,7 @@ class ServedVolumes:
             and (mounted or mount is None),
             problem=(directory.problem() or failed[0]) if failed else logins or "",
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
+            old_acls=has_acls and not directory.has("acls-inherited"),
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
@@ -228,6 +231,8 @@ class ServedVolumes:
         job, mount = self.systemd.job, plan.foundations(volume)[:1]
         directory, failures = self._directory(volume.volume), []
         directory.mark_started(started=False)
+        if plan.checks_blank(volume):
+            await job("start", mount, blank_check_s(volume.size_bytes))
         # Our own servers are ordered after them; a user's units only once the mount has started.
         if old is not None or volume.serving.units:
             await job("start", plan.foundations(volume))
