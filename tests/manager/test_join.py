@@ -6,17 +6,26 @@ import msgspec
 import pytest
 
 from vastskyd.manager.commands.join import create_token, join
+from vastskyd.manager.commands.nodes import remove_node
 from vastskyd.manager.derived.health import network_notes
+from vastskyd.manager.rules.hosts.certificates import note_certificates
+from vastskyd.manager.rules.hosts.revocation import REVOKED_MAX, is_replaced, membership
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
-from vastskyd.model.api.requests import CreateToken
+from vastskyd.model.api.requests import CreateToken, RemoveNode
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST as FIRST
 from vastskyd.model.cluster.records import Cluster, Node, Role
 from vastskyd.model.errors import ConflictError, DeniedError, ExistsError, InvalidError
 from vastskyd.model.host_names import node_name, whole_node_name
 from vastskyd.model.ids import ClusterId, DiskId, NodeId
+from vastskyd.model.protocol.certificates import (
+    BACKDATED_S,
+    NoteCertificates,
+    ShownCertificate,
+    Validity,
+)
 from vastskyd.model.protocol.peer_requests import Join, Joined
 
 NOW_S = 1_763_700_000.0
@@ -214,3 +223,72 @@ def test_host_cannot_join_on_an_export_port(context: PlanningContext) -> None:
         assert "vastskyd.toml" in caught.value.hint
     joined(context, "h2", "2", port=FIRST + 1)
     assert nodes[NodeId("h2")].export_port == FIRST + 3
+
+
+# --- revocation -------------------------------------------------------------------------------
+
+
+def rejects(context: PlanningContext, key: str, issued_s: float, *, restored: bool = False) -> bool:
+    node = context.records.nodes[NodeId("a")]
+    life = Validity(begins_s=issued_s - BACKDATED_S, ends_s=2 * NOW_S)
+    shown = ShownCertificate(node=node.id, life=life, key=key, restored=restored)
+    return is_replaced(membership(context.records, node), shown)
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_former_machine_is_rejected_with_any_date(
+    context: PlanningContext, is_removed: bool
+) -> None:
+    joined(context, "a", "1")
+    if is_removed:
+        remove_node(context, RemoveNode(node=NodeId("a")))
+    joined(context, "a", "2", replace=True)
+    for issued_s in (NOW_S - 1, NOW_S, NOW_S + 1e6):
+        assert rejects(context, "1", issued_s)
+        assert not rejects(context, "2", issued_s)
+    assert not rejects(context, "a later successor", NOW_S + 1)
+    assert not rejects(context, "1", NOW_S + 1, restored=True)
+    assert rejects(context, "1", NOW_S - 1, restored=True)
+
+
+@pytest.mark.parametrize("later_s", [-60, 60])
+def test_restored_records_learn_of_a_replacement(context: PlanningContext, later_s: int) -> None:
+    name = joined(context, "a", "1").node
+    context.records.update(context.records.nodes[name], certified_from_s=0.0)
+    life = Validity(begins_s=NOW_S + later_s - BACKDATED_S, ends_s=2 * NOW_S)
+    shown = ShownCertificate(node=name, life=life, key="2")
+    note_certificates(context, NoteCertificates(shown=(shown,)))
+    assert rejects(context, "1", NOW_S + 1e6) == (later_s > 0)
+
+
+def test_revoked_keys_are_bounded(context: PlanningContext) -> None:
+    for key in range(REVOKED_MAX + 5):
+        joined(context, "a", str(key), replace=True)
+    assert len(context.records.the_cluster().revoked_keys) == REVOKED_MAX
+    assert rejects(context, "0", NOW_S - 1)
+
+
+# --- addresses and clocks ---------------------------------------------------------------------
+
+
+def test_only_a_member_takes_the_address_of_an_offline_node(context: PlanningContext) -> None:
+    for name, key in ("a1", "b2", "c3", "d4"):
+        joined(context, name, key)
+    online(context, "c")
+    context.records.update(context.records.the_cluster(), managers=(MANAGER, NodeId("d")))
+    for name, key, number in ("e52", "a13", "a14"):
+        with pytest.raises(ConflictError, match="belongs to node"):
+            joined(context, name, key, addresses=(f"10.0.0.{number}",))
+    assert "belonged to node b" in joined(context, "a", "1", addresses=("10.0.0.2",)).warnings[0]
+
+
+def test_token_from_a_clock_that_was_ahead_is_refused(context: PlanningContext) -> None:
+    ahead = msgspec.structs.replace(context, wall_s=NOW_S + 1e8, new_token=lambda n: "1" * n)
+    secret = create_token(ahead, NoIssuer(), CreateToken(roles=(Role.HEAD,))).token
+    request = Join(
+        secret=secret, node="a", roles=(), addresses=("10.0.0.1",), port=1, rack="", csr_pem=""
+    )
+    with pytest.raises(DeniedError, match="clock was set back"):
+        join(context, NoIssuer(), request)
+    with pytest.raises(DeniedError, match="no longer knows"):
+        joined(context, "a", "1", secret=secret)

@@ -66,8 +66,8 @@ MUTANTS = (
     mutant(
         "history-of-a-disk-is-ignored",
         "a disk with the writes of a later history is resynchronized",
-        "vastskyd/storage/service.py",
-        ("desired = self._enrolled.without_diverged(desired)", "pass"),
+        "vastskyd/storage/disk_ages.py",
+        (" in omitted or _has_diverged(spec, disk):", " in omitted:"),
         f"{_SPLIT}::test_disk_of_a_later_history_is_not_overwritten_by_the_old_cluster",
     ),
     mutant(
@@ -76,5 +76,12 @@ MUTANTS = (
         "vastskyd/storage/enrolled_disks.py",
         ("if each not in spec.undeleted", "if each"),
         f"{_SPLIT}::test_deletion_on_the_old_side_never_deletes_the_recovered_volume",
+    ),
+    mutant(
+        "history-below-disks",
+        "a clock in the past starts an earlier history",
+        "vastskyd/manager/supervisor.py",
+        ("History(number=d.history)", "History()"),
+        "tests/sim/test_wrong_clocks.py::test_new_history_is_later_than_those_on_the_disks",
     ),
 )

@@ -1,6 +1,7 @@
 """All mutants, by subject."""
 
 from tools.mutants import (
+    ages,
     backups,
     caches,
     callers,
@@ -65,6 +66,7 @@ MUTANTS = (
     *invariants.MUTANTS,
     *recovery.MUTANTS,
     *founding.MUTANTS,
+    *ages.MUTANTS,
     *histories.MUTANTS,
     *deletion.MUTANTS,
     *progress.MUTANTS,

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 
 import msgspec
 
+from vastskyd.manager.age_monitor import OutdatedError, rejoin_error
 from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.hosts import RebuildInput
@@ -34,6 +35,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import InventoriedHost
 from vastskyd.model.record import Record
+from vastskyd.model.times import format_duration, shown_time
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.store import DatabaseFile
@@ -48,6 +50,7 @@ LOST_NOTE = (
     "disks do not store policies, backup targets, backup schedules or the defaults of new volumes;"
     " set them again afterwards"
 )
+_ROLLBACK_NOTE = "the rollback has undone later changes to policies, backup targets and schedules"
 NEXT = (
     "`vastskyctl cluster recover` rebuilds them from what the hosts and their disks report;"
     " until then, volumes stay attached, but nothing fails over"
@@ -214,9 +217,16 @@ class RecoveryMode:
             return self._status()
         if isinstance(self._why, SupersededError):
             raise ConflictError(self.why, hint=self._why.hint)
-        raise ConflictError(f"the manager has no records: {self.why}", hint=NEXT)
+        lost = ConflictError(f"the manager has no records: {self.why}", hint=NEXT)
+        raise self._rejoin_error() or lost
+
+    def _rejoin_error(self) -> ConflictError | None:
+        is_outdated = isinstance(self._why, OutdatedError)
+        return rejoin_error(self._identity, self._hosts.values()) if is_outdated else None
 
     def _problem(self) -> str:
+        if error := self._rejoin_error():
+            return f"{error.message}; {error.hint}"
         if isinstance(self._why, SupersededError):
             return f"{self.why}; {self._why.hint}"
         hint = f" ({self._why.hint})" if self._why.hint else ""
@@ -269,7 +279,7 @@ class RecoveryMode:
             missing=rebuilt.missing,
             blocked=rebuilt.blocked,
             listens_s=self._connect_time_left_s(),
-            notes=(*rebuilt.notes, *self._notes(lost)),
+            notes=(*rebuilt.notes, *self._notes(lost), *self._lost_schedules(rebuilt)),
             lost=lost,
             in_use=tuple(sorted(rebuilt.in_use.values())),
             warnings=tuple(self._warnings()),
@@ -280,8 +290,19 @@ class RecoveryMode:
             yield f"volume {name} is lost unless its disks return; restore it from a backup"
         if self._left_behind():
             yield f"{self._identity.node} becomes the only manager until three heads are online"
+        if isinstance(self._why, OutdatedError):
+            yield _ROLLBACK_NOTE
         if not self._before.cluster:
             yield LOST_NOTE
+
+    def _lost_schedules(self, rebuilt: Rebuilt) -> Iterator[str]:
+        """A backup cannot tell a deleted volume from one on missing disks, so it keeps neither."""
+        if self._are_recent or not rebuilt.missing:
+            return
+        for volume in sorted(self._before.volumes.values(), key=lambda each: each.name):
+            is_scheduled = any(plan.schedule for plan in volume.backups)
+            if is_scheduled and volume.id not in rebuilt.records.volumes:
+                yield f"volume {volume.name} is missing; if it returns, schedule its backups again"
 
     def _left_behind(self) -> set[NodeId]:
         """Returns the hosts that lose the manager role."""
@@ -294,6 +315,15 @@ class RecoveryMode:
             yield (
                 f"{absent} must be switched off, not just unreachable: otherwise both sides may"
                 " write to a volume (a split brain)"
+            )
+        is_backup = not self._are_recent and bool(self._before.generation)
+        if (events := self._before.events) and (is_backup or self._left_behind()):
+            time_s = max(events.values(), key=lambda each: each.number).time_s
+            age = format_duration(max(0.0, self._clock.now_s() - time_s))
+            source = f"the records on {self._identity.node}" if self._are_recent else "the backup"
+            yield (
+                f"the last event in {source} is from {shown_time(time_s)} ({age} ago): any later"
+                " backup targets, schedules and policies are lost, even if other managers return"
             )
 
     def starts_history(self, records: ClusterState) -> bool:
@@ -311,6 +341,8 @@ class RecoveryMode:
     ) -> tuple[Transaction, answers.RecoveryView]:
         """Returns the rebuilt records, which the supervisor stores."""
         await self._collect()
+        if error := self._rejoin_error():
+            raise error
         rebuilt = self._rebuilt(request.abandon)
         view = self._view(rebuilt)
         asked = msgspec.structs.replace(view, in_use=(*request.abandon, *view.in_use))

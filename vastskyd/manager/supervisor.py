@@ -10,6 +10,7 @@ import math
 import msgspec
 
 from vastskyd.manager import old_records
+from vastskyd.manager.age_monitor import OutdatedError
 from vastskyd.manager.certificates import ClusterCa
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.founding import FoundingMode, are_founding_records
@@ -24,7 +25,7 @@ from vastskyd.manager.state.context import Policy
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.histories import latest, next_history
+from vastskyd.model.cluster.histories import History, latest, next_history
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.errors import (
     ConflictError,
@@ -138,9 +139,9 @@ class ManagerSupervisor:
             old_records.check_cluster(store, self._identity.cluster)
             return self._make_manager(store)
         except (NotFoundError, DamagedError) as error:
-            return self._rebuilding(error, await self._last_known())
+            return self._rebuilding(error, await self.last_known())
 
-    async def _last_known(self) -> ClusterState:
+    async def last_known(self) -> ClusterState:
         return salvage(() if self._shared is None else await self._shared.last_known())
 
     def _most_are_connected(self) -> bool:
@@ -171,7 +172,7 @@ class ManagerSupervisor:
         """Returns recovery mode for a local database that cannot be used."""
         cluster, is_damaged = self._identity.cluster, isinstance(why, DamagedError)
         before = old_records.salvaged(self._database, cluster) if is_damaged else None
-        restored = old_records.restored(self._database, cluster)
+        restored = old_records.restored(self._database, cluster, self._identity.node)
         if restored is not None and are_founding_records(restored):
             return FoundingMode(
                 self._identity, self._database, self._peers, self._clock, self._issuer, restored
@@ -284,7 +285,7 @@ class ManagerSupervisor:
                 current = self._current
                 try:
                     await self._run_current()
-                except NotLeadingError as error:
+                except (NotLeadingError, OutdatedError) as error:
                     log.warning("%s", error.message)
                     self._current = self._next_service()
                 except Exception:
@@ -427,7 +428,7 @@ class ManagerSupervisor:
             case RecoveryMode() if isinstance(request, _RECOVERY):
                 return self._current.trusts(peer)
             case Standby() as standby if self._shared and isinstance(request, _RECOVERY):
-                known = await self._last_known()
+                known = await self.last_known()
                 if not known.cluster:  # a new manager has a better reason to refuse
                     await self._without_majority(standby)
                 return bool(known.cluster) and access_of(known).trusts(peer)
@@ -488,11 +489,11 @@ class ManagerSupervisor:
         if not standby.lacks_majority(most_are_connected=self._most_are_connected()):
             if standby.leader and standby.leader not in self._peers.connected():
                 # Until the first manager has shared its records, its leadership does not expire.
-                old_records.check_ca(await self._last_known(), self._issuer, self._identity.node)
+                old_records.check_ca(await self.last_known(), self._issuer, self._identity.node)
             raise standby.refusal()
         await self.rivals.check_connected()
         why = ConflictError("too few managers are left", hint="start them if they are not lost")
-        known = await self._last_known()
+        known = await self.last_known()
         old_records.check_ca(known, self._issuer, self._identity.node)
         return self._rebuilding(why, known, alone=True)
 
@@ -550,6 +551,7 @@ class ManagerSupervisor:
         cluster, now_s = records.the_cluster(), self._clock.now_s()
         history = latest(cluster.history, self.rivals.latest_history)
         if is_new:
+            history = latest(history, *(History(number=d.history) for d in records.disks.values()))
             history = next_history(history, self._identity.node, now_s, cluster.sealing_key)
         records.update(cluster, history=history)
 

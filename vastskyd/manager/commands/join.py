@@ -5,6 +5,7 @@ from itertools import count
 from typing import Protocol
 
 from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, check_ca_loaded, make_way
+from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.former_managers import note_departure
 from vastskyd.model.api.requests import CreateToken, Token
@@ -21,7 +22,7 @@ from vastskyd.model.errors import (
 from vastskyd.model.host_names import whole_node_name
 from vastskyd.model.ids import ClusterId, NodeId, node_id
 from vastskyd.model.protocol import peer_requests
-from vastskyd.model.protocol.certificates import IssueCertificate
+from vastskyd.model.protocol.certificates import BACKDATED_S, ChangeAddresses, IssueCertificate
 from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.model.times import format_duration, shown_time
 
@@ -69,7 +70,7 @@ def create_token(context: PlanningContext, issuer: Issuer, request: CreateToken)
         )
     check_ca_loaded(context)
     for secret in list(context.records.secrets.values()):
-        if secret.expires_s + _EXPIRED_KEPT_S < context.wall_s:
+        if secret.expires_s + _EXPIRED_KEPT_S < context.wall_s or _is_ahead(context, secret):
             context.records.delete(secret)
     cluster = context.records.the_cluster()
     plain = context.new_token(_SECRET_DIGITS)
@@ -99,8 +100,7 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
             if set(roles) <= set(JOINING_ROLES)
             else _MANAGERS,
         )
-    if not 1 <= len(request.addresses) <= ADDRESSES_MAX:
-        raise InvalidError("a node needs one address per data network, at most four")
+    _check_address_count(request.addresses)
     key = issuer.key_of(request.csr_pem)
     name = _name(context, request, key)
     _check_addresses(context, name, request, key)
@@ -115,10 +115,13 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     replaces = before is not None and before.key != key
     if before is None or replaces:
         note_departure(context, name)
+    if before is not None and replaces:
+        revoke_key(context.records, before)
     host = before.host if before is not None and not (replaces or request.host) else request.host
     # A desired state would stop the volumes that it still runs, and that the records lack.
     unseen = request.survivor and (before is None or before.unseen)
-    node = context.records.update(node, key=key, host=host, unseen=unseen)
+    from_s = int(context.wall_s) - BACKDATED_S  # certificates have whole seconds
+    node = context.records.update(node, key=key, host=host, unseen=unseen, certified_from_s=from_s)
     cluster = context.records.the_cluster()
     manager = context.records.nodes[cluster.manager]
     certificate = issuer.issue(request.csr_pem, node.id, node.addresses)
@@ -161,7 +164,7 @@ def _check_roles(context: PlanningContext, known: Node, roles: tuple[Role, ...])
         )
 
 
-def _secret(context: PlanningContext, request: Join) -> JoinSecret:
+def _secret(context: PlanningContext, request: Join | ChangeAddresses) -> JoinSecret:
     """Returns the record of the request's token. Only the manager's clock decides whether it has
     expired, because a new host's clock may be wrong."""
     secret = context.records.secrets.get(_digest(request.secret))
@@ -173,7 +176,15 @@ def _secret(context: PlanningContext, request: Join) -> JoinSecret:
             f"{shown_time(context.wall_s)}",
             hint=_MAKE_ANOTHER,
         )
+    if _is_ahead(context, secret):
+        raise DeniedError(
+            "the manager's clock was set back since the token was created", hint=_MAKE_ANOTHER
+        )
     return secret
+
+
+def _is_ahead(context: PlanningContext, secret: JoinSecret) -> bool:
+    return secret.expires_s - context.wall_s > _VALID_MAX_S + BACKDATED_S
 
 
 def _name(context: PlanningContext, request: Join, key: str) -> NodeId:
@@ -194,13 +205,32 @@ def _name(context: PlanningContext, request: Join, key: str) -> NodeId:
     return whole_node_name(request.host)
 
 
+def _check_address_count(addresses: tuple[str, ...]) -> None:
+    if not 1 <= len(addresses) <= ADDRESSES_MAX:
+        raise InvalidError("a node needs one address per data network, at most four")
+
+
+def _may_have_moved(context: PlanningContext, node: Node) -> bool:
+    """Returns whether a member may take this node's address, as when hosts exchange theirs. A
+    manager's address also identifies its etcd member."""
+    status, cluster = context.node_status[node.id], context.records.the_cluster()
+    managers = (*cluster.managers, *cluster.new_managers, *cluster.abandoned_managers)
+    return not (status.online or status.reached_by or node.id in (cluster.manager, *managers))
+
+
 def _check_addresses(context: PlanningContext, name: NodeId, request: Join, key: str) -> None:
     known = context.records.nodes.get(name)
-    if known is not None and not (key and known.key == key):
+    is_member = known is not None and bool(key) and known.key == key
+    if known is not None and not is_member:
         _check_replacement(context, known, request)
     for other in context.records.nodes.values():
         shared = set(other.addresses) & set(request.addresses)
-        if other.id != name and shared:
+        if other.id != name and shared and is_member and _may_have_moved(context, other):
+            context.warnings.append(
+                f"{', '.join(sorted(shared))} belonged to node {other.id}, which has to join again"
+                " with its new address"
+            )
+        elif other.id != name and shared:
             raise ConflictError(
                 f"{', '.join(sorted(shared))} belongs to node {other.id}",
                 hint=(
@@ -288,3 +318,28 @@ def issue_certificate(
     is_manager = node.id in (cluster.manager, *cluster.managers, *cluster.new_managers)
     certificate = issuer.issue(request.csr_pem, node.id, node.addresses, is_manager=is_manager)
     return peer_requests.Renewed(certificate_pem=certificate, ca_pem=issuer.ca_pem())
+
+
+def change_addresses(
+    context: PlanningContext, issuer: Issuer, request: ChangeAddresses
+) -> peer_requests.Renewed:
+    """Records the new addresses of the only manager, and returns its certificate for them."""
+    _secret(context, request)
+    _check_address_count(request.addresses)
+    cluster = context.records.the_cluster()
+    if cluster.managers or cluster.new_managers:
+        raise ConflictError(
+            "the cluster is changing its managers",
+            hint=f"return to one: `vastskyctl cluster set --manager {cluster.manager}`",
+        )
+    for other in context.records.nodes.values():
+        shared = ", ".join(sorted({*other.addresses} & {*request.addresses}))
+        if shared and other.id != cluster.manager and not _may_have_moved(context, other):
+            raise ConflictError(f"{shared} belongs to node {other.id}", hint="use another address")
+    node = context.records.update(
+        context.records.node(cluster.manager), addresses=request.addresses
+    )
+    message = f"node {node.id} joined again, at {', '.join(node.addresses)}"
+    context.event(Severity.INFO, "node-joined", node.id, message)
+    wanted = IssueCertificate(node=node.id, csr_pem=request.csr_pem)
+    return issue_certificate(context, issuer, wanted)

@@ -26,7 +26,11 @@ from vastskyd.manager.state.leg_status import (
     suspect_legs,
     volume_status,
 )
-from vastskyd.manager.state.lost_legs import lost_legs_hint, unseen_disks_advice
+from vastskyd.manager.state.lost_legs import (
+    lost_legs_hint,
+    reverted_disks_advice,
+    unseen_disks_advice,
+)
 from vastskyd.manager.state.pools import pool_report
 from vastskyd.manager.state.services import has_arrived
 from vastskyd.manager.state.space import sector_sizes
@@ -68,7 +72,8 @@ _MOVE_STEPS = {
 def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
     """Returns the volume's health, and a sentence about what is wrong or unfinished."""
     attachment = volume.user_attachment()
-    if advice := unseen_disks_advice(context, volume) or lost_snapshot_advice(context, volume):
+    advice = reverted_disks_advice(context, volume) or unseen_disks_advice(context, volume)
+    if advice := advice or lost_snapshot_advice(context, volume):
         return Health.UNAVAILABLE, advice
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         why = f"its last head {attachment.head} is not fenced and may still write to it"
@@ -122,7 +127,9 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
 def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
     """Returns the step that a failover, or an overdue planned move, has yet to complete."""
     on = volume.attachment
-    if on is None or not on.due_s or on.due_s > context.wall_s or awaits_start(context, volume):
+    if on is None or not on.due_s or awaits_start(context, volume):
+        return ""
+    if 0 < on.due_s - context.wall_s <= 2 * context.policy.attach_timeout_s:  # or a clock was wrong
         return ""
     step = None if has_arrived(context, volume) else _MOVE_STEPS.get(on.state)
     return f"it is not served on {on.head} yet: {step}" if step else ""

@@ -23,6 +23,7 @@ from vastskyd.manager.derived.protection import (
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
 from vastskyd.manager.derived.volume_errors import volume_errors
+from vastskyd.manager.rules.hosts.ages import copies_on
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
@@ -74,6 +75,7 @@ ROUTE_KINDS = {
     Symptom.REFUSED: "port-closed",
     Symptom.LOSES_LARGE: "mtu-mismatch",
 }
+_COPY_HINT = "it is not used: disconnect it, and give a cloned host new, empty disks"
 _SPACE_HINT = "free some space there: a manager fails when its file system is full"
 
 
@@ -261,7 +263,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         hint = (
             "it rejoins automatically after it starts; if it has not within a minute, run"
             " `vastskyctl join TOKEN`"
-            f" on it; if it is lost permanently: `vastskyctl node remove {node.id}`"
+            " on it, with --replace if it was reinstalled;"
+            f" if it is lost permanently: `vastskyctl node remove {node.id}`"
         )
         yield problem("node-unseen", " was offline when the manager's database was rebuilt", hint)
         return
@@ -269,7 +272,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         yield problem(
             "node-unseen",
             " was offline when the manager's database was rebuilt: when it returns, add it with"
-            " `vastskyctl cluster recover --again`",
+            " `vastskyctl cluster recover --again`; if it was reinstalled, run `vastskyctl join"
+            " TOKEN --replace` on it instead",
             f"if it is lost permanently: `vastskyctl node remove {node.id}`",
         )
         return
@@ -296,6 +300,9 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         if any(was_missed(context, node.id, each) for each in candidates):
             message = " has disks of this cluster that the manager does not know"
             yield problem("disks-unknown", message, f"add them and their volumes: {ADD_DISKS}")
+        for disk, copy in copies_on(context, node.id) if candidates else ():
+            message = f": {copy.path} is a copy of {disk_name(disk)}, or another path to it"
+            yield problem("disk-copied", message, _COPY_HINT)
         if locked := locked_volumes(context, node.id):
             first = min(locked, key=lambda each: each.name)
             more = f" and {len(locked) - 1} more" if locked[1:] else ""
@@ -328,7 +335,11 @@ def _describe_absence(
     context: PlanningContext, node: Node, node_status: NodeStatus
 ) -> tuple[str, str]:
     if node_status.reached_by is not None:
-        return f"is unreachable from the manager, but {node_status.reached_by} reaches it", ""
+        hint = (
+            "check the network between them; if all managers were replaced or renumbered while"
+            f" {node.id} was off, run `vastskyctl join TOKEN` on it"
+        )
+        return f"is unreachable from the manager, but {node_status.reached_by} reaches it", hint
     away_s = context.monotonic_s - node_status.since_s
     message = f"is unreachable (for {format_duration(away_s)})"
     left_s = rebuild_delay_s(context, node.id) - away_s

@@ -137,6 +137,7 @@ class Cluster(SparseRecord):
         "history": 5,
         "forced_attaches": 5,
         "allow_unencrypted": 6,
+        "revoked_keys": 6,
     }
 
     id: ClusterId
@@ -179,6 +180,8 @@ class Cluster(SparseRecord):
     forced_attaches: tuple[ForcedAttach, ...] = ()
     allow_unencrypted: bool = False
     """Requests may choose a transport without encryption, although `encryption` is TLS."""
+    revoked_keys: tuple[tuple[NodeId, str], ...] = ()
+    """The names and keys of the latest machines that were removed or replaced, oldest first."""
 
     def allows(self, transport: Transport) -> bool:
         return transport.encrypts or self.allow_unencrypted or self.encryption is Encryption.NONE

@@ -4,12 +4,19 @@ from typing import Final
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.revocation import (
+    is_replaced,
+    is_successor,
+    membership,
+    revoke_key,
+)
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.former_managers import note_departure
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import CaChange, CaStep, Node, Severity
 from vastskyd.model.errors import BusyError
 from vastskyd.model.protocol.certificates import DAY_S, WARNED_S, NoteCertificates, day, rejoin_hint
-from vastskyd.model.times import shown_time
+from vastskyd.model.times import has_passed, shown_time
 
 # A host that is only restarting is back before this time.
 _CA_WAIT_S: Final = 600.0
@@ -27,14 +34,14 @@ def note_certificates(context: PlanningContext, request: NoteCertificates) -> No
         node = context.records.nodes.get(shown.node)
         if node is None:
             continue
-        is_earlier = not shown.joined and shown.life.begins_s < node.certified_from_s
-        if is_earlier and shown.key not in ("", node.key):
+        if shown.key and is_replaced(membership(context.records, node), shown):
             continue  # a replaced host connected before this one knew of its successor
+        if is_successor(context.records, node, shown):
+            revoke_key(context.records, node)
+            note_departure(context, node.id)
+            node = context.records.update(node, certified_from_s=shown.life.begins_s)
         noted = msgspec.structs.replace(
-            node,
-            certified_from_s=shown.life.begins_s if shown.joined else node.certified_from_s,
-            certified_until_s=shown.life.ends_s,
-            key=shown.key or node.key,
+            node, certified_until_s=shown.life.ends_s, key=shown.key or node.key
         )
         if noted != node:
             context.records.put(noted)
@@ -109,7 +116,8 @@ def certificate_problems(context: PlanningContext) -> list[str]:
 
 def _ca_warning(context: PlanningContext) -> str:
     ca = context.records.the_cluster().ca
-    if ca.step is not CaStep.NONE and ca.waits_for and context.wall_s - ca.since_s > _CA_WAIT_S:
+    is_late = has_passed(_CA_WAIT_S, ca.since_s, context.wall_s)
+    if ca.step is not CaStep.NONE and ca.waits_for and is_late:
         return (
             f"the cluster's CA is being replaced since {day(ca.since_s)}, and waits for"
             f" {', '.join(ca.waits_for)}: start these hosts, upgrade vastskyd there if it is older"
@@ -143,6 +151,6 @@ def _warned_recently(context: PlanningContext, node: Node) -> bool:
     return any(
         event.kind == "certificate-ends"
         and event.subject == node.id
-        and context.wall_s - event.time_s < _EVENT_AGAIN_S
+        and not has_passed(_EVENT_AGAIN_S, event.time_s, context.wall_s)
         for event in context.records.events.values()
     )
