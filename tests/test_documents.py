@@ -111,10 +111,10 @@ def test_index_lists_every_page_once() -> None:
     assert sorted(listed) == [page for page in PAGES if page.parent != TOP]
 
 
-@pytest.mark.parametrize("name", ["known-issues", "upstream-faults"])
-def test_each_known_issue_has_a_symptom_versions_and_a_remedy(name: str) -> None:
+@pytest.mark.parametrize(("name", "heading"), [("known-issues", "###"), ("upstream-faults", "##")])
+def test_each_known_issue_has_a_symptom_versions_and_a_remedy(name: str, heading: str) -> None:
     page = (TOP / f"docs/reference/{name}.md").read_text()
-    issues = re.split(r"^## ", page, flags=re.M)[1:]
+    issues = re.split(rf"^{heading} ", page, flags=re.M)[1:]
     assert issues
     for issue in issues:
         assert re.findall(r"^- \*\*(\w+):", issue, re.M) == ["Symptom", "Versions", "Remedy"], issue
