@@ -64,9 +64,15 @@ _GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[Any]]]]] = {
     },
 }
 """The sets of IDs by key, each with the keys of a record. Unused keys are removed."""
-_COPIED: Final = {"on_disk", "used_bytes", "kept", "shapes", *_GROUPS[Disk], *_GROUPS[Volume]} - {
-    "tagged"
-}
+_COPIED: Final = {
+    "on_disk",
+    "used_bytes",
+    "kept",
+    "shapes",
+    "transports",
+    *_GROUPS[Disk],
+    *_GROUPS[Volume],
+} - {"tagged"}
 
 
 class Indexes:
