@@ -14,6 +14,7 @@ from vastskyd.manager.commands import transports
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Encryption, Layout, Transport
 from vastskyd.model.errors import ConflictError
+from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.write_cache import WriteCache
 
@@ -173,6 +174,15 @@ async def test_permission_lasts_while_a_leg_is_unencrypted(cluster, transport, l
 
 
 @simulated(lambda: SimCluster(12))
+async def test_dry_run_does_not_hide_an_unencrypted_volume(cluster):
+    await cluster.ask(ALLOW)
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, transport=Transport.ISCSI))
+    change = requests.SetVolumeTransport(volume="v", transport=Transport.NBD, dry_run=True)
+    await cluster.ask(change)
+    assert await data_path(cluster) == "encrypted (TLS), except 1 volume over iSCSI"
+
+
+@simulated(lambda: SimCluster(12))
 async def test_permission_and_default_change_in_one_request(cluster):
     both = requests.SetCluster
     await cluster.ask(both(allow_unencrypted_transports=True, transport=Transport.ISCSI))
@@ -201,6 +211,42 @@ async def test_older_head_gets_no_unencrypted_volume(cluster, monkeypatch):
     await cluster.ask(FORBID)
     with pytest.raises(ConflictError, match="not supported on h2"):
         await cluster.ask(ALLOW)
+
+
+@pytest.mark.parametrize("has_tls", [True, False])
+def test_older_head_is_chosen_only_without_tls(has_tls, monkeypatch):
+    """It joins, or is downgraded, after the permission was granted."""
+    encryption = Encryption.TLS if has_tls else Encryption.NONE
+
+    @simulated(lambda: SimCluster(12, encryption=encryption))
+    async def run(cluster):
+        await cluster.ask(ALLOW)
+        await cluster.ask(requests.SetClusterTransport(transport=Transport.ISCSI))
+        await cluster.create()
+        await cluster.attach("v", "h2")
+        await cluster.ask(requests.SetStandby(volume="v", heads=(ANY_HEAD,)))
+        run_older(monkeypatch, set(cluster.heads) - {"h2"}, "0.7.0")
+        await asyncio.sleep(40)
+        cluster.world.power_cut("h2")
+        await asyncio.sleep(20)
+        assert (cluster.state().volume("v").attachment.head == "h2") is has_tls
+
+    run()
+
+
+@simulated(lambda: SimCluster(12))
+async def test_clone_needs_the_permission_after_a_recovery(cluster):
+    await cluster.ask(ALLOW)
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, transport=Transport.ISCSI))
+    await cluster.attach("v", HEAD)
+    await lose(cluster)
+    await recover(cluster)
+    with pytest.raises(ConflictError, match="iSCSI does not encrypt"):
+        await cluster.ask(requests.CloneVolume(volume="v", name="w"))
+    with pytest.raises(ConflictError, match="still used by volume v"):
+        await cluster.ask(FORBID)
+    await cluster.ask(ALLOW)
+    await cluster.ask(requests.CloneVolume(volume="v", name="w"))
 
 
 @simulated(lambda: SimCluster(12))

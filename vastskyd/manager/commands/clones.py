@@ -9,6 +9,7 @@ import msgspec
 
 from vastskyd.manager.commands.settings import check_guest_sectors, check_volume
 from vastskyd.manager.commands.snapshots import check_space, check_steps, ensure_pool, get_snapshot
+from vastskyd.manager.commands.transports import check_transport
 from vastskyd.manager.rules.legs.copy_changes import missing_bytes
 from vastskyd.manager.rules.pools.clones import with_clone, with_clone_segments
 from vastskyd.manager.rules.pools.unreadable_clones import check_source
@@ -57,6 +58,7 @@ _OVERRIDES = ("shared", "disk_class", "local_copy", "cache")
 def clone_volume(context: PlanningContext, request: CloneVolume) -> Job:
     """Records the clone, and returns the job that ends when it has been copied."""
     clone = add_clone(context, request)
+    check_transport(context, clone.transport)
     context.new_volumes.append(clone.id)
     total_bytes = missing_bytes(context, clone)
     return context.start_job(JobKind.CLONE, clone.id, clone.name, total_bytes=total_bytes)

@@ -89,7 +89,7 @@ def _spare(
         node.id
         for node in ranked
         if node is not head
-        and context.node_status[node.id].can_serve(volume)
+        and context.node_status[node.id].can_serve(volume, context.records.the_cluster())
         and (_is_in_network(context, node, volume) or not _is_in_network(context, head, volume))
     )
     apart = spread(context.records.nodes, suitable, [head.id])

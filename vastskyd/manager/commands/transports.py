@@ -30,12 +30,12 @@ def set_cluster_transport(context: PlanningContext, request: SetClusterTransport
 
 
 def set_unencrypted_transports(context: PlanningContext, request: SetUnencryptedTransports) -> None:
+    if not request.allowed:
+        _check_all_encrypted(context)  # a recovery can leave such volumes without the permission
     if request.allowed == context.records.the_cluster().allows(Transport.ISCSI):
         return
     if request.allowed:
         check_cluster(context, Capability.UNENCRYPTED_TRANSPORTS, also=all_managers(context))
-    else:
-        _check_all_encrypted(context)
     message = f"volumes may {'now' if request.allowed else 'no longer'} use unencrypted transports"
     set_cluster(context, "unencrypted-transports-set", message, allow_unencrypted=request.allowed)
 
@@ -73,7 +73,7 @@ def check_transport(context: PlanningContext, transport: Transport) -> None:
             f"{transport.label} does not encrypt, and this cluster encrypts the data between its"
             " hosts",
             hint=(
-                "keep using nbd; or, if the network is isolated or already encrypted, run"
+                "use nbd; or, if the network is isolated or already encrypted, run"
                 " `vastskyctl cluster set --allow-unencrypted-transports`"
             ),
         )
@@ -121,5 +121,5 @@ def check_initiators(context: PlanningContext, volume: Volume, *heads: NodeId) -
                 f"{volume.name}",
                 hint=f"on {head}: {_MISSING[volume.transport]}",
             )
-    if not volume.transport.encrypts and context.records.the_cluster().encryption is Encryption.TLS:
+    if context.records.the_cluster().needs_permission(volume.transport):
         check_hosts(context, Capability.UNENCRYPTED_TRANSPORTS, reported_hosts(context, heads))

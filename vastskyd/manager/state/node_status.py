@@ -15,6 +15,7 @@ from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
+    Cluster,
     Leg,
     LegState,
     Role,
@@ -152,15 +153,18 @@ class NodeStatus(msgspec.Struct, frozen=True):
         transports = (each.value for each in Transport if each not in self.report.transports)
         return (*transports, *(value for each in self.lacks for value in each.row.values))
 
-    def can_use(self, volume: Volume) -> bool:
+    def can_use(self, volume: Volume, cluster: Cluster) -> bool:
         """Returns whether a head with this status can repair or back up the volume."""
         by = (Transport.NBD,) if self.report is None else self.report.transports
         is_exported = volume.pool and volume.pool.clones  # by QEMU, see alignment.py
         if is_exported and not self.has(Capability.ALIGNMENT) and needs_alignment_check(volume):
             return False
+        bypasses_tls = cluster.needs_permission(volume.transport)
+        if bypasses_tls and not self.has(Capability.UNENCRYPTED_TRANSPORTS):
+            return False
         return not self.lacks_for(volume, Role.HEAD, repair=True) and volume.transport in by
 
-    def can_serve(self, volume: Volume) -> bool:
+    def can_serve(self, volume: Volume, cluster: Cluster) -> bool:
         """Returns whether a head with this status can use the volume and run its services."""
         serving = volume.serving
         if self.report is None and needs_alignment_check(volume):
@@ -169,7 +173,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
             return False
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
-        return self.can_use(volume) and not self.lacks_network(serving)
+        return self.can_use(volume, cluster) and not self.lacks_network(serving)
 
     @property
     def networks(self) -> tuple[str, ...]:

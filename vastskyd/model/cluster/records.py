@@ -180,8 +180,11 @@ class Cluster(SparseRecord):
     allow_unencrypted: bool = False
     """Requests may choose a transport without encryption, although `encryption` is TLS."""
 
+    def needs_permission(self, transport: Transport) -> bool:
+        return not transport.encrypts and self.encryption is Encryption.TLS
+
     def allows(self, transport: Transport) -> bool:
-        return transport.encrypts or self.allow_unencrypted or self.encryption is Encryption.NONE
+        return self.allow_unencrypted or not self.needs_permission(transport)
 
 
 class Node(SparseRecord):

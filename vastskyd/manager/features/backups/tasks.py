@@ -132,7 +132,7 @@ def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
         for head in heads
         if statuses[head].online
         and statuses[head].fresh
-        and (volume is None or statuses[head].can_use(volume))
+        and (volume is None or statuses[head].can_use(volume, context.records.the_cluster()))
     ]
 
 

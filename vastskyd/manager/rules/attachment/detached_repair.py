@@ -300,7 +300,7 @@ def _choose_head(
         for head in ready_heads(context)
         if head != excluded
         and mends[head] < (1 if is_scrub else REPAIRS_MAX)
-        and context.node_status[head].can_use(volume)
+        and context.node_status[head].can_use(volume, context.records.the_cluster())
     ]
     return min(by_load(context, free), key=lambda head: head == failed, default=None)
 

@@ -37,7 +37,7 @@ def by_load(context: PlanningContext, heads: Iterable[NodeId]) -> list[NodeId]:
 def can_take_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
     node, status = context.records.nodes.get(head), context.node_status[head]
     is_ready = node and Role.HEAD in node.roles and node.maintenance is None and status.online
-    return bool(is_ready and status.can_serve(volume))
+    return bool(is_ready and status.can_serve(volume, context.records.the_cluster()))
 
 
 def takes_any_head(context: PlanningContext, volume: Volume) -> bool:
