@@ -7,18 +7,23 @@ import struct
 import threading
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.transports.tcp_fixtures import connected_pairs, fill, ignore_packets
 from tests.waiting import block_until
-from vastskyd.kernel import sysfs, tcp_connections
+from vastskyd.kernel import queue_settings, sysfs, tcp_connections
 from vastskyd.model.device_names import PathName
+from vastskyd.model.errors import ConflictError, DeniedError, VastskyError
+from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.transport import Export
 from vastskyd.transports import silence
 from vastskyd.transports.iscsi import configfs, initiator, iscsid, names, sessions, sockets
 from vastskyd.transports.kernel_target import KernelTarget
+from vastskyd.transports.nvme import initiator as nvme
 
 PATH = PathName("a" * 16, 3, 0, 1)
 
@@ -127,6 +132,64 @@ async def test_logout_does_not_wait_for_a_hung_disk(log_in, monkeypatch, in_flig
     await asyncio.gather(iscsi.disconnect("/dev/mock1"), iscsi.disconnect("/dev/mock1"))
     assert logouts == [True]
     assert not (await iscsi.paths())[0].alive
+
+
+NEXT = (PathName(PATH.extent, PATH.epoch, 0, 2), Endpoint(network=0, address="127.0.0.1", port=1))
+
+
+@pytest.mark.parametrize(
+    ("state", "in_flight", "logs_in"),
+    [("up", "0 1", False), ("up", "0 0", True), ("failed", "0 1", True)],
+)
+async def test_no_login_follows_writes_that_were_not_drained(
+    log_in, tmp_path, monkeypatch, state, in_flight, logs_in
+):
+    log_in(1)
+    write(tmp_path / "iscsi_connection/connection1:0", state=state)
+    write(sysfs.BLOCK / "mock1", inflight=in_flight)
+    iscsi, log_out = initiator.OpenIscsi(Threads()), Mock(return_value=0)
+    monkeypatch.setattr(sockets, "abort", lambda _: None)
+    monkeypatch.setattr(iscsid, "log_out", log_out)
+    monkeypatch.setattr(iscsi, "_log_in", AsyncMock(side_effect=DeniedError("refused")))
+    with pytest.raises(VastskyError) as raised:
+        await iscsi.connect(*NEXT, "x", None, "s1", "")
+    assert raised.type is (DeniedError if logs_in else ConflictError)
+    assert log_out.called
+
+
+@pytest.mark.parametrize("is_live", [True, False])
+async def test_no_nvme_login_follows_writes_that_were_not_drained(log_in, monkeypatch, is_live):
+    write(sysfs.BLOCK / "mock1", inflight="0 1")
+    controller = nvme._Controller("mock", PATH, "mock1", is_live)
+    monkeypatch.setattr(nvme, "_controllers", lambda: (controller,))
+    monkeypatch.setattr(nvme, "_delete", lambda _: None)
+    monkeypatch.setattr(nvme, "_connect_as_any", Mock(side_effect=DeniedError("refused")))
+    with pytest.raises(VastskyError) as raised:
+        await nvme.NvmeOverTcp(Threads(), "h1").connect(*NEXT, "x", None, "s1", "")
+    assert raised.type is (ConflictError if is_live else DeniedError)
+
+
+async def test_session_with_the_timeouts_of_a_restarted_iscsid_is_dead(log_in, tmp_path):
+    log_in(1)
+    iscsi = initiator.OpenIscsi(Threads())
+    for timeout_s, is_alive in ((0, True), (30, False)):
+        write(tmp_path / "iscsi_session/session1", lu_reset_tmo=timeout_s)
+        assert (await iscsi.paths())[0].alive is is_alive
+
+
+@pytest.mark.parametrize(("in_flight", "limits"), [("0 0", [64]), ("0 1", [])])
+async def test_session_of_an_interrupted_login_gets_its_limits(
+    log_in, tmp_path, monkeypatch, in_flight, limits
+):
+    log_in(1)
+    write(tmp_path / "iscsi_session/session1", first_burst_len=65536, recovery_tmo=9)
+    (session,), written = sessions.Sessions()(), []
+    write(Path(session.disk_directory, "queue"), max_hw_sectors_kb=32767, max_sectors_kb=1280)
+    write(sysfs.BLOCK / "mock1", inflight=in_flight)
+    monkeypatch.setattr(queue_settings, "write", lambda *setting: written.append(setting[2]))
+    await initiator.OpenIscsi(Threads()).paths()
+    assert written == limits
+    assert session.attribute("recovery_tmo") == "0"
 
 
 @pytest.mark.parametrize(

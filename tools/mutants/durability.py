@@ -427,6 +427,14 @@ MUTANTS = (
         "tests/sim/test_transports.py::test_older_head_is_chosen_only_without_tls",
     ),
     mutant(
+        "login-after-undrained-writes",
+        "a write of an aborted iSCSI session can overtake those of the next one",
+        "vastskyd/transports/iscsi/initiator.py",
+        ("if may_write:", "if False:"),
+        "tests/transports/test_iscsi_sessions.py"
+        "::test_no_login_follows_writes_that_were_not_drained",
+    ),
+    mutant(
         "iscsi-requests-not-aborted",
         "a logout waits for the requests of a hung disk",
         "vastskyd/transports/iscsi/initiator.py",

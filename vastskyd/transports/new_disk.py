@@ -7,7 +7,7 @@ from typing import Final, Protocol, TypeVar
 
 from vastskyd.kernel import sysfs
 from vastskyd.model.device_names import PathName
-from vastskyd.model.errors import DeviceError
+from vastskyd.model.errors import ConflictError, DeviceError
 
 _TIMEOUT_S: Final = 10.0
 _POLL_S: Final = 0.05
@@ -33,6 +33,12 @@ def is_in_use(disk: str) -> bool:
     """Returns whether the disk has requests in flight, or a leg that may send some."""
     in_flight = (sysfs.attribute(sysfs.BLOCK / disk / "inflight") or "").split()
     return any(map(int, in_flight)) or bool(sysfs.names(sysfs.BLOCK / disk / "holders"))
+
+
+def undrained_error(path: PathName) -> ConflictError:
+    """A connection that is still open may have begun after the storage host closed the others. Its
+    aborted writes could then land late, so the caller must ask that host again."""
+    return ConflictError(f"an earlier connection to extent {path.extent} was still in use")
 
 
 async def with_disk(path: PathName, kind: str, connections: Callable[[], Iterable[C]]) -> C:

@@ -9,7 +9,7 @@ session that was once seen disconnected counts as dead until it is removed.
 import asyncio
 import os
 import shutil
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -26,7 +26,7 @@ from vastskyd.model.units import KIB
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
 from vastskyd.transports.iscsi import iscsid, names, node_record, sockets
 from vastskyd.transports.iscsi.sessions import Session, Sessions
-from vastskyd.transports.new_disk import is_in_use, with_disk
+from vastskyd.transports.new_disk import is_in_use, undrained_error, with_disk
 
 COMMAND_TIMEOUT_S = 30.0
 _CALL_TIMEOUT_S = 5.0
@@ -78,8 +78,9 @@ class OpenIscsi:
     async def paths(self, owners: Container[str] | None = None) -> tuple[LegPath, ...]:
         sessions = self._sessions()
         with suppress(DeviceError):  # the next call tries again
-            if not self._watched.issuperset(sessions):
-                await self._calls.call(sockets.watch, _CALL_TIMEOUT_S, "watch the iSCSI sessions")
+            if new := set(sessions) - self._watched:
+                act = partial(_adopt, new)
+                await self._calls.call(act, _CALL_TIMEOUT_S, "watch the iSCSI sessions")
             self._watched = set(sessions)
         return tuple(
             LegPath(each.device, each.path, self._is_alive(each), Transport.ISCSI)
@@ -87,7 +88,7 @@ class OpenIscsi:
         )
 
     def _is_alive(self, session: Session) -> bool:
-        if not session.is_connected():
+        if not (session.is_connected() and session.has_own_timeouts()):
             self._dead.add(session.number)
         return bool(session.disk) and session.number not in self._dead
 
@@ -111,8 +112,11 @@ class OpenIscsi:
             if each.path == path and self._is_alive(each):
                 return each.device
             if (each.path.extent, each.path.epoch) == (path.extent, path.epoch):
-                # The storage host has closed it. iscsiadm allows only one session per target.
-                await self._close(each)
+                is_open = each.is_connected() and each.number not in self._closing
+                may_write = is_open and is_in_use(each.disk)
+                await self._close(each)  # iscsiadm allows only one session per target
+                if may_write:
+                    raise undrained_error(path)
         self._connecting.add(path)
         try:
             await self._log_in(path, endpoint, export_name, timeout_s)
@@ -202,13 +206,30 @@ def shorten_timeouts(timeout_s: int) -> None:
             _set_request_timeout(session.disk, timeout_s)
 
 
+def _adopt(sessions: Iterable[Session]) -> None:
+    """Watches the sessions, and completes those whose `connect` was interrupted. A disk in use
+    keeps its request size, which its leg has inherited."""
+    sockets.watch()
+    for session in sessions:
+        with suppress(OSError):  # it has failed meanwhile
+            session.pin_replacement_timeout()
+            if session.disk and not is_in_use(session.disk):
+                _limit_request_size(session)
+
+
 def _set_limits(session: Session, timeout_s: int) -> None:
+    _set_request_timeout(session.disk, min(timeout_s, _SCSI_TIMEOUT_MAX_S))
+    _limit_request_size(session)
+
+
+def _limit_request_size(session: Session) -> None:
     """A write beyond the first burst starts LIO's Data-Out timer, which closes the connection if
     the data waits 3 s behind other writes. Targets before 0.8.0 allow a burst of only 64 KiB."""
-    _set_request_timeout(session.disk, min(timeout_s, _SCSI_TIMEOUT_MAX_S))
     burst_kib = sysfs.first_number(session.attribute("first_burst_len")) // KIB
-    limit = sysfs.attribute(f"{session.disk_directory}/queue/max_hw_sectors_kb")
-    queue_settings.write(session.disk, "max_sectors_kb", min(burst_kib, sysfs.first_number(limit)))
+    queue = f"{session.disk_directory}/queue"
+    size_kib = min(burst_kib, sysfs.first_number(sysfs.attribute(f"{queue}/max_hw_sectors_kb")))
+    if sysfs.attribute(f"{queue}/max_sectors_kb") != str(size_kib):  # a write freezes the queue
+        queue_settings.write(session.disk, "max_sectors_kb", size_kib)
 
 
 def _set_request_timeout(disk: str, timeout_s: int) -> None:

@@ -33,6 +33,16 @@ class Session(msgspec.Struct, frozen=True):
     def attribute(self, name: str) -> str | None:
         return sysfs.attribute(f"{_CLASSES}/iscsi_session/session{self.number}/{name}")
 
+    def has_own_timeouts(self) -> bool:
+        """A restarted iscsid finds no node record, and logs in again with the timeouts of
+        iscsid.conf (sync_session in usr/iscsid.c)."""
+        return not sysfs.first_number(self.attribute("lu_reset_tmo"))
+
+    def pin_replacement_timeout(self) -> None:
+        """iscsid cannot override a value that was set through sysfs."""
+        directory = Path(f"{_CLASSES}/iscsi_session/session{self.number}")
+        sysfs.write_attribute(directory / "recovery_tmo", "0")
+
     def connection_attribute(self, name: str) -> str | None:
         return sysfs.attribute(f"{_CLASSES}/iscsi_connection/connection{self.number}:0/{name}")
 

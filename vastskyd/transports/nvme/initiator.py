@@ -27,7 +27,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S, LegPath
 from vastskyd.transports.nbd import queue_limits
-from vastskyd.transports.new_disk import is_in_use, with_disk
+from vastskyd.transports.new_disk import is_in_use, undrained_error, with_disk
 from vastskyd.transports.nvme import names
 from vastskyd.transports.nvme.path_number import parse_delay, reconnect_delay_s
 
@@ -137,8 +137,10 @@ class NvmeOverTcp:
             if each.path == path and self._is_alive(each):
                 return each.device
             if (each.path.extent, each.path.epoch) == (path.extent, path.epoch):
-                # The storage host has closed it. The kernel allows one connection per host NQN.
-                await self.disconnect(each.device)
+                may_write = self._is_alive(each) and is_in_use(each.disk)
+                await self.disconnect(each.device)  # the kernel allows one per host NQN
+                if may_write:
+                    raise undrained_error(path)
         hosts = names.host_names(self._head, path.extent, path.epoch, export_name)
         options = tuple(
             _options(host, path, endpoint, export_name, source_address) for host in hosts
