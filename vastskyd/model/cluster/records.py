@@ -183,8 +183,11 @@ class Cluster(SparseRecord):
     revoked_keys: tuple[tuple[NodeId, str], ...] = ()
     """The names and keys of the latest machines that were removed or replaced, oldest first."""
 
+    def needs_permission(self, transport: Transport) -> bool:
+        return not transport.encrypts and self.encryption is Encryption.TLS
+
     def allows(self, transport: Transport) -> bool:
-        return transport.encrypts or self.allow_unencrypted or self.encryption is Encryption.NONE
+        return self.allow_unencrypted or not self.needs_permission(transport)
 
 
 class Node(SparseRecord):
