@@ -33,3 +33,20 @@ async def test_process_that_keeps_waking_gets_more_time(monkeypatch):
             await asyncio.sleep(3)
     cat.stdin.close()
     await cat.wait()
+
+
+@pytest.mark.parametrize(
+    ("sectors", "took_ms", "in_flight", "done"),
+    [(0, 2, 1, 0), (8, 2, 1, 1), (0, 500, 1, 1), (0, 2, 0, 1)],
+)
+def test_flush_that_passes_a_waiting_write_is_no_progress(
+    tmp_path, monkeypatch, sectors, took_ms, in_flight, done
+):
+    monkeypatch.setattr(sysfs, "BLOCK", tmp_path)
+    (tmp_path / "sda").mkdir()
+    statistics = LinuxBlockStatistics(None)
+    for writes in ("0 0 0 0 1", f"1 0 {sectors} {took_ms} {in_flight}"):
+        (tmp_path / "sda/stat").write_text(f"0 0 0 0 {writes} 0 0 0")
+        found = statistics.progress(["/dev/sda"])
+    assert found == {"/dev/sda": (done, in_flight)}
+    statistics.progress([])

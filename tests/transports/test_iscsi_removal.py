@@ -1,7 +1,9 @@
 """Tests the removal of iSCSI targets whose sessions are still closing, with configfs mocked."""
 
+import errno
 import itertools
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -47,3 +49,13 @@ def test_missing_target_is_not_awaited(remove):
 def test_leaked_session_does_not_block_fencing(remove, monkeypatch):
     monkeypatch.setattr(configfs, "_CLOSING_S", 0.02)
     assert "tpgt_1" in remove(itertools.repeat("1"))
+
+
+def test_portal_is_added_after_another_removal_has_reset_it(monkeypatch):
+    refusal = OSError(errno.EINVAL, "")
+    monkeypatch.setattr(Path, "mkdir", mkdir := Mock(side_effect=[refusal, None]))
+    configfs.add_portal(Path("group"), "portal")
+    assert mkdir.call_count == 2
+    mkdir.side_effect = refusal
+    with pytest.raises(OSError, match="22"):
+        configfs.add_portal(Path("group"), "portal")

@@ -16,6 +16,7 @@ _BY_NUMBER = Path("/sys/dev/block")
 _TIMEOUT_S = 5.0
 _STAT_BYTES = 512
 _DISCARDS = 11
+_QUICK_FLUSHES_S = 0.1
 
 
 class LinuxBlockStatistics:
@@ -23,6 +24,7 @@ class LinuxBlockStatistics:
         self._calls = calls
         self._open: dict[str, int] = {}
         self._idle: dict[str, bytes] = {}
+        self._last: dict[str, tuple[BlockCounters, int]] = {}
 
     async def counters(self, devices: Sequence[str]) -> Mapping[str, BlockCounters]:
         read = partial(read_counters, tuple(devices))
@@ -44,17 +46,31 @@ class LinuxBlockStatistics:
             if text != self._idle.get(device):
                 counters = parse_stat(text.decode())
                 discards = int(text.split()[_DISCARDS])
-                found[device] = counters.reads + counters.writes + discards, counters.in_flight
+                before, ignored = self._last.get(device, (counters, 0))
+                ignored += _overtaking_flushes(before, counters)
+                self._last[device] = counters, ignored
+                done = counters.reads + counters.writes + discards - ignored
+                found[device] = done, counters.in_flight
                 self._idle[device] = b"" if counters.in_flight else text
         return found
 
     def _close(self, device: str) -> None:
         self._idle.pop(device, None)
+        self._last.pop(device, None)
         if device in self._open:
             os.close(self._open.pop(device))
 
     async def wait_for_backlog(self, least_s: float) -> None:
         await asyncio.sleep(least_s)
+
+
+def _overtaking_flushes(before: BlockCounters, now: BlockCounters) -> int:
+    """Returns how many flushes, which count as empty writes, have passed requests that still wait.
+    They are no progress: a target can answer them without its disk."""
+    has_data = (now.read_bytes, now.written_bytes) != (before.read_bytes, before.written_bytes)
+    is_quick = now.write_s - before.write_s < _QUICK_FLUSHES_S
+    still_waits = 0 < before.in_flight <= now.in_flight
+    return now.writes - before.writes if still_waits and is_quick and not has_data else 0
 
 
 def read_counters(devices: Sequence[str]) -> dict[str, BlockCounters]:

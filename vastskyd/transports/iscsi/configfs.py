@@ -32,6 +32,7 @@ MODULES = TargetModules(
 # A session without requests closes at once. One that the kernel has leaked must not block fencing.
 _CLOSING_S = 5.0
 _POLL_S = 0.01
+_PORTAL_RESET_S, _PORTAL_RETRY_S = 1.0, 0.05
 # The longest write that carries its data in the command. It is open-iscsi's default too.
 _FIRST_BURST_BYTES = 256 * KIB
 
@@ -94,8 +95,21 @@ def serve(export: Export, device: str) -> None:
     unit.mkdir()
     (unit / "device").symlink_to(_device(export.extent, export.epoch))
     for portal in portals(ISCSI_PORT):
-        (group / "np" / portal).mkdir()
+        add_portal(group, portal)
     sysfs.write_attribute(group / "enable", "1")
+
+
+def add_portal(group: Path, portal: str) -> None:
+    """While another target is being disabled, LIO overlooks their common portal (iscsit_get_np),
+    and fails to bind a second one."""
+    end_s = time.monotonic() + _PORTAL_RESET_S
+    while True:
+        try:
+            return (group / "np" / portal).mkdir()
+        except OSError as error:
+            if error.errno not in (errno.EINVAL, errno.EADDRINUSE) or time.monotonic() >= end_s:
+                raise
+        time.sleep(_PORTAL_RETRY_S)
 
 
 def _open_device(export: Export, device: str) -> None:

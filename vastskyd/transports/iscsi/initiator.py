@@ -32,6 +32,7 @@ COMMAND_TIMEOUT_S = 30.0
 _CALL_TIMEOUT_S = 5.0
 # A logout flushes the disk, which may hang.
 _LOGOUT_S = 2.0
+_RELEASE_S, _POLL_S = 6.0, 0.5
 # The driver extends it at least once (iscsi_eh_cmd_timed_out in drivers/scsi/libiscsi.c).
 _SCSI_TIMEOUT_MAX_S = REQUEST_TIMEOUT_S // 2
 
@@ -151,6 +152,8 @@ class OpenIscsi:
         wanted = f"/dev/{Path(device).name}"
         for each in self._sessions():
             if each.device == wanted:
+                self._dead.add(each.number)
+                await _await_release(each)
                 await self._close(each)
 
     async def _close(self, session: Session) -> None:
@@ -193,6 +196,16 @@ class OpenIscsi:
 
     def take_events(self) -> None:
         return
+
+
+async def _await_release(session: Session) -> None:
+    """Postpones the logout of a session whose requests have failed already, while a leg holds its
+    disk. Removing many disks would take the CPU from releasing those legs."""
+    for _ in range(round(_RELEASE_S / _POLL_S)):
+        is_held = session.disk and sysfs.names(f"{session.disk_directory}/holders")
+        if not is_held or session.is_connected() or session.attribute("recovery_tmo") != "0":
+            return
+        await asyncio.sleep(_POLL_S)
 
 
 async def _run(*argv: str) -> subprocesses.Outcome:

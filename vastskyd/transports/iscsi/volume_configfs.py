@@ -24,6 +24,7 @@ from vastskyd.transports.iscsi import volume_portals
 from vastskyd.transports.iscsi.configfs import (
     DEVICES,
     TARGETS,
+    add_portal,
     disable,
     remove_directories,
     remove_disabled,
@@ -107,7 +108,7 @@ def serve(served: ServedVolume, address: str, port: int) -> None:
         (acl / "lun_0").mkdir()
         (acl / "lun_0" / "unit").symlink_to(unit)
     for each in _listen_addresses(address, port):
-        (group / "np" / with_port(each, port)).mkdir()
+        add_portal(group, with_port(each, port))
     sysfs.write_attribute(group / "enable", "1")
 
 
