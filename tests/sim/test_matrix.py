@@ -20,6 +20,7 @@ from tests.sim.shapes import simulate
 from tests.sim.survey import Watch
 from tests.tiers import long_except
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import Transport
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
@@ -287,6 +288,14 @@ def test_fault(name: str) -> None:
 )
 def test_fault_with_one_manager(name: str) -> None:
     run((CASES | SINGLE_CASES)[name], lambda: SimCluster(60, SPREAD))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("transport", [Transport.ISCSI, Transport.NVME])
+@pytest.mark.parametrize("name", [n for n in CASES if n.startswith(("disk:", "network:"))])
+def test_fault_with_other_transports(name: str, transport: Transport, monkeypatch) -> None:
+    monkeypatch.setattr(SimCluster, "transport", transport)
+    run(CASES[name], lambda: default_cluster(SPREAD, 60))
 
 
 def run(case: Case, build: Callable[[], SimCluster]) -> None:
