@@ -2,7 +2,7 @@
 
 md also releases the record of a row whose write has failed the array (drivers/md/raid5-cache.c,
 r5l_stripe_write_finished). Without redundancy, only that record can repair the torn row. It is
-still on the journal, because a failed array appends nothing, and extents refuse discards.
+still on the journal, because a failed array appends nothing, unless a leg has discarded it.
 
 A replay that skipped a record would undo writes, so each is checked as md will check it. The format
 is in include/uapi/linux/raid/md_p.h. Positions are in blocks.

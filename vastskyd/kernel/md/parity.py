@@ -104,15 +104,19 @@ def _rewound(journal: str, uuid: str, block: bytes) -> bytes:
     """Returns the journal's superblock with its earliest intact record as the tail."""
     sectors, tail = superblock.journal_place(block)
     count = len(sectors) // BLOCK_SECTORS
+    array = sysfs.kernel_name(journal)
 
-    @lru_cache(maxsize=4)
-    def read_part(start: int) -> bytes:
+    @lru_cache(maxsize=2)
+    def read_copies(start: int) -> list[bytes]:
         length = min(MIB, count * BLOCK_BYTES - start)
-        return direct_io.read(journal, sectors.start * SECTOR_BYTES + start, length)
+        at = MD_DATA_OFFSET_BYTES + sectors.start * SECTOR_BYTES + start
+        return [direct_io.read(f"/dev/{leg}", at, length) for leg in attributes.in_sync(array)]
 
     def read(at: int) -> bytes:
+        """md may read any replica, and only some may have executed a discard."""
         part, offset = divmod(at * BLOCK_BYTES, MIB)
-        return read_part(part * MIB)[offset : offset + BLOCK_BYTES]
+        found = {each[offset : offset + BLOCK_BYTES] for each in read_copies(part * MIB)}
+        return found.pop() if len(found) == 1 else bytes(BLOCK_BYTES)
 
     earliest = Ring(bytes.fromhex(uuid), count, read).earliest(tail // BLOCK_SECTORS)
     return superblock.with_journal_tail(block, earliest * BLOCK_SECTORS)
@@ -126,12 +130,22 @@ def allocate(array: str) -> None:
 def start(array: str, legs: tuple[str, ...], journal: str) -> None:
     """Starts an allocated array read-only, which replays its journal."""
     md = attributes.directory(array)
+    _keep_released_records(journal)
     for device in (journal, *legs):  # the journal first: it is part of the array's identity
         sysfs.write_attribute(md / "new_dev", sysfs.device_number(device))
     sysfs.write_attribute(md / "array_state", "readonly")
     # md starts the array even if the journal cannot be read (drivers/md/md.c, do_md_run).
     if not sysfs.attribute(md / "journal_mode"):
         raise DeviceError(f"md cannot read the journal {journal}", hint="see `journalctl -k`")
+
+
+def _keep_released_records(journal: str) -> None:
+    """Makes the journal's legs ignore discards. The journal itself must still accept them: only
+    then does md store its tail before it reuses the space (r5l_write_super_and_discard_space)."""
+    for leg in attributes.members(sysfs.kernel_name(journal)):
+        limit = sysfs.BLOCK / leg / "queue" / "discard_max_bytes"
+        if sysfs.attribute(limit) not in (None, "0"):
+            sysfs.write_attribute(limit, "0")
 
 
 def expect_free_slot(array: str) -> None:
