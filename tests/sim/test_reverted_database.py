@@ -107,6 +107,20 @@ async def test_only_manager_is_reverted_with_its_data_disk(site: Machines, hosts
     assert await site.get() == {NEW}
 
 
+@pytest.mark.parametrize("hosts", [pytest.param("n1", marks=pytest.mark.long), "n1 n2"])
+@machines(2)
+async def test_idle_host_notices_a_reverted_manager(site: Machines, hosts: str) -> None:
+    await site.fill("--copies 1", "n1")
+    assert site.holders() == ["n1"]
+    await asyncio.sleep(3 * DETECTED_S)
+    images = DatabaseImage(site), DiskImage(site, "n1")
+    await site.overwrite()
+    await site.revert(hosts.split(), *images)
+    await site.ctl(await site.shows(OUTDATED))
+    await site.force("n1")
+    await site.heals()
+
+
 @pytest.mark.long
 @machines(3)
 async def test_former_single_manager_rejoins(site: Machines) -> None:

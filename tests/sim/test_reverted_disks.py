@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.disaster.images import DiskImage
+from tests.sim.fixtures.managers import have
 from tests.sim.fixtures.reversions import DETECTED_S, NEW, OLD, Machines, machines
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.simulator.kernel.array_members import LegSuper
@@ -96,6 +97,33 @@ async def test_newer_leg_never_rejoins_an_accepted_one(site: Machines) -> None:
     site.boot("n1")
     await site.heals()
     assert await site.get() == {OLD}
+
+
+@pytest.mark.parametrize("hosts", [pytest.param("n1 n2", marks=long), "n2 n1"])
+@machines(3)
+async def test_later_of_two_images_is_accepted(site: Machines, hosts: str) -> None:
+    await site.fill()
+    images = []
+    for host in hosts.split():
+        images.append(DiskImage(site, host))
+        await site.overwrite()
+    await site.revert(hosts.split(), *images)
+    await site.revert(hosts.split())
+    await site.force("n3")
+    assert await site.get() == {NEW}
+
+
+@long
+@machines(3)
+async def test_advice_names_a_stale_leg_that_may_be_newer(site: Machines) -> None:
+    await site.fill()
+    image = DiskImage(site, "n2")
+    await site.overwrite()
+    site.world.power_cut("n1")
+    await site.put(NEW)
+    await site.revert(["n2"], image)
+    site.boot("n1")
+    await site.shows("stale leg on n1:.* may be newer")
 
 
 @machines(2)
@@ -194,6 +222,41 @@ async def test_copy_never_replaces_its_original(site: Machines, rebuilds: bool) 
     await site.heals()
 
 
+@long
+@machines(3)
+async def test_copy_of_a_lost_disk_can_be_used(site: Machines) -> None:
+    await site.fill("--copies 1")
+    image = DiskImage(site, "n1")
+    await site.overwrite()
+    site.world.hosts["n1"].pull("n1-0")
+    clone = await site.join_clone(image)
+    host = await site.shows(r"if the original is lost, move the copy to (\w+)")
+    site.world.move_disk(site.world.hosts[clone].media[0], host)
+    await site.force("n3")
+    assert await site.get() == {OLD}
+
+
+@long
+@machines(2)
+async def test_original_is_reported_after_a_rebuild_has_taken_its_copy(site: Machines) -> None:
+    await have(site, "n1")
+    await site.ctl("volume create first 8M --copies 1")
+    await site.fill("--copies 1", "n1")
+    clone = await site.join_clone(DiskImage(site, "n2"))
+    await site.overwrite()
+    await site.ctl("volume detach v")
+    original = site.world.hosts["n2"].pull("n2-0")
+    site.records.lose()
+    await site.revert(["n1"])
+    await site.ctl("cluster recover", "n1")
+    site.world.hosts["n2"].insert(original)
+    await site.shows(f"n2: .* may be the original of {clone}:")
+    site.world.hosts[clone].pull(f"{clone}-0")
+    await site.heals()
+    await site.ctl("volume attach v n1")
+    assert await site.get() == {NEW}
+
+
 # --- false alarms and cost ------------------------------------------------------------------------
 
 
@@ -239,6 +302,19 @@ async def test_loss_of_the_newest_slot_is_no_reversion(site: Machines) -> None:
     assert_no_alarm(site)
 
 
+@pytest.mark.parametrize("slot", [0, pytest.param(1, marks=long)])
+@machines(2)
+async def test_slot_that_stays_damaged_is_no_reversion(site: Machines, slot: int) -> None:
+    await site.fill(head="n1")
+    for value in range(40):
+        await site.put(value)
+        await asyncio.sleep(ADVANCE_S / 6)
+        site.world.hosts["n2"].media[0].slots[slot] = b""
+    await site.revert(["n2"])
+    await site.heals()
+    assert_no_alarm(site)
+
+
 @long
 @machines(3)
 async def test_downgrade_raises_no_alarm_but_its_image_does(site: Machines) -> None:
@@ -259,15 +335,18 @@ async def test_downgrade_raises_no_alarm_but_its_image_does(site: Machines) -> N
     assert await site.get() == {NEW}
 
 
+@pytest.mark.parametrize("options", ["", pytest.param("--copies 1", marks=long)])
 @machines(2)
-async def test_volume_that_is_only_read_causes_no_commit_and_no_write(site: Machines) -> None:
+async def test_volume_that_is_only_read_causes_no_commit_and_no_write(
+    site: Machines, options: str
+) -> None:
     def work() -> list[int]:
         return [
             site.records.commits,
             *(h.media[0].written_bytes for h in site.world.hosts.values()),
         ]
 
-    await site.fill(head="n1")
+    await site.fill(options, "n1")
     await asyncio.sleep(6 * ADVANCE_S)
     before = work()
     for _ in range(5):

@@ -50,6 +50,27 @@ MUTANTS = (
         f"{_DISKS}::test_loss_of_the_newest_slot_is_no_reversion",
     ),
     mutant(
+        "age-damaged-slot-gets-every-advance",
+        "the intact slot falls behind until the disk counts as reverted",
+        "vastskyd/storage/disk_ages.py",
+        ("if enrolled.unsure:", "if False:"),
+        f"{_DISKS}::test_slot_that_stays_damaged_is_no_reversion[0]",
+    ),
+    mutant(
+        "age-images-are-not-ranked",
+        "an earlier image overwrites a later one",
+        "vastskyd/manager/state/lost_legs.py",
+        ("-status.reverted_to, ", ""),
+        f"{_DISKS}::test_later_of_two_images_is_accepted",
+    ),
+    mutant(
+        "age-idle-host-stores-nothing",
+        "a manager that is reverted with its disk serves old data",
+        "vastskyd/storage/disk_ages.py",
+        ("self._store_witnessed()", "pass"),
+        f"{_DATABASE}::test_idle_host_notices_a_reverted_manager",
+    ),
+    mutant(
         "age-copy-keeps-up",
         "the copy of an idle disk replaces it",
         "vastskyd/manager/rules/hosts/disks.py",

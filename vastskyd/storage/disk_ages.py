@@ -152,7 +152,7 @@ class DiskAges:
             if disk is None or spec.presence is ExtentPresence.ABSENT:
                 usable.append(spec)
             elif spec.id in marked and spec.accepted != reversions(disk.current.generation):
-                outdated.append(outdated_status(spec, disk.record(spec.id)))
+                outdated.append(outdated_status(spec, disk))
             else:  # the manager may count on wipes that the reversion has undone
                 usable.append(replace(spec, wipe_first=True))
         self._outdated = tuple(outdated)
@@ -190,6 +190,7 @@ class DiskAges:
 
     def follow_writes(self, activities: Mapping[str, Activity]) -> None:
         """Starts the advances that are due. A disk that nobody writes to stays idle."""
+        self._store_witnessed()
         in_use = set(self._in_use.values())
         for disk, age in self._ages.items():
             enrolled = self._enrolled.get(disk)
@@ -198,6 +199,16 @@ class DiskAges:
             if is_watched and enrolled and activity:
                 age.sample(activity.written_bytes, enrolled)
             self._start_if_due(disk, age)
+
+    def _store_witnessed(self) -> None:
+        """Has one disk record that the managers' disks were written to, even if it is idle."""
+        witnessed = dict(self._enrolled.lineage.witnessed) if self._enrolled.lineage else {}
+        disk = next(filter(None, map(self._enrolled.get, self._ages)), None)
+        if disk is None or disk.unsure or not witnessed.keys().isdisjoint(self._ages):
+            return
+        age, stored = self._ages[disk.description.disk], dict(disk.description.witnessed)
+        if any(now >= stored.get(each, 0) + DATA_STEP for each, now in witnessed.items()):
+            age.advances_left = max(1, age.advances_left)
 
     def _start_if_due(self, disk: DiskId, age: _Age) -> None:
         now_s, enrolled = self._clock.monotonic_s(), self._enrolled.get(disk)
@@ -211,6 +222,8 @@ class DiskAges:
         try:
             await self._enrolled.verify(enrolled)
             if self._enrolled.get(disk) is enrolled and self._ages.get(disk) is age:
+                if enrolled.unsure:  # else a slot that stays damaged would get every advance
+                    await self._enrolled.describe(disk, lambda unchanged: unchanged)
                 step = DATA_STEP if age.has_new_data else 1
                 await self._enrolled.describe(disk, lambda unchanged: unchanged, step=step)
                 age.extents, age.has_new_data = None, False

@@ -53,7 +53,8 @@ def with_outdated(description: DiskDescription, specs: Iterable[ExtentSpec]) -> 
     has_data = dict.fromkeys((each.id for each in description.extents), True)
     has_data |= {each.id: each.recovery.initialised for each in specs}
     outdated = tuple(filter(has_data.get, has_data))
-    return msgspec.structs.replace(description, outdated=outdated, stamp=None)
+    stamp = description.stamp.number if description.stamp else 0
+    return msgspec.structs.replace(description, outdated=outdated, stamp=None, reverted_to=stamp)
 
 
 def _without_marks(description: DiskDescription, specs: list[ExtentSpec]) -> DiskDescription:

@@ -131,8 +131,9 @@ def absent_status(spec: ExtentSpec, *, is_gone: bool) -> ExtentStatus | None:
     return None
 
 
-def outdated_status(spec: ExtentSpec, record: ExtentRecord | None) -> ExtentStatus:
+def outdated_status(spec: ExtentSpec, disk: EnrolledDisk) -> ExtentStatus:
     """Managers of all releases replace a failed extent, and do not count it in a quorum."""
+    record = disk.record(spec.id)
     ready = record if record and record.state is ExtentRecordState.READY else None
     return ExtentStatus(
         id=spec.id,
@@ -141,6 +142,7 @@ def outdated_status(spec: ExtentSpec, record: ExtentRecord | None) -> ExtentStat
         message="its disk has returned with older contents",
         outdated=True,
         was_complete=bool(ready and ready.initialised and ready.leg_state is LegState.IN_SYNC),
+        reverted_to=disk.description.reverted_to,
     )
 
 

@@ -19,7 +19,7 @@ from vastskyd.manager.derived.disk_specs import VolumeNames, candidate_messages,
 from vastskyd.manager.derived.extent_sources import read_grants
 from vastskyd.manager.derived.uses import use_specs
 from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
-from vastskyd.manager.rules.hosts.ages import lineage_of
+from vastskyd.manager.rules.hosts.ages import lineage_of, witnesses
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
 from vastskyd.manager.rules.legs.scrub import admitted_scrubs
 from vastskyd.manager.state.context import PlanningContext
@@ -78,7 +78,7 @@ class DesiredStateBuilder:
             sent.can_patch = False
         if found.everything:
             return set(context.records.nodes)
-        nodes = set(found.nodes)
+        nodes = found.nodes.union(witnesses(context, changes.records))
         for node, disk, extent in found.extents:
             if told := self._sent.get(node):
                 told.changed_extents.add(extent)

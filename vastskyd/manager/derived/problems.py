@@ -23,7 +23,7 @@ from vastskyd.manager.derived.protection import (
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
 from vastskyd.manager.derived.volume_errors import volume_errors
-from vastskyd.manager.rules.hosts.ages import copies_on
+from vastskyd.manager.rules.hosts.ages import copies_on, describe_copy
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
@@ -75,7 +75,6 @@ ROUTE_KINDS = {
     Symptom.REFUSED: "port-closed",
     Symptom.LOSES_LARGE: "mtu-mismatch",
 }
-_COPY_HINT = "it is not used: disconnect it, and give a cloned host new, empty disks"
 _SPACE_HINT = "free some space there: a manager fails when its file system is full"
 
 
@@ -301,8 +300,8 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
             message = " has disks of this cluster that the manager does not know"
             yield problem("disks-unknown", message, f"add them and their volumes: {ADD_DISKS}")
         for disk, copy in copies_on(context, node.id) if candidates else ():
-            message = f": {copy.path} is a copy of {disk_name(disk)}, or another path to it"
-            yield problem("disk-copied", message, _COPY_HINT)
+            message, hint = describe_copy(context, disk, copy)
+            yield problem("disk-copied", f": {message}", hint)
         if locked := locked_volumes(context, node.id):
             first = min(locked, key=lambda each: each.name)
             more = f" and {len(locked) - 1} more" if locked[1:] else ""

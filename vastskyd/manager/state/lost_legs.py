@@ -13,7 +13,7 @@ from vastskyd.manager.state.leg_status import (
 )
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import Attachment, AttachmentState, Segment, Volume
+from vastskyd.model.cluster.records import Attachment, AttachmentState, LegState, Segment, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import (
@@ -37,14 +37,14 @@ def lacks_data(context: PlanningContext, volume: Volume) -> bool:
 
 
 def _outdated_legs(context: PlanningContext, segment: Segment) -> list[ExtentId]:
-    """Returns the legs that hold a complete older version, those of the latest attachment first."""
+    """Returns the legs that hold a complete older version, the latest first."""
     found = []
     for extent in recovery_set(segment):
         disk, status = context.records.disk_of(extent), extent_status(context, extent)
         is_there = disk and disk.state in SERVING and context.node_status[disk.node].online
         if is_there and status and status.was_complete:
-            found.append((-status.epoch, extent))
-    return [extent for _, extent in sorted(found)]
+            found.append((-status.epoch, -status.reverted_to, extent))
+    return [extent for *_, extent in sorted(found)]
 
 
 def last_resort_legs(context: PlanningContext, volume: Volume) -> list[ExtentId]:
@@ -72,7 +72,8 @@ def reverted_disks_advice(context: PlanningContext, volume: Volume) -> str:
         if disk is None or not _lacks_quorum(context, segment) or _runs(context, volume, segment):
             continue
         if last_resort_legs(context, volume):
-            step = f"accept the loss of all later writes: {force}"
+            first = _stale_leg_step(context, segment)
+            step = f"{first}accept the loss of all later writes: {force}"
         elif lacks_data(context, volume):
             step = f"give up the data: {deletion_command(context.records, volume)}"
         else:
@@ -82,6 +83,17 @@ def reverted_disks_advice(context: PlanningContext, volume: Volume) -> str:
             f" there is none, {step}"
         )
     return ""
+
+
+def _stale_leg_step(context: PlanningContext, segment: Segment) -> str:
+    """No attach uses a leg that has left the in-sync set, however old the image is."""
+    stale = () if segment.parity else segment.in_state(LegState.BEHIND, LegState.JOINING)
+    disk = next(filter(None, map(context.records.disk_of, stale)), None)
+    if disk is None:
+        return ""
+    return (
+        f"copy the stale leg on {disk_name(disk)}, which may be newer and will be wiped, and then "
+    )
 
 
 def _runs(context: PlanningContext, volume: Volume, segment: Segment) -> bool:

@@ -57,6 +57,7 @@ class DiskDescription(SparseRecord):
         "stamp": 6,
         "witnessed": 6,
         "outdated": 6,
+        "reverted_to": 6,
     }
 
     cluster: ClusterId
@@ -94,6 +95,8 @@ class DiskDescription(SparseRecord):
     witnessed: Generations = ()
     outdated: tuple[ExtentId, ...] = ()
     """The extents that a reversion has set back or removed. An older release drops them."""
+    reverted_to: int = 0
+    """The stamp of the image to which it has last returned."""
 
     @property
     def area(self) -> tuple[int, int]:

@@ -150,6 +150,7 @@ class ExtentStatus(SparseRecord):
         "rate_bytes": 2,
         "outdated": 6,
         "was_complete": 6,
+        "reverted_to": 6,
     }
 
     id: ExtentId
@@ -169,6 +170,8 @@ class ExtentStatus(SparseRecord):
     """It has failed because its disk was reverted."""
     was_complete: bool = False
     """With `outdated`: it was in sync at the time to which the disk has returned."""
+    reverted_to: int = 0
+    """With `outdated`: the disk's stamp at that time."""
 
 
 class StorageReportedState(SparseRecord):

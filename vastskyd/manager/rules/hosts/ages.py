@@ -5,17 +5,18 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 
 from vastskyd.manager.state.access import access_of
-from vastskyd.manager.state.cluster_state import ClusterState, Transaction
+from vastskyd.manager.state.cluster_state import Change, ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.model import ages
 from vastskyd.model.ages import Lineage, Stamp
-from vastskyd.model.cluster.disks import Disk, DiskState
+from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.records import Severity
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import DiskCondition, DiskStatus
 
 # The generations of running hosts are recorded together, with these limits.
 BATCH_S, BATCH_DISKS = 10.0, 256
+_WITNESSES = 3
 
 # --- the database ---------------------------------------------------------------------------
 
@@ -35,6 +36,22 @@ def lineage_of(records: ClusterState) -> Lineage | None:
         stamp=ages.signed(found.terms[-1][1], cluster.sealing_key),
         witnessed=tuple((each.id, each.generation) for each in islice(disks, ages.WITNESSED_MAX)),
     )
+
+
+def witnesses(context: PlanningContext, changes: Iterable[Change]) -> list[NodeId]:
+    """Returns a few other hosts to inform of writes to a manager's disk. Idle hosts would otherwise
+    know nothing that contradicts a manager that is reverted with its disks."""
+    records, cluster = context.records, context.records.the_cluster()
+    managers = cluster.managers or (cluster.manager,)
+    if not any(
+        new.node in managers and new.generation >= old.generation + ages.DATA_STEP
+        for old, new in changes
+        if isinstance(old, Disk) and isinstance(new, Disk)
+    ):
+        return []
+    others = (n for n in records.nodes if n not in managers and context.node_status[n].online)
+    disks_of = records.indexes.disks_of
+    return heapq.nsmallest(_WITNESSES, others, key=lambda node: (not disks_of.get(node), node))
 
 
 def proves_rollback(records: ClusterState, node: NodeId, stamp: Stamp) -> bool:
@@ -97,13 +114,39 @@ def outdate_copy(context: PlanningContext, disk: Disk, other: DiskStatus) -> Non
     """Asks the disk's host for a generation above that of another host's device. Two reports do not
     prove a copy, since the disk may just have been moved; this write does."""
     if other.generation > disk.copy_generation:
-        context.records.update(disk, copy_generation=other.generation)
+        asked = context.records.update(disk, copy_generation=other.generation)
+        record_generations(context, [asked])
+
+
+def _is_ahead(context: PlanningContext, disk: Disk, other: DiskStatus) -> bool:
+    """A rebuild without old records takes a copy if the original is absent."""
+    host = context.node_status[disk.node]
+    own = host.disks.get(disk.id) if host.online else None
+    if own is None or own.condition is not DiskCondition.PRESENT:
+        return False
+    return 0 < own.generation < other.generation
 
 
 def copies_on(context: PlanningContext, node: NodeId) -> Iterator[tuple[Disk, DiskStatus]]:
+    """Yields the host's devices that are other versions of another host's disk."""
     for status in context.node_status[node].disks.values():
         disk = context.records.disks.get(status.id)
         if disk is None or disk.node == node or disk.state is DiskState.ENROLLING:
             continue
-        if status.condition is DiskCondition.PRESENT and is_copy(context, disk, status):
+        differs = is_copy(context, disk, status) or _is_ahead(context, disk, status)
+        if status.condition is DiskCondition.PRESENT and differs:
             yield disk, status
+
+
+def describe_copy(context: PlanningContext, disk: Disk, other: DiskStatus) -> tuple[str, str]:
+    """Returns the message and the hint for a result of `copies_on`."""
+    if not is_copy(context, disk, other):
+        return (
+            f"{other.path} has later changes, and may be the original of {disk_name(disk)}",
+            "detach their volumes, and disconnect the disk that is the copy",
+        )
+    hint = "disconnect it, and give a cloned host new, empty disks"
+    if disk.state not in SERVING or not context.node_status[disk.node].online:
+        hint = f"if the original is lost, move the copy to {disk.node} to use its older data"
+    message = f"{other.path} is a copy of {disk_name(disk)}, or another path to it"
+    return message, f"it is not used: {hint}"
