@@ -12,7 +12,7 @@ import msgspec
 from tests.sim.cluster import OpenIssuer, SimCluster
 from vastskyd.manager.certificates import Certifier
 from vastskyd.manager.service import Manager
-from vastskyd.model.errors import NotFoundError
+from vastskyd.model.errors import DamagedError, NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.certificates import (
@@ -79,8 +79,11 @@ class HostFiles:
 class FakeOwn:
     """node.certificate_renewal.OwnCertificate of one daemon."""
 
-    def __init__(self, files: HostFiles, door: Door, changed: Callable[[], None]) -> None:
+    def __init__(
+        self, files: HostFiles, door: Door, clock: Clock, changed: Callable[[], None]
+    ) -> None:
         self._files = files
+        self._clock = clock
         self._door = door
         self._changed = changed
 
@@ -98,6 +101,8 @@ class FakeOwn:
     async def renew(self, renewed: peer_requests.Renewed) -> None:
         async with self._door.step("certificate.renew"):
             issued = msgspec.json.decode(renewed.certificate_pem, type=Issued)
+            if not issued.life.includes(self._clock.now_s()):
+                raise DamagedError("the new certificate is not valid by this host's clock")
             others = tuple(pem for pem in self._files.trusted if pem != renewed.ca_pem)
             self._files.issued, self._files.trusted = issued, (renewed.ca_pem, *others)
             self._changed()
@@ -238,7 +243,9 @@ class CertifiedCluster(SimCluster):
             member.manager._issuer = member.manager._ca = ca
             if isinstance(member.manager._current, Manager):
                 member.manager._current._issuer = ca
-        own = FakeOwn(self.files_of(ports.node), door, partial(self._restart_etcd, ports.node))
+        own = FakeOwn(
+            self.files_of(ports.node), door, ports.clock, partial(self._restart_etcd, ports.node)
+        )
         member.certificates = Certificates(
             ports.node, member.managers, own, ports.peers, ports.clock, certifier
         )
