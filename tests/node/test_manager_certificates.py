@@ -1,6 +1,7 @@
 """Tests the certificates of several managers after years, replacements and restores."""
 
 import io
+import json
 import shutil
 import time
 
@@ -20,6 +21,7 @@ from vastskyd.peers.ca import (
     NodeKey,
     life_of,
     parse_certificate,
+    public_key_digest,
 )
 
 __all__ = ["site"]
@@ -130,3 +132,15 @@ async def test_backup_of_a_replaced_manager_is_accepted(site: Site) -> None:
     await site.until("host3", lambda now: now.nodes_online == 2)
     await site.run("host3", "cluster recover --yes --allow-missing")
     await site.until("host3", lambda _: '"revoked":["' not in members.read_text())
+
+
+async def test_join_accepts_a_manager_whose_key_was_once_revoked(site: Site) -> None:
+    """host2 was off while the replaced machine joined again, and became the manager."""
+    await site.create("host1", "host2")
+    await site.power_off("host2")
+    key = public_key_digest(NodeKey.load(site.state("host1") / "tls").key.public_key())
+    member = {"node": "host1", "from_s": 1.0, "key": "the successor's", "revoked": [key]}
+    (site.state("host2") / "tls/members.json").write_text(json.dumps([member]))
+    await site.boot("host2")
+    assert "has not reported" not in await site.join("host2", "host1")
+    assert site.hosts["host2"].local().connected

@@ -30,6 +30,7 @@ from vastskyd.node.addresses import checked, default_addresses, reachable, requi
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.joining.from_disks import FoundCluster
 from vastskyd.node.manager_client import across_restarts
+from vastskyd.node.own_certificate import forget_revoked_keys
 from vastskyd.peers import private_files
 from vastskyd.peers.authorities import write_files
 from vastskyd.peers.ca import (
@@ -403,6 +404,7 @@ async def join_cluster(
         joined.ca_pem,
         keep_key=not credentials.node_key(),
     )
+    forget_revoked_keys(tls_directory(config), joined.manager)
     identity = msgspec.structs.replace(
         identity,
         cluster=joined.cluster,

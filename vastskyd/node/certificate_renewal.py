@@ -261,7 +261,8 @@ class Certificates:
         return f"its clock shows {day(self._clock.now_s())}; if that is right, {remedy}"
 
     def renewed(self) -> None:
-        """Triggers a reread of the certificate, after something else has replaced it."""
+        """Rereads the certificate and the members, after something else has replaced them."""
+        self._members = {each.node: each for each in self._own.members()} or self._members
         self._due.set()
 
     # --- which certificates are accepted ----------------------------------------------------

@@ -116,15 +116,10 @@ class CertificateFiles:
             await self._servers.renew(head)
 
     def members(self) -> tuple[peer_requests.Belonging, ...]:
-        try:
-            content = (self._directory / MEMBERS).read_bytes()
-            return msgspec.json.decode(content, type=tuple[peer_requests.Belonging, ...])
-        except (OSError, *DECODE_ERRORS):  # the manager sends the list again
-            return ()
+        return _read_members(self._directory)
 
     async def keep_members(self, members: tuple[peer_requests.Belonging, ...]) -> None:
-        text = msgspec.json.encode(members).decode("ascii")
-        await asyncio.to_thread(private_files.write, self._directory, {MEMBERS: text})
+        await asyncio.to_thread(_write_members, self._directory, members)
 
     async def _save(self, issued_pem: str, authorities: tuple[x509.Certificate, ...]) -> None:
         save = partial(self._key().save, keep_key=not self._key_pem)
@@ -143,3 +138,24 @@ class CertificateFiles:
                 f"{self._directory / name} cannot be read: {error}",
                 hint="restore the directory from a backup",
             ) from error
+
+
+def forget_revoked_keys(directory: Path, manager: NodeId) -> None:
+    """Lets a host that has joined again accept its manager, whose key may have become valid again
+    while the host was off. Only that manager can send the current list."""
+    before = _read_members(directory)
+    now = tuple(msgspec.structs.replace(e, revoked=()) if e.node == manager else e for e in before)
+    if now != before:
+        _write_members(directory, now)
+
+
+def _read_members(directory: Path) -> tuple[peer_requests.Belonging, ...]:
+    try:
+        content = (directory / MEMBERS).read_bytes()
+        return msgspec.json.decode(content, type=tuple[peer_requests.Belonging, ...])
+    except (OSError, *DECODE_ERRORS):  # the manager sends the list again
+        return ()
+
+
+def _write_members(directory: Path, members: tuple[peer_requests.Belonging, ...]) -> None:
+    private_files.write(directory, {MEMBERS: msgspec.json.encode(members).decode("ascii")})
