@@ -18,14 +18,15 @@ from vastskyd.cli.commands.cluster import backup as commands
 from vastskyd.cli.main import main
 from vastskyd.config.settings import Config
 from vastskyd.kernel.clock import SystemClock
-from vastskyd.manager.state.cluster_state import read
+from vastskyd.manager.state.cluster_state import ClusterState, Transaction, read
 from vastskyd.model.api.requests import InitCluster
 from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.cluster.manager_records import KeptCa
 from vastskyd.model.cluster.records import Role
 from vastskyd.node import bootstrap
 from vastskyd.node.backup import BackupView
 from vastskyd.node.credentials import Credentials
-from vastskyd.peers.authorities import Authorities
+from vastskyd.peers.authorities import Authorities, read_files
 from vastskyd.store import identity_file
 from vastskyd.store.database_file import RESTORED, SqliteDatabaseFile
 
@@ -211,3 +212,15 @@ def test_backup_without_a_ca_is_refused(hosts: Hosts) -> None:
     hosts.found("m1")
     shutil.rmtree(hosts.state("m1") / "ca")
     assert "the cluster's CA is missing" in hosts.run("m1", "backup", "-").stderr
+
+
+def test_the_only_manager_ignores_a_ca_that_remains_in_its_records(hosts: Hosts) -> None:
+    hosts.found("m1")
+    ca, database = hosts.state("m1") / "ca", SqliteDatabaseFile(hosts.state("m1") / "manager.db")
+    records = Transaction(ClusterState())
+    records.put(KeptCa(texts=read_files(ca)))
+    database.open().commit(records.puts(), ())
+    database.close()
+    Authorities.load(ca).begin(time.time(), new_key=True).promote().forget()
+    hosts.run("new", "restore", "-", "--yes", typed=hosts.run("m1", "backup", "-").stdout_bytes)
+    assert files(hosts.state("new") / "ca") == files(ca)

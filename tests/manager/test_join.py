@@ -261,6 +261,15 @@ def test_restored_records_learn_of_a_replacement(context: PlanningContext, later
     assert rejects(context, "1", NOW_S + 1e6) == (later_s > 0)
 
 
+def test_manager_that_an_older_release_replaced_revokes_nobody(context: PlanningContext) -> None:
+    name = joined(context, "a", "2").node
+    context.records.update(context.records.the_cluster(), departed_managers=(name,))
+    life = Validity(begins_s=NOW_S + 1e8, ends_s=2 * NOW_S)  # it has renewed its own certificate
+    shown = ShownCertificate(node=name, life=life, key="1")
+    note_certificates(context, NoteCertificates(shown=(shown,)))
+    assert not rejects(context, "2", NOW_S)
+
+
 def test_revoked_keys_are_bounded(context: PlanningContext) -> None:
     for key in range(REVOKED_MAX + 5):
         joined(context, "a", str(key), replace=True)

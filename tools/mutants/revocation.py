@@ -118,4 +118,18 @@ MUTANTS = (
         ("if is_successor(context.records, node, shown):", "if False:"),
         "tests/manager/test_join.py",
     ),
+    mutant(
+        "departed-manager-revokes",
+        "a replaced manager locks out its successor",
+        "vastskyd/manager/rules/hosts/revocation.py",
+        ("(cluster.manager, *cluster.departed_managers)", "(cluster.manager,)"),
+        "tests/manager/test_join.py",
+    ),
+    mutant(
+        "backup-uses-leftover-ca",
+        "the only manager's backup contains a replaced CA",
+        "vastskyd/node/backup.py",
+        (" or not shares_ca(records.the_cluster())", ""),
+        "tests/cli/test_backup.py",
+    ),
 )

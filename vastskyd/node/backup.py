@@ -17,6 +17,7 @@ from typing import IO, Final
 
 import msgspec
 
+from vastskyd.manager.commands.managers import shares_ca
 from vastskyd.manager.state.cluster_state import NO_CLUSTER, ClusterState, read
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.records import Role
@@ -139,8 +140,9 @@ def _with_shared_ca(backup: Backup) -> Backup:
     """Takes the CA from the records of several managers, because only the leader's files are
     current. Backups of releases before 0.8.0 contain a standby's files."""
     rows = read_copy(backup.records) if backup.records else ()
-    kept = read(row for row in rows if row[0] == "authority").authority.get("ca")
-    if kept is None:
+    records = read(row for row in rows if row[0] in ("authority", "cluster"))
+    kept = records.authority.get("ca")
+    if kept is None or not shares_ca(records.the_cluster()):
         return backup
     texts = {name: text for name, text in backup.texts.items() if not name.startswith("ca/")}
     texts |= {f"ca/{name}": text for name, text in kept.texts.items()}

@@ -38,7 +38,8 @@ def is_replaced(member: Belonging, shown: ShownCertificate) -> bool:
 
 def is_successor(records: ClusterState, node: Node, shown: ShownCertificate) -> bool:
     """Returns whether an accepted certificate shows a replacement that the records lack, because
-    they were recovered from an older copy."""
+    they were recovered from an older copy. A departed manager can give its certificate any date."""
+    cluster = records.the_cluster()
     is_other = bool(node.key and shown.key) and shown.key != node.key
     is_later = shown.life.begins_s + BACKDATED_S > node.joined_s
-    return is_other and is_later and node.id != records.the_cluster().manager
+    return is_other and is_later and node.id not in (cluster.manager, *cluster.departed_managers)
