@@ -45,12 +45,14 @@ def fake_etcd(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
             ports = world.ports(identity.node)
             self.members = ports.members  # type: ignore[assignment]
             if self.shared is not None:
+                world.stores[identity.node].records.clear()
                 if bootstrap.database(config).exists():
                     world.stores[identity.node].commit((("in", "use", b""),), ())
                 self.shared = ports.shared  # type: ignore[assignment]
 
         async def run(self, certificates_changed: asyncio.Event) -> None:
-            pass
+            if not self._has_member:
+                await self.members.end()
 
         def close(self) -> None:
             if self.database is not None:

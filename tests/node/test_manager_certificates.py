@@ -144,3 +144,25 @@ async def test_join_accepts_a_manager_whose_key_was_once_revoked(site: Site) -> 
     await site.boot("host2")
     assert "has not reported" not in await site.join("host2", "host1")
     assert site.hosts["host2"].local().connected
+
+
+@pytest.mark.long
+async def test_backup_is_restored_on_new_addresses(site: Site) -> None:
+    await site.create(*HOSTS, options="")
+    await site.run("host1", "volume attach data host1")
+    await site.world.hosts["host1"].write("data", 0, 7)
+    await site.world.hosts["host1"].flush("data")
+    saved = back_up(site, "host2")
+    site.world.shared.running.clear()  # the simulated etcd ignores addresses
+    await site.power_off(*HOSTS)
+    site.moved = {host: f"127.0.0.1{host[-1]}" for host in HOSTS}
+    await site.start(*HOSTS)
+    await site.reinstall("host3")
+    await restore(site, saved)
+    await site.run("host2", "cluster recover --yes --allow-missing")
+    await site.join("host2", "host2")
+    await site.join("host1", "host2")
+    await site.join("host3", "host2", "--replace")
+    await site.until("host1", lambda now: has_three_managers(now) and now.disks_online == 3)
+    await site.run("host1", "volume attach data host1")
+    assert await site.world.hosts["host1"].read("data", 0) == 7

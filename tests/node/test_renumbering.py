@@ -4,6 +4,7 @@ import pytest
 
 from tests.node.site_fixtures import Site, has_three_managers, site
 from vastskyd.kernel.addresses import HostAddresses
+from vastskyd.manager.state.cluster_state import read
 from vastskyd.model.errors import DeviceError
 from vastskyd.node.joining import rejoin
 from vastskyd.store import identity_file
@@ -38,21 +39,55 @@ async def test_stopped_cluster_starts_with_exchanged_addresses(site: Site) -> No
     assert await head.read("data", 0) == 7
 
 
-@pytest.mark.long
-async def test_three_managers_keep_their_settings_after_an_unplanned_change(site: Site) -> None:
+async def configure(site: Site) -> None:
+    """Some of the volumes have no copy on host2, which becomes the only manager."""
     await site.create(*HOSTS, options="")
     await site.run("host1", "cluster set --default-copies 3")
+    await site.run("host1", "policy create all --snapshot-every 1d --protect --standby host3")
+    for name in "abc":
+        await site.run("host1", f"volume create {name} 16M --copies 1 --label name={name}")
+    await site.run("host1", "node set host3 --rack b")
     await write(site)
-    site.world.shared.dead.update(HOSTS)  # the simulated etcd ignores addresses
+
+
+def settings(site: Site) -> object:
+    records = read(site.world.shared.records.rows())
+    cluster, volumes = records.the_cluster(), records.volumes.values()
+    return (
+        (cluster.copies, cluster.policies, cluster.sealing_key),
+        {node.id: (node.rack, {*node.roles}) for node in records.nodes.values()},
+        {v.name: (v.labels, v.schedule, v.protected, v.standby) for v in volumes},
+    )
+
+
+@pytest.mark.long
+async def test_three_managers_keep_their_settings_after_a_planned_change(site: Site) -> None:
+    await configure(site)
+    before, head = settings(site), site.world.hosts["host2"]
+    await site.run("host1", "cluster set --manager host2")
+    await site.run("host2", "cluster stop --yes")
+    await move(site, 11, 12, 13)
+    for host in ("host2", "host1", "host3"):
+        await site.join(host, "host2")
+    await site.run("host2", "cluster set --manager host1 --manager host2 --manager host3")
+    await site.until("host3", lambda now: now.health == "ok" and head.has_volume("data"))
+    assert await head.read("data", 0) == 7
+    assert settings(site) == before
+
+
+@pytest.mark.long
+async def test_three_managers_keep_their_settings_after_an_unplanned_change(site: Site) -> None:
+    await configure(site)
+    before = settings(site)
+    site.world.shared.running.clear()  # the simulated etcd ignores addresses
     await move(site, 11, 12, 13)
     await site.run("host2", "cluster recover --again --allow-missing --yes")
-    site.world.shared.dead.clear()
     for host in ("host2", "host1", "host3"):
         await site.join(host, "host2")
     await site.until("host3", lambda now: has_three_managers(now) and now.health == "ok")
     await site.run("host3", "volume attach data host3")
     assert await site.world.hosts["host3"].read("data", 0) == 7
-    assert (await site.status("host1")).default_copies == 3
+    assert settings(site) == before
 
 
 async def test_manager_needs_a_valid_token_and_a_free_address(site: Site) -> None:

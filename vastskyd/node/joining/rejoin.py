@@ -106,13 +106,14 @@ async def lost_addresses(identity: Identity, here: Addresses) -> UnreachableErro
     # Binding is much cheaper than asking for a route.
     if any(map(can_bind, own)) or await asyncio.to_thread(any, map(here.has, own)):
         return None
-    hint = (
-        "if it is a copy of another host, stop vastskyd and vastsky-etcd, and delete"
-        f" /var/lib/vastsky; otherwise repair the network, or run {_JOIN} here with the new address"
-    )
+    hint = f"repair the network, or run {_JOIN} here with the new address"
     if identity.managers:
         hint += (
-            "; if most managers have new addresses, first run `vastskyctl cluster recover --again"
-            " --allow-missing` and that command on one of them"
+            "; if most managers have new addresses, begin on one of them, and first run"
+            " `vastskyctl cluster recover --again --allow-missing` there"
         )
+    hint += (
+        "; only if this is a clone and the original still runs, stop vastskyd and vastsky-etcd"
+        " instead, and delete /var/lib/vastsky"
+    )
     return UnreachableError(f"this host no longer has its address {' or '.join(own)}", hint=hint)
