@@ -27,7 +27,8 @@ from vastskyd.simulator.kernel.parity import ParityArray
 
 HEAD, NAME, GRAINS, PROGRAMS = "n1", "v", 8, 3
 SHORTEST_S, LONGEST_S = 0.1, 600.0
-RECOVERY_S = 900.0
+# After a slow error, a block is read again only when it is three times as old.
+RECOVERY_S = 2.5 * LONGEST_S
 # Copies and scrubs last long enough to meet the faults.
 POLICY = Policy(sync_rate_min_kib_s=1024, sync_rate_max_kib_s=1024, write_back_on_fast_disks=True)
 TUNING = Tuning(Timeouts().leg_timeout_s, 1800.0)

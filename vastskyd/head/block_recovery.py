@@ -353,6 +353,8 @@ class BlockRecovery:
             attempt = _Attempt(self, segment, fetch)
             try:
                 await attempt.run(at, effort_s)
+                if at and attempt.recovered_bytes and not segment.cursor:
+                    await attempt.run(0, effort_s)  # the earlier errors have probably ended too
             finally:
                 segment.schedule.tried(self.clock.monotonic_s(), was_slow=attempt.was_slow)
                 self._changed(segment.blocks.volume.id)
