@@ -146,10 +146,10 @@ def test_fencing_ends_the_direct_reads(monkeypatch):
 def stall_head(monkeypatch):
     resume, look = asyncio.Event(), Observer.look
 
-    async def stalled(self):
+    async def stalled(self, *args):
         if self.specs or self._observed.legs:
             await resume.wait()
-        return await look(self)
+        return await look(self, *args)
 
     monkeypatch.setattr(Observer, "look", stalled)
     return resume
