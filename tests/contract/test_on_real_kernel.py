@@ -26,6 +26,7 @@ SHIPPED = (
     "tests/idle_time_loop.py",
     "tests/requirements.py",
     "tests/rewriting.py",
+    "tests/stages.py",
     "tests/waiting.py",
     "tests/contract",
     "tests/transports",
