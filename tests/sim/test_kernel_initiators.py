@@ -7,10 +7,13 @@ import pytest
 
 from tests.sim.fixtures.pauses import Writers, measure
 from tests.tiers import long_except
+from vastskyd.head.planning.backlogs import Backlog, Backlogs
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Encryption, Transport
+from vastskyd.model.device_names import PathName
 from vastskyd.model.errors import LateError
 from vastskyd.model.units import MIB
+from vastskyd.ports.transport import LegPath
 from vastskyd.simulator.kernel.nbd import FakeNbd
 
 TRANSPORTS = long_except([Transport.ISCSI, Transport.NVME], Transport.ISCSI)
@@ -63,3 +66,12 @@ def test_power_cut_of_a_saturated_host(transport):
         assert await asyncio.wait_for(write, 5)
 
     measure(body, [], encryption=Encryption.NONE)
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_failed_requests_of_a_cut_connection_do_not_excuse_their_disk(is_cut):
+    path, backlogs = LegPath("/dev/sda", PathName("a" * 16, 1, 0, 1), True), Backlogs()
+    first, second = Backlog(path, is_cut=is_cut), Backlog(path)
+    backlogs.sample([(first, 0, 32), (second, 0, 1)], 0)
+    backlogs.sample([(first, 32, 0), (second, 0, 1)], 0.5)
+    assert second.stalled_s(0.5) == (0.5 if is_cut else 0)

@@ -104,6 +104,7 @@ class LegWatch:
         for extent in decided.cut:
             if (stall := stalls.waiting.pop(extent, None)) and stall.is_checked:
                 log.warning("leg %s: no progress for %.0f s", extent, now_s - stall.since_s)
+            stalls.backlogs.paths[extent].is_cut = True
             decided.disconnect.append(stalls.backlogs.paths[extent].path.device)
         dead = (path.device for path in observed.paths if not path.alive)
         decided.disconnect.extend(device for device in dead if stalls.stuck.pop(device, None))

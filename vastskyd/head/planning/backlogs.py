@@ -87,6 +87,8 @@ class Backlog:
     unexcused_s: float = -math.inf
     blamed_s: float = -math.inf
     completed_s: float = -math.inf
+    is_cut: bool = False
+    """Its requests end with errors, which say nothing about its disk."""
 
     @property
     def disk(self) -> str:
@@ -141,7 +143,7 @@ class Backlogs:
         """Takes the completed and in-flight requests of paths. Returns those that wait."""
         completed, waiting = Counter[str](), []
         for each, done, in_flight in counts:
-            if count := each.sample(done, in_flight, now_s):
+            if (count := each.sample(done, in_flight, now_s)) and not each.is_cut:
                 completed[each.disk] += count
                 completed[each.leg.node if each.leg else ""] += count
             if in_flight:
