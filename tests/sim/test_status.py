@@ -85,7 +85,7 @@ def test_idle_cluster_sends_no_repeated_desired_states() -> None:
     async def body(cluster: SimCluster) -> None:
         await cluster.create(copies=3)
         await cluster.attach("v", "h2")
-        await asyncio.sleep(240)  # the disks' generations advance for a while after a write
+        await asyncio.sleep(420)  # generations advance for minutes after md's last write
         before = revisions(cluster)
         await asyncio.sleep(120)
         assert revisions(cluster) == before
