@@ -3,6 +3,7 @@
 from vastskyd.manager.commands.nodes import set_cluster
 from vastskyd.manager.rules.legs.transport_changes import transports_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.encryption import allows_transport
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts, reported_hosts
@@ -32,7 +33,7 @@ def set_cluster_transport(context: PlanningContext, request: SetClusterTransport
 def set_unencrypted_transports(context: PlanningContext, request: SetUnencryptedTransports) -> None:
     if not request.allowed:
         _check_all_encrypted(context)  # a recovery can leave such volumes without the permission
-    if request.allowed == context.records.the_cluster().allows(Transport.ISCSI):
+    if request.allowed == allows_transport(context.records.the_cluster(), Transport.ISCSI):
         return
     if request.allowed:
         check_cluster(context, Capability.UNENCRYPTED_TRANSPORTS, also=all_managers(context))
@@ -68,7 +69,7 @@ def _check_all_encrypted(context: PlanningContext) -> None:
 def check_transport(context: PlanningContext, transport: Transport) -> None:
     """Raises ConflictError if the cluster's volumes cannot use the transport: any of its storage
     hosts may get a leg."""
-    if not context.records.the_cluster().allows(transport):
+    if not allows_transport(context.records.the_cluster(), transport):
         raise ConflictError(
             f"{transport.label} does not encrypt, and this cluster encrypts the data between its"
             " hosts",

@@ -37,6 +37,7 @@ from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenan
 from vastskyd.manager.rules.legs.transport_changes import count_transports
 from vastskyd.manager.state import alignment
 from vastskyd.manager.state.context import PlanningContext, names_of, node_paths, placement_policy
+from vastskyd.manager.state.encryption import allows_transport
 from vastskyd.manager.state.space.capacity import explain_volume
 from vastskyd.manager.state.space.disk_classes import check_class
 from vastskyd.manager.state.space.geometry import wanted_geometry
@@ -140,7 +141,7 @@ def show_status(context: PlanningContext, request: ShowStatus) -> ClusterStatus:
         tolerated_failures=tolerated,
         blocking_manager=blocking,
         managers_down=managers_down(context),
-        allow_unencrypted_transports=cluster.allows(Transport.ISCSI),
+        allow_unencrypted_transports=allows_transport(cluster, Transport.ISCSI),
         volumes_over_iscsi=transports[Transport.ISCSI],
         volumes_over_nvme=transports[Transport.NVME],
     )

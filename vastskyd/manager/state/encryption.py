@@ -1,7 +1,7 @@
 """Answers questions about encrypted volumes, and about the hosts that can have them."""
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.records import Volume
+from vastskyd.model.cluster.records import Cluster, Encryption, Transport, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.crypt_state import CryptSpec
@@ -43,3 +43,7 @@ def _is_used_on(volume: Volume, head: NodeId) -> bool:
         return True
     attachment = volume.user_attachment()
     return attachment is not None and attachment.head == head and not volume.restoring
+
+
+def allows_transport(cluster: Cluster, transport: Transport) -> bool:
+    return transport.encrypts or cluster.allow_unencrypted or cluster.encryption is Encryption.NONE

@@ -186,9 +186,6 @@ class Cluster(SparseRecord):
     def needs_permission(self, transport: Transport) -> bool:
         return not transport.encrypts and self.encryption is Encryption.TLS
 
-    def allows(self, transport: Transport) -> bool:
-        return self.allow_unencrypted or not self.needs_permission(transport)
-
 
 class Node(SparseRecord):
     ADDED: ClassVar[Mapping[str, int]] = {
