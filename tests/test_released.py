@@ -541,6 +541,8 @@ def test_a_manager_of_the_release_reads_todays_records(
     dropped = [each for each in dropped if not re.search(of_backups, each)]
     # An older manager does not check whether another cluster has a volume of that name.
     dropped = [each for each in dropped if not each.endswith(".work.name")]
+    # Only the warning at a disk's enrolment uses this, from the host's report.
+    dropped = [each for each in dropped if not each.endswith(".smart.last.long_retries")]
     # It compares no ages. The next newer manager takes them from the disks, and starts a new term.
     of_ages = r"\.(disks\.\w+\.generation|generation\.manager\.terms)$"
     dropped = [each for each in dropped if not re.search(of_ages, each)]

@@ -138,6 +138,9 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
         spec, connecting = specs[volume], connections.first_attempts()
         if not spec.attached and volume not in observed.volume_ids():
             continue
+        running = filter(connections.is_running, head.plans[volume].actions)
+        if any(observed.live_paths(each.extent, each.epoch) for each in running):
+            continue  # the end of that attempt will start a pass
         passed_s = role._assemblies.passed_s(volume)
         awaited = waits.awaited(spec, observed, connecting, now_s, monitor.timeouts.leg_s, passed_s)
         full = role._explained(spec, plan_volume(spec, observed, failures, (), awaited=awaited))

@@ -44,6 +44,7 @@ SCHEDULE_MIN_S = 50.0
 RESTING_S = 20.0
 EPILOGUE_MAX_S = STALLED_S + 70
 
+_SENDING = "the manager keeps sending desired states"
 _DISTURBANCES = {
     Manager: ("_make_change", "set_policy"),
     World: ("kill_daemon", "start_daemon", "power_cut", "power_on", "freeze", "thaw"),
@@ -112,7 +113,11 @@ class _Watch:
 
     @contextlib.contextmanager
     def installed(self) -> Iterator[None]:
-        commit, point_now = Manager._commit, Door.point_now
+        commit, point_now, write = Manager._commit, Door.point_now, FakeHost.write
+
+        def written(*arguments: Any, **options: Any) -> Any:
+            self._devices.pop(_SENDING, None)  # writes advance the generations of their disks
+            return write(*arguments, **options)
 
         async def committed(manager: Manager, context: PlanningContext) -> None:
             old, changes = manager.records, context.records._changes
@@ -139,6 +144,7 @@ class _Watch:
         with contextlib.ExitStack() as stack:
             stack.enter_context(patch.object(Manager, "_commit", committed))
             stack.enter_context(patch.object(Door, "point_now", passed))
+            stack.enter_context(patch.object(FakeHost, "write", written))
             for owner, names in _DISTURBANCES.items():
                 for name in names:
                     stack.enter_context(patch.object(owner, name, self._noted(owner, name)))
@@ -198,7 +204,7 @@ class _Watch:
             self._disturb()
         if manager._sender.revision != self._revision:
             self._revision = manager._sender.revision
-            self._busy(self._devices, "the manager keeps sending desired states")
+            self._busy(self._devices, _SENDING)
         if context.history.next_s == self._sampled_s:
             return
         self._sampled_s, self._samplings = context.history.next_s, self._samplings + 1
