@@ -21,7 +21,7 @@ DEFAULT_SAMPLE = {
     "one-host/pool-full/snapshot": REFUSED,
     "one-host/with-snapshot/empty-head": WAITS,
     "two-hosts/backing-up/restore": DONE,
-    "two-hosts/host-down/rebalance": WAITS,
+    "two-hosts/host-down/rebalance": None,  # the rebuild delay expires while it waits
     "two-hosts/served/clone": DONE,
     "two-hosts/served/rollback": DONE,
     "two-hosts/mounted/maintain-head": DONE,

@@ -325,7 +325,7 @@ class TransientStorm:
             async with asyncio.timeout(RECOVERY_S):
                 while failed := [n for n in range(GRAINS) if not await attempt(n)]:
                     await self._follow_advice()
-                    liveness.disturb()  # writes advance the disks' generations
+                    liveness.disturb()  # looking up lost blocks in a pool writes to its disks
                     await asyncio.sleep(pause_s := min(2 * pause_s, 60))
         return failed
 
