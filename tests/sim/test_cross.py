@@ -22,6 +22,7 @@ DEFAULT_SAMPLE = {
     "one-host/with-snapshot/empty-head": WAITS,
     "two-hosts/backing-up/restore": DONE,
     "two-hosts/host-down/rebalance": None,  # the rebuild delay expires while it waits
+    "two-hosts/off-for-maintenance/rebalance": WAITS,
     "two-hosts/served/clone": DONE,
     "two-hosts/served/rollback": DONE,
     "two-hosts/mounted/maintain-head": DONE,
