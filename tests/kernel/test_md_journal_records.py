@@ -52,3 +52,10 @@ def test_it_does_not_pass_a_damaged_block(damaged: int) -> None:
     ring = journal(30, [5, 6, 7, 8])
     ring[damaged] = ring[damaged][:-1] + bytes([ring[damaged][-1] ^ 1])
     assert earliest(ring, 12) == 8
+
+
+@pytest.mark.parametrize("damaged", [5, 8, 9, 15])
+def test_the_tail_stays_if_md_would_not_reach_a_later_record(damaged: int) -> None:
+    ring = journal(30, [5, 6, 7, 8])
+    ring[damaged] = bytes(4096)
+    assert earliest(ring, 4) == 4

@@ -306,7 +306,8 @@ def members_of(kernel_name: str) -> dict[str, MemberState]:
     narrow_write_error). Such a leg counts as failed if an in-sync leg has all its blocks, and more.
 
     md fails a journal's leg only once the others have answered that write. If one of them holds it,
-    that one must stay, or the journal would fail. So the first counts as failed at once.
+    that one must stay, or the journal would fail. So the first counts as failed at once, even on
+    kernels whose retry of the write might succeed.
     """
     found, refusing = {}, []
     devices = members(kernel_name)

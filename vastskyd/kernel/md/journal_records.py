@@ -49,25 +49,34 @@ class Ring:
         which md overwrites before it stores that the replay is complete."""
         if (record := self._record(tail)) is None:
             return tail
-        head, number = self._head(tail, record.number), record.number
-        while (at := self._before(tail, number)) is not None and at != head:
-            tail, number = at, number - 1
-        return tail
+        head, following = self._head(tail, record.number)
+        first, number = tail, record.number
+        while (at := self._before(first, number)) is not None and at != head:
+            first, number = at, number - 1
+        # If md cannot reach a later record, an earlier one must not overwrite its blocks.
+        gap = range(head, head + max(1, (first - head) % self._count))
+        others = filter(None, (self._record(at % self._count) for at in gap))
+        return tail if any(0 <= each.number - following < self._count for each in others) else first
 
-    def _head(self, at: int, number: int) -> int:
-        while (record := self._record(at)) and record.number == number:
-            at, number = (at + 1 + len(record.checksums)) % self._count, number + 1
-        return at
+    def _head(self, at: int, number: int) -> tuple[int, int]:
+        """Returns where the intact records end, and the number that the next one would have."""
+        while (found := self._record(at)) and found.number == number and self._is_intact(at, found):
+            at, number = (at + 1 + len(found.checksums)) % self._count, number + 1
+        return at, number
 
     def _before(self, end: int, number: int) -> int | None:
         for length in range(min(_RECORD_BLOCKS_MAX, self._count)):
             at = (end - 1 - length) % self._count
             record = self._record(at)
             if record and (record.number, len(record.checksums)) == (number - 1, length):
-                blocks = (self._read((at + 1 + n) % self._count) for n in range(length))
-                is_intact = tuple(_crc32c(self._seed, each) for each in blocks) == record.checksums
-                return at if is_intact else None
+                return at if self._is_intact(at, record) else None
         return None
+
+    def _is_intact(self, at: int, record: _Record) -> bool:
+        return all(
+            _crc32c(self._seed, self._read(block % self._count)) == checksum
+            for block, checksum in enumerate(record.checksums, start=at + 1)
+        )
 
     def _record(self, at: int) -> _Record | None:
         block = self._read(at % self._count)

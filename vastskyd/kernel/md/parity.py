@@ -22,12 +22,14 @@ from vastskyd.kernel.md import (
 )
 from vastskyd.kernel.md.journal_records import BLOCK_BYTES, BLOCK_SECTORS, Ring
 from vastskyd.kernel.md.superblock import ArrayState
-from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
+from vastskyd.model.errors import BusyError, ConflictError, DeviceError, LateError, VastskyError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
 from vastskyd.ports.md import ParityGeometry
 
 _NEW_ARRAY = Path("/sys/module/md_mod/parameters/new_array")
 _LOG_OFFSET_BYTES = MIB
+# Less than the time limit of `prepare_members`.
+_REWIND_S = 20.0
 
 
 def format_members(
@@ -91,7 +93,8 @@ def prepare_members(
     else:
         numbered = superblock.with_number(blocks[journal], start.journal_number)
         if start.rewinds:
-            numbered = _rewound(journal, uuid, numbered)
+            with contextlib.suppress(VastskyError):  # md itself needs only one replica
+                numbered = _rewound(journal, uuid, numbered)
         if (block := superblock.with_state(numbered, start.state)) != blocks[journal]:
             _write(journal, block)
     for leg in start.legs:
@@ -104,10 +107,12 @@ def _rewound(journal: str, uuid: str, block: bytes) -> bytes:
     """Returns the journal's superblock with its earliest intact record as the tail."""
     sectors, tail = superblock.journal_place(block)
     count = len(sectors) // BLOCK_SECTORS
-    array = sysfs.kernel_name(journal)
+    array, end_s = sysfs.kernel_name(journal), time.monotonic() + _REWIND_S
 
     @lru_cache(maxsize=2)
     def read_copies(start: int) -> list[bytes]:
+        if time.monotonic() > end_s:
+            raise LateError(f"{journal} was not read within {_REWIND_S:g} s")
         length = min(MIB, count * BLOCK_BYTES - start)
         at = MD_DATA_OFFSET_BYTES + sectors.start * SECTOR_BYTES + start
         return [direct_io.read(f"/dev/{leg}", at, length) for leg in attributes.in_sync(array)]
