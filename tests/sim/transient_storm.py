@@ -295,6 +295,7 @@ class TransientStorm:
         end_s = self.world.now_s() + RECOVERY_S
         while not self._is_repaired():
             assert self.world.now_s() < end_s, f"it is not repaired: {await self._problems()}"
+            await self._follow_advice()  # a pool's segment may fail before it holds data
             await self._resume_rebuild()
             await asyncio.sleep(5)
         await self.checker.read_all(HEAD, NAME)
