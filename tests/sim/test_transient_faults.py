@@ -18,7 +18,20 @@ from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import Raid1Array
 
 # These seeds have found faults.
-FOUND = (100314, 100419, 100869, 200018, 300217, 400349, 400363, 400438, 400471, 400759, 501006)
+FOUND = (
+    100314,
+    100419,
+    100869,
+    200018,
+    300217,
+    400349,
+    400363,
+    400438,
+    400471,
+    400759,
+    501006,
+    502001,
+)
 
 
 @pytest.mark.parametrize("seed", long_except((*range(1, 12), *FOUND), 1))

@@ -74,6 +74,9 @@ class ParityLayout(MdLayout):
         if journal is None or not is_ready or not journal_answers(draft, segment):
             draft.wait_for(spec, "its journal is not ready yet")
             return
+        if journal.refuses_writes:  # each attempt would fail, and hold up a detach
+            draft.wait_for(spec, "its journal has failed; detach the volume, and attach it again")
+            return
         connected = _connected_legs(draft, segment)
         in_set = segment.in_state(*segment.assembled_states())
         others = tuple(
