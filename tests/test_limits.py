@@ -126,7 +126,7 @@ EXPECTED = {
     "join token lifetime": format_duration(3600),
     "a disconnected leg is given up": format_duration(TIMES.leg_timeout_s),
     "a stalled leg counts as disconnected": format_duration(STALL_S),
-    "NBD request timeout": format_duration(REQUEST_TIMEOUT_S),
+    "NBD and NVMe/TCP request timeout": format_duration(REQUEST_TIMEOUT_S),
     "a silent host is unreachable": format_duration(TIMES.dead_after_s),
     "its replicas are rebuilt": format_duration(TIMES.rebuild_delay_s),
     "a new manager waits for a host": (
