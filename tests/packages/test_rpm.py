@@ -51,6 +51,8 @@ def test_rpmlint_finds_nothing(rpms: tuple[Path, ...]) -> None:
     if said.count("rpmlint: 2.4."):
         found = [line for line in found if WRONG not in line]
     found = [line for line in found if not NO_HOME_PAGE.search(line)]
+    # The client's code is in python3-vastskyd, so its references are most of its size.
+    found = [line for line in found if "client.noarch: W: package-with-huge-docs" not in line]
     # libvirt runs hooks only from /etc, and an executable %config file would be an error.
     hook = "vastsky-libvirt.noarch: W: non-conffile-in-etc /etc/libvirt/hooks/qemu.d/vastsky"
     assert [line for line in found if line != hook] == []
