@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from tests.sim.fixtures.hosts import shut_down
 from tests.sim.fixtures.pauses import Writers, measure
 from tests.tiers import long_except
 
@@ -46,6 +47,22 @@ def test_crash_of_a_storage_host(kind: str, caplog: pytest.LogCaptureFixture) ->
         assert ("committed" in stages) is (kind not in ("three", "raid5"))
 
     measure(body, [kind])
+
+
+@pytest.mark.parametrize("is_announced", [False, True])
+def test_only_an_unplanned_loss_is_logged_with_its_reason(is_announced, caplog) -> None:
+    async def body(writers: Writers) -> None:
+        victim = writers.hosts_of("two-0")[0]
+        await writers.start()
+        if is_announced:
+            await shut_down(writers.cluster, [victim])
+        else:
+            writers.cluster.world.power_cut(victim)
+        await asyncio.sleep(20)
+        reasons = re.findall(r"leg \w+ is given up: (.*)", caplog.text)
+        assert reasons == ([] if is_announced else ["no path for 2 s or longer"])
+
+    measure(body, ["two"])
 
 
 def test_wait_for_the_manager(caplog: pytest.LogCaptureFixture) -> None:

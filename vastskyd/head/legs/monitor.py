@@ -1,5 +1,6 @@
 """Gathers the facts about each leg for planning/leg_wait.py, and keeps the legs' states."""
 
+import logging
 import math
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -32,6 +33,8 @@ from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.desired_state import HeadDesiredState, LegSpec, SegmentSpec, VolumeSpec
+
+log = logging.getLogger(__name__)
 
 K = TypeVar("K")
 
@@ -79,6 +82,7 @@ class _Watched:
     facts: Facts = _UNMAPPED
     evidence: Evidence = field(default_factory=Evidence)
     is_behind: bool = False
+    has_failed: bool = False
     dead: tuple[str, ...] = ()
     suspended_s: float = NEVER
 
@@ -167,7 +171,9 @@ class LegMonitor:
         self, extent: ExtentId, step: Step, seen: ObservedLeg | None, decided: Decisions
     ) -> None:
         watched = self._legs[extent]
-        watched.leg = step.leg
+        if step.failure and not watched.has_failed and _is_unplanned_loss(watched):
+            log.warning("leg %s is given up: %s", extent, step.failure.message)
+        watched.leg, watched.has_failed = step.leg, step.failure is not None
         if step.failure:
             decided.failures[extent] = step.failure
         elif step.leg.state is State.SEARCHING and watched.facts.queues_io:
@@ -237,6 +243,10 @@ def _with_role(
         has_parity=segment.parity is not None and leg.state in (LegState.IN_SYNC, LegState.JOINING),
         in_maintenance=leg.in_maintenance,
     )
+
+
+def _is_unplanned_loss(watched: _Watched) -> bool:
+    return watched.facts.queues_io and not (watched.is_behind or watched.facts.is_departing)
 
 
 def _is_restless(watched: _Watched) -> bool:
