@@ -23,6 +23,8 @@ from botocore.config import Config
 from tools.cluster.checks import require
 
 BUCKET = "verified"
+SDK_DEFAULTS = "defaults"
+"""The mode with boto3's own timeouts and retries. Otherwise each request is sent once."""
 _SLOTS = 8
 # The first size is stored in the index.
 _SIZES = (2_000, 40_000, 40_001)
@@ -48,13 +50,11 @@ def presigned_get(url: str, key_id: str, secret: str, key: str) -> str:
 
 
 class Verifier:
-    def __init__(self, url: str, ca_file: str, key_id: str, secret: str) -> None:
-        config = Config(
-            retries={"total_max_attempts": 1},
-            proxies={},
-            connect_timeout=3,
-            read_timeout=_TIMEOUT_S,
-        )
+    def __init__(self, url: str, ca_file: str, key_id: str, secret: str, mode: str = "") -> None:
+        config = Config(proxies={})
+        if mode != SDK_DEFAULTS:
+            once = {"total_max_attempts": 1}
+            config = config.merge(Config(retries=once, connect_timeout=3, read_timeout=_TIMEOUT_S))
         session = boto3.Session(key_id, secret, region_name="us-east-1")
         self._s3 = session.client("s3", endpoint_url=url, config=config, verify=ca_file)
         self._keys = [f"key-{slot}" for slot in range(_SLOTS)]

@@ -42,6 +42,7 @@ FEATURES = {
 """For each line of the README's feature list: scenarios with a fault and a verifying writer."""
 
 PROCEDURES = [
+    "apart/test_readme_clients_lab.py",
     "apart/test_readme_managers_lab.py",
     "apart/test_readme_recovery_lab.py",
     "apart/test_readme_reinstallation_lab.py",

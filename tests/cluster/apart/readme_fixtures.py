@@ -17,10 +17,14 @@ LIMIT_S = 240
 SETTLED_S = 90
 
 
-def follow_readme(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
-    """Runs the commands without a pause, with the lab's addresses and disks."""
+def follow_readme(
+    lab: Lab, debs: tuple[Path, ...], disk_mib: int = 256, clients: tuple[str, ...] = ()
+) -> Cluster:
+    """Runs the commands without a pause, with the lab's addresses and disks. The guests `clients`
+    stay outside the cluster."""
     hosts = Hosts(lab, heads=HOSTS, stores=())
-    lab.up({name: [Disk("d1", 256 * MIB)] for name in HOSTS}, debs, hosts.prepare_with_defaults)
+    disks = {name: [Disk("d1", disk_mib * MIB)] for name in HOSTS} | dict.fromkeys(clients, ())
+    lab.up(disks, debs, hosts.prepare_with_defaults)
     disk = lab[FIRST].run(["realpath", lab[FIRST].disk_link("d1")]).stdout.strip()
     token, readme = "", (ROOT / "README.md").read_text()
     for host, line in re.findall(r"^(host\d)# (.*?)(?: +#.*)?$", readme, re.M):

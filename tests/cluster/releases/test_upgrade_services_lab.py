@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.apart.object_fixtures import ADDRESS, DISK, JOB_S, MEMORY_MIB, PACKAGES
-from tests.cluster.releases.upgrade_fixtures import overwrite, stages, verify
+from tests.cluster.releases.upgrade_fixtures import overwrite, stages, verify, with_objects
 from tests.samples import require_history, since
 from tools.cluster.cluster import Cluster, Writer, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
@@ -29,11 +29,6 @@ Steps = list[tuple[tuple[Path, ...], str]]
 @pytest.fixture
 def steps(version: str, debs: tuple[Path, ...]) -> Steps:
     return list(product(stages(version, debs).values(), ORDER))
-
-
-def with_objects(debs: tuple[Path, ...]) -> tuple[Path, ...]:
-    client = next(deb for deb in debs if deb.name.startswith("vastsky-client_"))
-    return (*debs, client.with_name(client.name.replace("client", "objects")))
 
 
 @pytest.fixture

@@ -19,6 +19,11 @@ def stages(version: str, debs: tuple[Path, ...]) -> dict[str, tuple[Path, ...]]:
     return {version: history.packages(INTERMEDIATE), INTERMEDIATE: debs}
 
 
+def with_objects(debs: tuple[Path, ...]) -> tuple[Path, ...]:
+    client = next(deb for deb in debs if deb.name.startswith("vastsky-client_"))
+    return (*debs, client.with_name(client.name.replace("client", "objects")))
+
+
 def overwrite(head: Guest, volume: str) -> str:
     """Writes random data to the start of a volume, and returns its digest."""
     device = f"/dev/vastsky/{volume}"

@@ -1,0 +1,115 @@
+"""NFS, SMB, iSCSI and S3 clients get no error while the README's hosts are upgraded and rebooted.
+
+The tests share one cluster, which starts with the previous release, and its clients. The last one
+verifies their data and prints their pauses, which are meaningful only on an idle machine.
+"""
+
+import re
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from tests.cluster.apart.client_fixtures import CLIENT, TIMED_OUT, Office, other_than
+from tests.cluster.apart.object_fixtures import MEMORY_MIB, PACKAGES
+from tests.cluster.apart.readme_fixtures import HOSTS, LIMIT_S, ROOT, follow_readme
+from tests.cluster.releases.upgrade_fixtures import with_objects
+from tests.samples import require_history
+from tools.cluster.shares import finish_writers
+from tools.lab.lab import Lab
+from tools.releases import history
+
+pytestmark = pytest.mark.lab
+
+PREVIOUS = list(history.RELEASES)[-1]
+# Well below the minute for which a failover waits if only vastskyd has stopped.
+CRASH_FAILOVER_S = 40
+
+
+@pytest.fixture(scope="module")
+def lab():
+    """A fixture of its own, so that the journals can be collected if the set-up fails."""
+    with Lab(memory_mib=MEMORY_MIB, packages=PACKAGES) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def office(lab, debs, tmp_path_factory):
+    require_history(PREVIOUS)
+    made = Office(follow_readme(lab, with_objects(history.packages(PREVIOUS)), 1024, (CLIENT,)))
+    with ExitStack() as stack:
+        made.start_clients(stack, tmp_path_factory.mktemp("clients"))
+        yield made
+
+
+@contextmanager
+def unnoticed(office, step):
+    with office.observed(step) as outcome:
+        yield outcome
+    assert not outcome.failed_requests
+    assert not outcome.logged(TIMED_OUT)
+    assert not outcome.logged("Traceback.*|.*ordering cycle.*")
+    assert not outcome.floods()
+
+
+def upgrade(office, debs, name):
+    heads = office.heads()
+    office.lab.install(with_objects(debs), [name])
+    office.await_managers()
+    assert office.heads() == heads
+
+
+def reboot(office, name):
+    office.reboot(name)
+    assert not [problem for problem in office.await_return(name) if "--force" in problem]
+    assert name not in office.heads().values()
+
+
+def kinds(outcome):
+    return {event.kind for event in outcome.events}
+
+
+def test_upgrades_move_nothing(office, debs):
+    for name in HOSTS:
+        with unnoticed(office, f"upgrade of {name}") as outcome:
+            upgrade(office, debs, name)
+        assert "leg-lost" not in kinds(outcome)
+
+
+def test_plain_reboots(office):
+    for name in office.hosts_by_load():
+        with unnoticed(office, f"reboot of {name}") as outcome:
+            reboot(office, name)
+        assert "node-unreachable" not in kinds(outcome)
+
+
+def test_upgrades_and_reboots_in_maintenance(office, debs):
+    guide = (ROOT / "docs/guide/maintenance.md").read_text()
+    (maintain,) = re.findall(r"(vastskyctl .*) && ssh \$host systemctl reboot", guide)
+    for name in office.hosts_by_load():
+        with unnoticed(office, f"maintenance of {name}"):
+            office[other_than(name)].run(f"host={name}; {maintain}", LIMIT_S)
+            assert name not in office.heads().values()
+            upgrade(office, debs, name)
+            reboot(office, name)
+
+
+def test_a_power_cut_still_fails_over_promptly(office):
+    name = next(office.hosts_by_load())
+    with office.observed(f"power cut of {name}") as outcome:
+        office[name].kill()
+        office.await_writes()
+        office.s3.check()
+        office.power_on(name)
+        office.await_return(name)
+    for kind in ("node-unreachable", "volume-attached"):
+        after_s = min(each.time_s for each in outcome.events if each.kind == kind) - outcome.began_s
+        print(f"{kind} after {after_s:.1f} s")
+        assert after_s < CRASH_FAILOVER_S
+
+
+def test_no_acknowledged_write_was_lost(office):
+    for step, outcome in office.outcomes.items():
+        print(f"{step:22}", *(f"{name} {s:4.1f} s " for name, s in outcome.pauses_s.items()))
+    office.s3.check()
+    finish_writers(office.writers)
+    assert all(0 < writer.count() <= writer.slots for writer in office.writers.values())
