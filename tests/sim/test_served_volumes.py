@@ -11,10 +11,11 @@ from tests.sim.fixtures.services import ADDRESS, IQN, serve
 from tests.sim.fixtures.volumes import at_the_end, writing
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
 from vastskyd.simulator.faults import Fault, FaultKind
-from vastskyd.simulator.kernel.blocks import Bio, Op
+from vastskyd.simulator.kernel.blocks import Bio, KernelState, Op
 
 
 def served_on(cluster: SimCluster, head: str) -> tuple[str, ...]:
@@ -137,3 +138,50 @@ async def test_a_fenced_head_disconnects_its_clients_before_their_writes_complet
     await cluster.ask(requests.FailoverVolume(volume="v", head=NodeId("b")))
     await asyncio.wait((write,))
     assert served.volume not in kernel.initiators
+
+
+async def logged_in(cluster: SimCluster, address: str = ADDRESS) -> KernelState:
+    """Exports a volume on h2, with the standby head h1, and returns the kernel of h2."""
+    await cluster.create()
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h1"),)))
+    await serve(cluster, address=address)
+    await cluster.attach(head="h2")
+    await cluster.until("h2 serves it", 5, lambda: served_on(cluster, "h2"))
+    kernel = cluster.world.hosts["h2"].kernel
+    kernel.initiators[cluster.state_of("v").id] = (IQN,)
+    return kernel
+
+
+MOVES = {
+    "maintenance": requests.MaintainNode(node=NodeId("h2")),
+    "shutdown": requests.MaintainNode(node=NodeId("h2"), shutting_down=True, force=True),
+    "replacement": requests.ReplaceNode(node=NodeId("h2")),
+}
+
+
+@pytest.mark.parametrize("move", MOVES)
+@simulated(lambda: SimCluster(36))
+async def test_an_export_moves_while_an_initiator_is_logged_in(
+    cluster: SimCluster, move: str
+) -> None:
+    await logged_in(cluster)
+    job = await cluster.start_job(MOVES[move])
+    await cluster.until("h1 serves it", 5, lambda: served_on(cluster, "h1"))
+    assert not served_on(cluster, "h2")
+    assert (await cluster.job(job)).state is JobState.DONE
+
+
+@simulated(lambda: SimCluster(37))
+async def test_an_export_stays_if_its_initiator_cannot_follow(cluster: SimCluster) -> None:
+    kernel = await logged_in(cluster, address="")
+    job = await cluster.job(await cluster.start_job(MOVES["maintenance"]))
+    assert f"Still attached there: v (used by {IQN}" in job.message
+    assert kernel.initiators
+
+
+@simulated(lambda: SimCluster(38))
+async def test_a_logged_in_initiator_prevents_a_cluster_stop(cluster: SimCluster) -> None:
+    kernel = await logged_in(cluster)
+    job = await cluster.job(await cluster.start_job(requests.StopCluster()))
+    assert job.state is JobState.FAILED
+    assert kernel.initiators

@@ -24,6 +24,8 @@ def remove(request, monkeypatch):
         steps, left = [], iter(counts)
 
         def read(path):
+            if path.name == "alias":
+                return None
             assert path.match("iqn.*/fabric_statistics/iscsi_instance/sessions")
             steps.append(next(left))
             return steps[-1]

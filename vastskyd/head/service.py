@@ -428,10 +428,10 @@ class HeadRole:
         return plans
 
     def _is_draining(self, volume: VolumeId) -> bool:
-        """Returns whether an unmount or a use may still write to a volume that should be detached.
+        """Returns whether a service or a use may still write to a volume that should be detached.
         Their writes may need a leg, or space in the pool."""
         return (
-            self._server.is_unmounting(volume)
+            self._server.is_draining(volume)
             or self._exports.serves(volume)
             or self._uses.may_open_link(volume)
         )

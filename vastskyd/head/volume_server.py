@@ -174,7 +174,7 @@ class VolumeServer:
         services = self._services.get(volume)
         if services is None:
             return ()
-        if services.is_mount:
+        if services.stops_with_clients:
             return (services.problem,) if services.is_busy else ()
         names = await self._target.initiators(volume)
         return tuple(f"used by {name} over iSCSI" for name in names)
@@ -184,12 +184,12 @@ class VolumeServer:
         services = self._services.get(volume)
         return self._is_listing or (services is not None and not services.finished)
 
-    def is_unmounting(self, volume: VolumeId) -> bool:
-        """Returns whether a volume that should be detached is mounted only for its own services."""
+    def is_draining(self, volume: VolumeId) -> bool:
+        """Returns whether a volume that should be detached is open only for its own services."""
         services = self._services.get(volume)
         if services is None or services.finished:
             return False
-        return services.is_mount and not services.is_busy
+        return services.stops_with_clients and not services.is_busy
 
     def releases_versions(self, volume: VolumeId) -> bool:
         """Returns whether a snapshot's device may be about to be unmounted."""

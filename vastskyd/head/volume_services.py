@@ -99,6 +99,11 @@ class VolumeServices:
         return (failure or self._status.problem or self._goal.refusal)[:TEXT_LENGTH_MAX]
 
     @property
+    def stops_with_clients(self) -> bool:
+        """Whether a detach stops the steps even while clients are connected."""
+        return self.is_mount or self._goal.moving
+
+    @property
     def is_busy(self) -> bool:
         """Whether the steps cannot be stopped, because another program uses the mount."""
         return self._goal.served is None and isinstance(self._error, BusyError)

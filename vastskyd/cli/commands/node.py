@@ -26,6 +26,7 @@ from vastskyd.cli.output.volume import health
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Role
+from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -185,18 +186,21 @@ def replace(name: str, successor: str | None, options: RequestOptions) -> None:
         field=requests.MaintainNode.until_back, is_flag=True)  # fmt: skip
 @option("--evacuate", "empty", old_name="--empty", field=requests.MaintainNode.empty, is_flag=True)
 @option("--force", field=requests.MaintainNode.force, is_flag=True)
+@click.option("--require-idle", is_flag=True, help="Exit with status 4 if volumes remain attached"
+              " to the node. It stays in maintenance.")  # fmt: skip
 @job_options
-def maintain(name: str, options: RequestOptions, **plan: Any) -> None:
+def maintain(name: str, require_idle: bool, options: RequestOptions, **plan: Any) -> None:
     """Put a node into maintenance, and wait until it is safe to shut down.
 
-    Idle volumes attached to the node move to their standby heads; volumes in use are reported.
+    Idle volumes, services, and iSCSI exports with a floating address move to their standby heads;
+    volumes that stay are reported.
     During the maintenance window, the node's legs are not rebuilt elsewhere and nothing new is
     placed on it. When it returns, `raid1` legs receive only the writes that they missed; other legs
     are rebuilt in full.
 
     \b
     Examples:
-      vastskyctl node maintain store3 --until-online && ssh store3 reboot
+      vastskyctl node maintain store3 --until-online --require-idle && ssh store3 reboot
       vastskyctl node maintain store3 --duration 4h --evacuate
 
     With --json: Job.
@@ -205,9 +209,22 @@ def maintain(name: str, options: RequestOptions, **plan: Any) -> None:
     node is in maintenance and the two share a volume, the command waits for that node. A host that
     shuts down or reboots cleanly enters maintenance automatically, for 30 minutes.
     """
+    if require_idle and options.no_wait:
+        raise click.UsageError("--require-idle and --no-wait cannot be combined")
     request = requests.MaintainNode(node=NodeId(name), **plan)
     with connect() as client:
         start_job(client, request, options)
+        if require_idle and not options.dry_run:
+            _check_idle(client, request.node)
+
+
+def _check_idle(client: Client, name: NodeId) -> None:
+    if volumes := _volumes_on(client, name):
+        raise BusyError(
+            f"volumes are still attached to {name}: {', '.join(each.name for each in volumes)}",
+            hint="stop their programs, detach those without a standby head, and repeat the command;"
+            f" or give up: `vastskyctl node resume {name}`",
+        )
 
 
 @node.command()

@@ -21,6 +21,8 @@ class ServiceGoal(msgspec.Struct, frozen=True):
     """None stops them."""
     leaving: bool = False
     """The volume should be detached, but its iSCSI target stays while an initiator uses it."""
+    moving: bool = False
+    """Its clients will find the floating address on another head, so they do not keep it here."""
     withdrawn: bool = False
     """Whether to withdraw the floating address."""
     settings: str = ""
@@ -41,6 +43,8 @@ def service_goal(
     if spec is None or observed.epochs(spec.id) - {spec.epoch}:
         return ServiceGoal(reason="this head was fenced")
     if not spec.attached:
+        if spec.moving and spec.serving is not None and spec.serving.address:
+            return ServiceGoal(moving=True, reason="it moves to another head")
         return ServiceGoal(leaving=True, reason="it is being detached")
     serving, device = spec.serving, observed.volumes.get(spec.id)
     # After a downgrade to 0.3.0, a mount's record reads as an export without initiators.

@@ -303,6 +303,7 @@ def volume_spec(
         segments=specs[: len(volume.segments)],
         journals=specs[len(volume.segments) :],
         exposed=not attachment.mending,
+        moving=not attachment.mending and attachment.then not in (None, attachment.head),
         serving=volume.serving,
         pool=_pool_spec(context, volume),
         for_guest=volume.for_guest,

@@ -471,6 +471,7 @@ class VolumeSpec(SparseRecord):
         "split": 5,
         "holders": 6,
         "salvage": 6,
+        "moving": 6,
     }
 
     id: VolumeId
@@ -502,6 +503,8 @@ class VolumeSpec(SparseRecord):
     holders: tuple[SegmentHolders, ...] | None = None
     """As last reported. None if legs may lack blocks that no head has reported holders for."""
     salvage: SalvageOrder | None = None
+    moving: bool = False
+    """It is being detached because another head takes it over."""
 
     def active_segments(self) -> tuple[SegmentSpec, ...]:
         """Returns the data segments, and then the journals."""

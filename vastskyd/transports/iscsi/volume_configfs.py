@@ -11,13 +11,15 @@ exclusively, so an iblock backstore without a LUN keeps the head from mounting t
 """
 
 import re
+from contextlib import suppress
 from pathlib import Path
 
-from vastskyd.kernel import sysfs
+from vastskyd.kernel import sysfs, tcp_connections
 from vastskyd.kernel.addresses import HostAddresses
-from vastskyd.model.cluster.network import with_port
+from vastskyd.model.cluster.network import SERVED_PORT, with_port
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.device_names import IQN_PREFIX, served_target
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.iscsi import volume_portals
@@ -165,6 +167,10 @@ def remove(volume: VolumeId) -> None:
     """Closes the target's connections and removes it, even if it is only partly set up."""
     group, opened = _group(volume), _device(volume)
     disable(group)
+    if address := sysfs.attribute(opened / "alias"):
+        # A login in progress could still complete, and its commands would fail without the LUN.
+        with suppress(DeviceError, OSError):  # not every kernel can abort connections
+            tcp_connections.abort_accepted(address.partition("/")[0], SERVED_PORT)
     for name in sysfs.names(group / "acls"):
         acl = group / "acls" / name
         (acl / "lun_0" / "unit").unlink(missing_ok=True)
