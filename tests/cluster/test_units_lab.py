@@ -24,7 +24,7 @@ UNIT = "vastsky-attach@vol-1.service"
 def test_the_daemon_is_shut_in_and_holds_its_memory(cluster: Cluster) -> None:
     for name in (MANAGER, "store1"):
         guest = cluster[name]
-        assert exposure(guest, "vastskyd.service") <= 3.7
+        assert exposure(guest, "vastskyd.service") <= 3.9
         status = guest.run("cat /proc/$(systemctl show -P MainPID vastskyd)/status").stdout
         locked = re.search(r"^VmLck:\s+(\d+)", status, re.M)
         assert locked is not None

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from tools.cluster.cluster import Cluster
 from tools.cluster.hosts import MIB
+from tools.cluster.shares import keep_neighbours
 from tools.lab.guest import Guest
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -63,6 +64,7 @@ def fstab_entry(volume: str, place: str, *, with_unit: bool) -> str:
 
 def connect(machine: Guest, served: dict[str, str]) -> str:
     """Returns the machine's disk."""
+    keep_neighbours(machine)
     record = f"iscsiadm -m node -T {served['target']} -p {PORTAL}"
     settings = {"authmethod": "CHAP", "username": served["user"], "password": served["secret"]}
     machine.run(f"iscsiadm -m discovery -t sendtargets -p {PORTAL}", 60)

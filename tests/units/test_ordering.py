@@ -33,7 +33,8 @@ def test_nothing_delays_the_stop_of_a_floating_address() -> None:
 
 def test_the_address_waits_for_no_other_unit_during_the_grace_period() -> None:
     awaited = {each for each in listed("vastsky-address@.service", "After") if "@" in each}
-    assert awaited - listed("vastsky-nfs@.service", "After") == {"vastsky-nfs@%i.service"}
+    others = {f"vastsky-{each}@%i.service" for each in ("nfs", "gateway", "index")}
+    assert awaited - listed("vastsky-nfs@.service", "After") == others  # a store has no NFS
 
 
 @pytest.mark.parametrize("step", ["nfs", "smb", "tickle"])

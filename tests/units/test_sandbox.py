@@ -20,7 +20,7 @@ from vastskyd.store import identity_file
 PACKAGING = UNITS.parent / "packaging"
 
 EXPOSURE_MOST = {
-    "vastskyd.service": 37,
+    "vastskyd.service": 39,
     "vastsky-export@.service": 15,
     "vastsky-let-go.service": 30,
     "vastsky-attach@.service": 10,
@@ -35,7 +35,7 @@ EXPOSURE_MOST = {
     "vastsky-net@.service": 42,
     "vastsky-nfs@.service": 49,
     "vastsky-leases.service": 17,
-    "vastsky-address@.service": 48,
+    "vastsky-address@.service": 46,
     "vastsky-etcd.service": 12,
     "vastsky-file@.service": 35,
     "vastsky-gateway@.service": 17,
@@ -84,7 +84,11 @@ NETWORK_STEP_OPEN = HOST_STEP_OPEN | {
     "RestrictNamespaces_net",
 }
 OPEN = {
-    "vastskyd.service": DAEMON_OPEN | {"SystemCallFilter_resources"},  # only ioprio_set
+    "vastskyd.service": DAEMON_OPEN
+    | {
+        "SystemCallFilter_resources",  # only ioprio_set
+        "RestrictAddressFamilies_AF_PACKET",  # ARP announcements
+    },
     "vastsky-mount@.service": HOST_STEP_OPEN
     | {
         "CapabilityBoundingSet_CAP_CHOWN_FSETID_SETFCAP",
@@ -95,12 +99,7 @@ OPEN = {
         "RestrictSUIDSGID",
     },
     "vastsky-net@.service": NETWORK_STEP_OPEN | {"IPAddressDeny"},
-    "vastsky-address@.service": NETWORK_STEP_OPEN
-    | {
-        "CapabilityBoundingSet_CAP_NET_BIND_SERVICE_BROADCAST_RAW",
-        "IPAddressDeny",
-        "RestrictAddressFamilies_AF_PACKET",
-    },
+    "vastsky-address@.service": NETWORK_STEP_OPEN | {"IPAddressDeny"},
     "vastsky-nfs@.service": STEP_OPEN
     | {
         "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",

@@ -73,11 +73,18 @@ class LabShare:
         self.cluster.ctl(f"share delete {self.name} --yes", 240)
 
 
+def keep_neighbours(client: Guest) -> None:
+    """Gives the client a router's ARP lifetime, so that it follows only an announced address."""
+    client.run("echo 1200000 | tee /proc/sys/net/ipv?/neigh/*/base_reachable_time_ms", 60)
+
+
 def mount_nfs(client: Guest, address: str, path: str) -> None:
+    keep_neighbours(client)
     client.run(f"mkdir -p {path} && mount -t nfs {address}:/ {path}", 120)
 
 
 def mount_smb(client: Guest, source: str, path: str, options: str = SMB_OPTIONS) -> None:
+    keep_neighbours(client)
     options += f",username={USER},password={PASSWORD}"
     client.run(f"mkdir -p {path} && mount -t cifs -o {options} {source} {path}", 120)
 

@@ -64,7 +64,9 @@ class Segments:
     def reach(self, network: str) -> list[str]:
         """Put before a command that is to reach the guests' addresses on this network."""
         own = f"{SUBNETS[network]}.{OWN}/24"
-        self._batch([f"address replace {own} dev br{network}"])
+        # With a router's ARP lifetime, a client follows only a floating address that is announced.
+        lifetime = f"ntable change name arp_cache dev br{network} base_reachable 1200000"
+        self._batch([f"address replace {own} dev br{network}", lifetime])
         return self.prefix
 
     def _batch(self, lines: list[str]) -> None:

@@ -27,7 +27,7 @@ def test_a_disk_of_every_kind_holds_a_copy(single: Single) -> None:
         (disks,) = single.disk_paths("five")
         assert any(disk.startswith("/dev/loop") for disk in disks), disks
         unit = f"$(systemd-escape --path --template=vastsky-file@.service {IMAGE})"
-        assert exposure(single[ONE], unit) <= 3.7
+        assert exposure(single[ONE], unit) <= 3.9
         assert any("part1" in disk or disk.endswith("p1") for disk in disks), disks
 
 

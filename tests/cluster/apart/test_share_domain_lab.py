@@ -20,6 +20,7 @@ from tools.cluster.shares import (
     SMB,
     SMB_OPTIONS,
     LabShare,
+    keep_neighbours,
     resumption_s,
     wait_until_served,
 )
@@ -55,6 +56,7 @@ def mount(dc: Controller, client: Guest) -> None:
     client.run(f"modprobe cifs && mkdir -p {SMB} && echo {PASSWORD} | kinit alice", 120)
     has_kerberos = "SPNEGO" in client.run("cat /proc/fs/cifs/DebugData").stdout
     login = "sec=krb5" if has_kerberos else f"username=alice,domain=AD,password={PASSWORD}"
+    keep_neighbours(client)
     client.run(f"mount -t cifs -o {SMB_OPTIONS},{login} //docs.ad.test/docs {SMB}", 120)
     print(f"mounted with {login}")
 

@@ -69,10 +69,10 @@ def test_the_servers_run_in_the_hosts_network_and_are_killed_by_fencing(host, ch
         ({"config": GatewayConfig(keys=(GatewayKey(id="a", secret="b"),))}, ""),
         ({"new": True}, ""),
         ({"s3_identity": RENEWED}, ""),
-        ({"s3_identity": None}, "gateway"),
-        ({"locations": 2}, "gateway"),
-        ({"identity": RENEWED}, "index gateway"),
-        ({"port": 19300}, "index gateway"),
+        ({"s3_identity": None}, "gateway address"),
+        ({"locations": 2}, "gateway address"),
+        ({"identity": RENEWED}, "index gateway address"),
+        ({"port": 19300}, "index gateway address"),
     ],
 )
 def test_a_change_restarts_only_what_cannot_reload_it(host, changes, stopped):

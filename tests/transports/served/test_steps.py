@@ -18,7 +18,6 @@ from tests.transports.served.namespace import namespace
 from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE
 from tests.units.unit_fixtures import UNITS
 from vastskyd.kernel.devicemapper.crypt import LinuxCrypt
-from vastskyd.model.cluster.network import SERVED_PORT
 from vastskyd.model.cluster.serving import Domain, Mount, Share
 from vastskyd.model.cluster.stores import StorePart, foreign_cause
 from vastskyd.model.join_file import secret_of
@@ -511,7 +510,7 @@ def test_nfsd_starts_only_with_leases_disabled(head, nfs_files):
 def test_a_shutdown_resets_iscsi_connections_while_the_address_exists(head, state, tmp_path):
     head.sh("ip link add name lan type veth peer name other; ip address add 192.0.2.1/24 dev lan")
     head.configure(ISCSI)
-    assert head.step("address_start", "arping() { :; }") == ""
+    assert head.step("address_start") == ""
     log = tmp_path / "ss"
     stubs = f"""systemctl() {{ echo {state}; return 1; }}
         ss() {{ {{ echo "$*"; ip -brief address; }} >{log}; return 1; }}"""
@@ -519,7 +518,7 @@ def test_a_shutdown_resets_iscsi_connections_while_the_address_exists(head, stat
     assert "192.0.2.10" not in head.sh("ip -brief address")
     assert log.exists() == (state == "stopping")
     if log.exists():
-        assert f"src 192.0.2.10:{SERVED_PORT}" in log.read_text()
+        assert "src 192.0.2.10" in log.read_text()
         assert "192.0.2.10/24" in log.read_text()
 
 
@@ -538,7 +537,7 @@ def test_an_ipv6_address_works_beside_a_former_heads_and_is_no_source_address(he
     for link, address in (("lan", "2001:db8::1/64"), ("other", "2001:db8::20/128")):
         head.sh(f"ip address add {address} dev {link} nodad; ip link set {link} up")
     head.configure(replace(ISCSI, serving=replace(ISCSI.serving, address="2001:db8::20/64")))
-    assert head.step("address_start", "arping() { :; }") == ""
+    assert head.step("address_start") == ""
     assert "2001:db8::20" in head.sh("ip address show dev lan -tentative")
     head.sh("ip address delete 2001:db8::20/128 dev other")
     assert "src 2001:db8::1 " in head.sh("ip route get 2001:db8::21")

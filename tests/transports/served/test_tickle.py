@@ -61,7 +61,7 @@ class Network:
         self._now = 0.0
         monkeypatch.setattr(tickle, "established", lambda: set(self.live))
         monkeypatch.setattr(tickle, "usable_addresses", lambda: frozenset([ADDRESS] * self.up))
-        monkeypatch.setattr(tickle, "announce", lambda address: None)
+        monkeypatch.setattr(tickle, "announce", lambda link, address: None)
         monkeypatch.setattr(tickle, "tickle", self._tickle)
 
     def _tickle(self, connection: Connection) -> None:

@@ -76,6 +76,13 @@ class SettingsDirectory:
         """Returns whether a file exists, such as `mounted` or `announced` of steps.bash."""
         return (self.path / marker).exists()
 
+    def announced_link(self) -> str:
+        """Returns the interface with the floating address, or "" if that is withdrawn or fenced."""
+        with suppress(FileNotFoundError):
+            if not self.has("fenced"):
+                return (self.path / "announced").read_text(encoding="utf-8").strip()
+        return ""
+
     def mark_fenced(self) -> None:
         """Keeps the address and the servers from starting until the directory is removed."""
         (self.path / "fenced").touch()

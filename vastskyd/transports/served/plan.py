@@ -91,8 +91,10 @@ def outdated_units(old: ServedVolume, new: ServedVolume) -> tuple[str, ...]:
     """Returns the units to stop for a change that keeps the mount. The others are reloaded."""
     if (old.serving.address, has_namespace(old)) != (new.serving.address, has_namespace(new)):
         return units(old)[1:]
-    rerouted = address(old) if old.serving.gateway != new.serving.gateway else ()
     changed = [unit(step, old.volume) for step in objects.outdated_steps(old, new)]
+    # S3 clients wait for an absent address, but a closed port uses up their few retries.
+    withdraws = old.serving.gateway != new.serving.gateway or unit("gateway", old.volume) in changed
+    rerouted = address(old) if withdraws else ()
     # Samba chooses its modules and its locking when a client connects.
     if len({(each.serving.share or Share()).time_machine for each in (old, new)}) > 1:
         changed.append(unit("smb", old.volume))
@@ -150,7 +152,7 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "NETWORK": serving.network,
         "GATEWAY": serving.gateway,
         "IN_NAMESPACE": "yes" if has_namespace(volume) else "",
-        "ISCSI_PORT": str(SERVED_PORT),
+        "ISCSI_PORT": str(SERVED_PORT),  # for the steps of 0.7.0 and earlier
         "S3_PORT": "" if volume.objects is None else str(volume.objects.s3_port),
     } | (_blank_check(volume) if mount.if_blank else {})
 

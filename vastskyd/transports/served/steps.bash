@@ -477,7 +477,9 @@ net_stop() {
 }
 
 # `announced` exists while clients may reach the address. vastskyd relies on it when it is fenced.
+# neighbours.py sends the announcements.
 address_start() {
+    [[ -n $IN_NAMESPACE ]] || address_stop # an interrupted one leaves no local route
     find_interface
     printf '%s\n' "$INTERFACE" >"$SETTINGS/announced"
     if [[ -z $IN_NAMESPACE ]]; then
@@ -486,8 +488,6 @@ address_start() {
         local flags=()
         [[ $ADDRESS != *:* ]] || flags=(nodad preferred_lft 0)
         must "add the address" ip address replace "$ADDRESS" dev "$INTERFACE" "${flags[@]}"
-        # Without arping the neighbours notice the move within half a minute.
-        ! command -v arping >/dev/null || arping -q -U -c 2 -I "$INTERFACE" "${ADDRESS%/*}" || true
         return
     fi
     local gateway=${GATEWAY:-$(host_gateway)} nodad=''
@@ -561,8 +561,10 @@ wait_for_own_mounts() {
 reset_clients() {
     local ip=${ADDRESS%/*}
     [[ -n $S3_PORT || $(systemctl is-system-running) == stopping ]] || return 0
+    # Without this route, the address can still send resets, but accepts no new connection.
+    ip route delete table local local "$ip" 2>/dev/null || true
     [[ $ip != *:* ]] || ip=[$ip]
-    ss --tcp --numeric --kill state established src "$ip:${S3_PORT:-$ISCSI_PORT}" >/dev/null || true
+    ss --tcp --numeric --kill state connected exclude time-wait src "$ip" >/dev/null || true
 }
 
 links_are_down() {

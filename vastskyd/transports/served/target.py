@@ -6,7 +6,7 @@ host's firewall and routes apply to it. Other services get a namespace of their 
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import msgspec
@@ -28,6 +28,7 @@ from vastskyd.transports.served import (
     smb_domain,
     smb_sessions,
 )
+from vastskyd.transports.served.announcer import Announcement
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
@@ -47,6 +48,7 @@ class ServedVolumes:
     proc: Path = Path("/proc")
     sys: Path = Path("/sys")
     interfaces: Callable[[], list[Interface]] = interfaces
+    _announcements: dict[VolumeId, Announcement] = field(default_factory=dict, init=False)
 
     def _directory(self, volume: VolumeId) -> SettingsDirectory:
         return SettingsDirectory(self.root / volume)
@@ -82,7 +84,6 @@ class ServedVolumes:
             return ServiceStatus(mounted=True, problem=problem)
         if problem := await self._undone(applied, states):
             return ServiceStatus(mounted, problem=problem, disconnected=problem == _TARGET_LOST)
-        reachable = directory.has("announced") or not applied.volume.serving.address
         failed = [
             f"{name} {state.failure}; `journalctl -u {name}` has its log"
             for name, state in states.items()
@@ -91,18 +92,26 @@ class ServedVolumes:
         has_space = mounted and applied.volume.serving.store is None
         logins = smb_domain.problem(applied.volume, directory.path)
         has_acls = mounted and applied.volume.serving.domain is not None
+        unannounced = self._announcements[volume].problem if volume in self._announcements else ""
         status = ServiceStatus(
             mounted=mounted,
             ready=all(state.running for state in states.values())
-            and reachable
+            and self._is_reachable(applied)
             and logins is not None
             and (mounted or mount is None),
-            problem=(directory.problem() or failed[0]) if failed else logins or "",
+            problem=(directory.problem() or failed[0]) if failed else logins or unannounced,
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
             old_acls=has_acls and not directory.has("acls-inherited"),
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
+
+    def _is_reachable(self, applied: Applied) -> bool:
+        serving = applied.volume.serving
+        # vastskyd may have stopped before the announcement. `served` reports that for a mount.
+        is_started = applied.complete or serving.mount is not None
+        has_address = self._directory(applied.volume.volume).has("announced")
+        return not serving.address or (has_address and is_started)
 
     async def _undone(self, applied: Applied, states: Mapping[str, UnitState]) -> str:
         """Describes what another program has changed although all units run."""
@@ -225,7 +234,20 @@ class ServedVolumes:
     async def _start_iscsi(self, volume: ServedVolume) -> None:
         if all(each.volume != volume.volume for each in await self.iscsi.served()):
             await self.iscsi.serve(volume)
+        await self._add_address(volume)
+
+    async def _add_address(self, volume: ServedVolume) -> None:
+        directory = self._directory(volume.volume)
+        if not directory.has("announced"):
+            self._end_announcement(volume.volume)
         await self.systemd.job("start", plan.address(volume))
+        is_on_host = volume.serving.address and not plan.has_namespace(volume)
+        if is_on_host and volume.volume not in self._announcements:
+            self._announcements[volume.volume] = Announcement(directory, volume.serving.ip)
+
+    def _end_announcement(self, volume: VolumeId) -> None:
+        if announcement := self._announcements.pop(volume, None):
+            announcement.task.cancel()
 
     async def _start_mounted(self, old: Applied | None, volume: ServedVolume) -> None:
         job, mount = self.systemd.job, plan.foundations(volume)[:1]
@@ -256,7 +278,7 @@ class ServedVolumes:
 
     async def _start_address(self, volume: ServedVolume) -> None:
         try:
-            await self.systemd.job("start", plan.address(volume))
+            await self._add_address(volume)
         except DeviceError:
             # If its grace period ended now, the NFS server would forget who may reclaim locks.
             await self.systemd.job("stop", [plan.unit("nfs", volume.volume)])
@@ -275,6 +297,7 @@ class ServedVolumes:
         return []
 
     async def withdraw_address(self, volume: VolumeId) -> None:
+        self._end_announcement(volume)
         directory = self._directory(volume)
         applied = directory.applied()
         if applied is None or not applied.volume.serving.address:

@@ -9,7 +9,6 @@ One process runs in the network namespace of each served volume, so this module 
 """
 
 import errno
-import fcntl
 import os
 import select
 import socket
@@ -20,6 +19,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, NoReturn
 
+from vastskyd.transports.served.neighbours import ROUNDS_S, announce, has_carrier, is_up, query_link
 from vastskyd.transports.served.tcp_table import (
     ESTABLISHED,
     Connection,
@@ -32,21 +32,14 @@ LINK: Final = "service"
 FILE_NAME: Final = "connections"
 CONNECTIONS_MAX: Final = 4096
 
-# Packets can be lost, and Linux answers at most one invalid segment in 0.5 s.
-_ROUNDS_S: Final = (0.0, 0.6, 1.2, 2.0, 3.0, 5.0, 8.0)
 _POLL_S: Final = 1.0
 _WRITE_RETRY_S: Final = 10.0
 _LINE_BYTES_MAX: Final = 128
 
-_SIOCGIFFLAGS: Final = 0x8913
 _SIOCGIFADDR: Final = 0x8915
-_SIOCGIFHWADDR: Final = 0x8927
-_IFF_UP_AND_RUNNING: Final = 0x41
 _IFA_F_TENTATIVE: Final = 0x40
 _RTM_NEWLINK: Final = 16
 _RTMGRP_LINK_AND_ADDRESSES: Final = 0x111
-_ETH_P_IP: Final = 0x0800
-_ETH_P_ARP: Final = 0x0806
 _TCP_ACK: Final = 0x10
 
 
@@ -136,46 +129,18 @@ def store(directory: str, connections: Iterable[Connection]) -> None:
         os.fsync(parent)
 
 
-def _query_link(request: int) -> bytes:
-    """Returns the result in `struct ifreq`; see netdevice(7)."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        return fcntl.ioctl(any_socket, request, LINK.encode().ljust(40, b"\0"))[16:]
-
-
-def _is_up(flags: int) -> bool:
-    return flags & _IFF_UP_AND_RUNNING == _IFF_UP_AND_RUNNING
-
-
 def usable_addresses() -> frozenset[bytes]:
     """Returns the link's global addresses, or none while it is down."""
     found = set()
     with suppress(OSError):
-        if not _is_up(struct.unpack_from("H", _query_link(_SIOCGIFFLAGS))[0]):
+        if not has_carrier(LINK):
             return frozenset()
-        found.add(_query_link(_SIOCGIFADDR)[4:8])
+        found.add(query_link(LINK, _SIOCGIFADDR)[4:8])
     with suppress(FileNotFoundError), open("/proc/net/if_inet6", encoding="ascii") as lines:
         for address, _, _, scope, flags, name in map(str.split, lines):
             if name == LINK and not int(scope, 16) and not int(flags, 16) & _IFA_F_TENTATIVE:
                 found.add(bytes.fromhex(address))
     return frozenset(found)
-
-
-def announce(address: bytes) -> None:
-    """Sends an ARP announcement (RFC 5227) or an unsolicited neighbour advertisement (RFC 4861)."""
-    hardware = _query_link(_SIOCGIFHWADDR)[2:8]
-    if family(address) == socket.AF_INET:
-        request = struct.pack("!HHBBH", 1, _ETH_P_IP, 6, 4, 1) + hardware + address
-        broadcast = (LINK, _ETH_P_ARP, 0, 0, b"\xff" * 6)
-        with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as sender:
-            sender.sendto(request + bytes(6) + address, socket.MSG_DONTWAIT, broadcast)
-        return
-    # Type 136 with the override flag, and the option "target link-layer address".
-    advertisement = struct.pack("!BxxxBxxx16sBB6s", 136, 0x20, address, 2, 1, hardware)
-    all_nodes = ("ff02::1", 0, 0, socket.if_nametoindex(LINK))
-    with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as sender:
-        sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
-        sender.bind((address_text(address), 0))
-        sender.sendto(advertisement, socket.MSG_DONTWAIT, all_nodes)
 
 
 def tickle(connection: Connection) -> None:
@@ -215,7 +180,7 @@ class Tickler:
         if was_down or addresses != self._addresses:
             self._addresses = addresses
             self._former = _bounded(self._live, self._former)
-            self._rounds = [now + delay for delay in _ROUNDS_S]
+            self._rounds = [now + delay for delay in ROUNDS_S]
         if not addresses:
             return _POLL_S
         self._live = {each for each in live if each.local in addresses}
@@ -228,7 +193,7 @@ class Tickler:
         del self._rounds[0]
         for address in self._addresses:
             try:
-                announce(address)
+                announce(LINK, address)
             except OSError as error:
                 _log(f"cannot announce {address_text(address)}: {error}")
         # A clone has the record of its source, whose clients use another address.
@@ -274,7 +239,7 @@ def _link_went_down(events: socket.socket) -> bool:
             down = True
             continue
         kind, index, flags = struct.unpack_from("4xH14xiI", event)
-        if kind == _RTM_NEWLINK and not _is_up(flags):
+        if kind == _RTM_NEWLINK and not is_up(flags):
             with suppress(OSError):
                 down |= socket.if_indextoname(index) == LINK
 

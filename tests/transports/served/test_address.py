@@ -1,0 +1,198 @@
+"""Moves the address of an iSCSI export or object store between real network namespaces."""
+
+import asyncio
+import select
+import sys
+
+import pytest
+
+from tests.objects.program.process import PROGRAM, key_of
+from tests.transports.served.address_head import PORT
+from tests.transports.served.namespace import namespace
+from tests.transports.serving_fixtures import ID, ISCSI, Host
+from tests.waiting import HANG_LIMIT_S, block_until
+from vastskyd.transports.served import announcer, neighbours
+from vastskyd.transports.served.directory import Applied, SettingsDirectory
+from vastskyd.transports.served.target import ServedVolumes
+
+SILENT_SERVER = f"""
+import socket
+listener = socket.create_server(("", {PORT}), family=socket.AF_INET6, dualstack_ipv6=True)
+print("listening")
+clients = []
+while True:
+    clients.append(listener.accept()[0])
+    clients[-1].recv(1)
+    print("request")
+"""
+EAGER_CLIENT = f"""
+import socket, sys
+while True:
+    with socket.create_connection((sys.argv[1], {PORT})) as server:
+        try:
+            server.send(b"x")
+            server.recv(1)
+        except ConnectionResetError:
+            print("reset")
+"""
+S3_CLIENT = """
+import sys, boto3, botocore.config
+url, *key = sys.argv[1:]
+config = botocore.config.Config(proxies={})
+s3 = boto3.Session(*key, region_name="us-east-1").client("s3", endpoint_url=url, config=config)
+print(s3.create_bucket(Bucket="bucket")["ResponseMetadata"]["RetryAttempts"])
+"""
+
+
+def next_line(process):
+    assert select.select([process.stdout], [], [], HANG_LIMIT_S)[0], "no output"
+    return process.stdout.readline().strip()
+
+
+class Lan:
+    """The clients' host, whose neighbour entries live for 20 minutes, with a bridge for heads."""
+
+    def __init__(self, host, pattern, path):
+        self.host, self.path, self._pattern = host, path, pattern
+        self.address = pattern.format(10)
+        self.ip = self.address.partition("/")[0]
+        host.sh(f"""
+            mount -t tmpfs none /run
+            ip link add name switch address 02:00:00:00:00:01 up type bridge mcast_snooping 0
+            echo 1200000 | tee /proc/sys/net/ipv?/neigh/switch/base_reachable_time_ms
+            echo 1200 | tee /proc/sys/net/ipv?/neigh/switch/delay_first_probe_time
+            ip address add {self.own(1)} dev switch
+        """)
+
+    def own(self, number):
+        return self._pattern.format(number) + " nodad" * (":" in self.ip)
+
+    def client(self, code, *arguments):
+        return self.host.start(sys.executable, "-uc", code, *arguments)
+
+
+class Head:
+    def __init__(self, lan, number, kind):
+        self._lan, self.name = lan, f"head{number}"
+        lan.host.sh(f"""
+            ip netns add {self.name}
+            ip link add name {self.name} master switch up type veth peer name lan netns {self.name}
+            ip -netns {self.name} address add {lan.own(number)} dev lan
+            for link in lo lan; do ip -netns {self.name} link set $link up; done
+        """)
+        (stubs := lan.path / "stubs").write_text("systemctl() { echo stopping; }")
+        program = (sys.executable, "-um", "tests.transports.served.address_head")
+        arguments = (str(lan.path / self.name), kind, lan.address)
+        self.daemon = self.start("env", f"BASH_ENV={stubs}", *program, *arguments)
+
+    def start(self, *words):
+        return self._lan.host.start("ip", "netns", "exec", self.name, *words)
+
+    def listen(self):
+        server = self.start(sys.executable, "-uc", SILENT_SERVER)
+        assert next_line(server) == "listening"
+        return server
+
+    def do(self, command):
+        self.daemon.stdin.write(f"{command}\n")
+        assert next_line(self.daemon) == "done"
+
+
+@pytest.fixture(params=["192.0.2.{}/24", "2001:db8::{}/64"], ids=["ipv4", "ipv6"])
+def lan(request, tmp_path):
+    with namespace() as host:
+        yield Lan(host, request.param, tmp_path)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["iscsi", "objects"])
+def test_a_waiting_client_follows_the_address_there_and_back(lan, kind):
+    """The client reconnects at once. The former head must neither accept nor refuse that."""
+    heads = [Head(lan, number, kind) for number in (2, 3)]
+    servers = [head.listen() for head in heads]
+    heads[0].do("serve")
+    client = lan.client(EAGER_CLIENT, lan.ip)
+    assert next_line(servers[0]) == "request"
+    for old, new in ((0, 1), (1, 0)):
+        heads[old].do("withdraw")
+        assert next_line(client) == "reset"
+        heads[new].do("serve")
+        assert next_line(servers[new]) == "request"
+
+
+@pytest.mark.long
+def test_a_move_costs_an_s3_request_one_retry(lan, tmp_path):
+    old, new = (Head(lan, number, "objects") for number in (2, 3))
+    ip, everywhere = (f"[{lan.ip}]", "[::]") if ":" in lan.ip else (lan.ip, "0.0.0.0")
+    gateway = new.start(*PROGRAM, f"--listen={everywhere}:{PORT}", "--workers=1", f"{tmp_path}/s")
+    assert any(line.startswith("S3 endpoint") for line in gateway.stdout)
+    server = old.listen()
+    old.do("serve")
+    client = lan.client(S3_CLIENT, f"http://{ip}:{PORT}", *key_of(tmp_path / "s"))
+    assert next_line(server) == "request"
+    old.do("withdraw")
+    block_until(lambda: lan.host.sh("ss -Htn state syn-sent"))
+    new.do("serve")
+    assert next_line(client) == "1"
+
+
+class Link(Host):
+    """A host that counts its announcements."""
+
+    def __init__(self, root):
+        super().__init__(root)
+        self.is_up, self.sent = True, []
+        self.target = ServedVolumes(self, self, root, interfaces=lambda: self.addresses)
+
+    async def job(self, verb, units, extra_s=0.0):
+        await super().job(verb, units)
+        if "address" in self.running:
+            (self.directory / "announced").write_text("lan\n")
+
+    async def count(self):
+        tasks = [each for each in asyncio.all_tasks() if each.get_name().startswith("announce")]
+        await asyncio.wait_for(asyncio.gather(*tasks, return_exceptions=True), HANG_LIMIT_S)
+        return len(self.sent)
+
+
+@pytest.fixture
+def link(tmp_path, monkeypatch):
+    made = Link(tmp_path)
+    monkeypatch.setattr(announcer, "_RETRY_S", 0)
+    monkeypatch.setattr(neighbours, "ROUNDS_S", (0, 0, 0))
+    monkeypatch.setattr(neighbours, "has_carrier", lambda name: made.is_up)
+    monkeypatch.setattr(neighbours, "announce", lambda *packet: made.sent.append(packet))
+    return made
+
+
+async def test_an_address_is_announced_only_when_it_is_added(link):
+    for _ in range(2):
+        await link.target.serve(ISCSI)
+        assert await link.count() == 3
+    link.addresses.clear()
+    await link.target.serve(ISCSI)
+    assert await link.count() == 6
+
+
+async def test_a_failed_announcement_is_reported_and_repeated(link):
+    link.is_up = False
+    await link.target.serve(ISCSI)
+    for _ in range(10):
+        await asyncio.sleep(0)
+        assert "192.0.2.10: lan is down" in (await link.target.status(ID)).problem
+    link.is_up = True
+    assert await link.count() == 2
+    assert not (await link.target.status(ID)).problem
+
+
+async def test_a_fenced_head_stops_announcing(link):
+    await link.target.serve(ISCSI)
+    SettingsDirectory(link.directory).mark_fenced()
+    assert await link.count() == 1
+
+
+def test_an_export_whose_start_was_interrupted_is_served_again(tmp_path):
+    host = Host(tmp_path)
+    host.do("serve", ISCSI)
+    SettingsDirectory(host.directory).save(Applied(ISCSI, complete=False), {})
+    assert not host.do("status", ID).ready
