@@ -84,6 +84,12 @@ async def _main(loaded: Config, read: Callable[[], Config], calls: CallClient) -
             number, lambda: stopping.add(asyncio.create_task(_stop(host, running), name="stop"))
         )
 
+    def check_shutdown() -> None:
+        stopping.add(task := asyncio.create_task(host.check_shutdown(), name="shutdown"))
+        task.add_done_callback(stopping.discard)
+
+    loop.add_signal_handler(signal.SIGWINCH, check_shutdown)  # from vastsky-shutdown.service
+
     def apply(config: Config) -> None:
         host.reconfigure(config)
         xmlrpc.configure(config.xmlrpc)

@@ -1,7 +1,6 @@
 """Tests that a host tells the cluster when it shuts down, and never waits long for an answer."""
 
 import asyncio
-import logging
 
 import pytest
 
@@ -51,7 +50,7 @@ async def test_manager_is_notified() -> None:
 
 @pytest.mark.parametrize("hangs", [True, False])
 async def test_shutdown_does_not_wait_for_an_unreachable_manager(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, hangs: bool
+    monkeypatch: pytest.MonkeyPatch, hangs: bool
 ) -> None:
     monkeypatch.setattr(shutdown_notice, "_ASK_TIMEOUT_S", 0.05)
 
@@ -60,7 +59,6 @@ async def test_shutdown_does_not_wait_for_an_unreachable_manager(
             await asyncio.Event().wait()
         raise UnreachableError("the manager is away")
 
-    with caplog.at_level(logging.WARNING):
-        async with asyncio.timeout(5):
-            await give_notice(HOST, ask)
-    assert "cannot notify the manager of the shutdown" in caplog.text
+    async with asyncio.timeout(HANG_LIMIT_S):
+        problem = await give_notice(HOST, ask)
+    assert problem == ("it does not answer" if hangs else "the manager is away")

@@ -31,7 +31,7 @@ class ChildSystemd:
         match argv:
             case ("systemctl", "start", unit):
                 await self._start(unit)
-            case ("systemctl", "stop" | "kill", unit):
+            case ("systemctl", "stop" | "kill", *_, unit):
                 await self.stop(unit)
             case ("systemctl", "set-property", "--runtime", unit, *properties):
                 self.properties[unit] = tuple(properties)

@@ -11,6 +11,7 @@ from operator import attrgetter
 import msgspec
 
 from vastskyd.head.block_recovery import BlockRecovery
+from vastskyd.head.blocked_volumes import BlockedVolumes, plan_forced_removal
 from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.extent_reader import ExtentReader
@@ -151,7 +152,7 @@ class HeadRole:
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._background: dict[str, asyncio.Task[None]] = {}
-        self._waits = LegWaits()
+        self._waits, self._blocked = LegWaits(), BlockedVolumes(kernel, clock, self._wake)
         self._unmapping = Unmapping(kernel, self._server)
         self._syncs = SyncSettings(kernel.md, clock)
         self._problems: dict[VolumeId, VastskyError] = {}
@@ -171,6 +172,10 @@ class HeadRole:
     def set_allowed_units(self, units: tuple[str, ...]) -> None:
         self._server.allowed_units = units
         self._wake(ALL_DEVICES)
+
+    async def follow_shutdown(self) -> None:
+        self._server.may_start = False
+        await self._blocked.watch(self._monitor.timeouts)
 
     def _wake(self, key: str) -> None:
         """Requests a pass, after a change that neither the devices nor the desired state show."""
@@ -224,14 +229,15 @@ class HeadRole:
         changes = self._observer.changes
         if desired is None:
             changes.marked.add(ALL_DEVICES)
-            if self._remembered is not None and self._remembered.volumes:
-                await self._repair_legs(self._remembered)
+            if (last := self._remembered or HeadDesiredState()).volumes or self._blocked.given_up:
+                await self._repair_legs(self._blocked.hide(last))
             if self._server.has_unguided_addresses():
                 self._server.look_unguided(await self._observer.look())
             return HeadReportedState(kernel_lacks=self._observer.kernel_lacks), 0
         if self._memory is not None and desired is not self._remembered:
             self._memory.write(desired)
             self._remembered = desired
+        desired = self._blocked.hide(desired)
         if self._legs.pacing.awaits_manager(desired, self._began_s):
             return self._result
         busy = self._begin_pass(desired)
@@ -242,7 +248,8 @@ class HeadRole:
             await self._examine(self._observer.desired_for(observed), observed, busy, revision)
             self._observed = observed
         changes.finish()
-        self._result = self._report(), min([revision, *(act.revision for act in busy.values())])
+        report = self._blocked.add_to(self._report())
+        self._result = report, min([revision, *(act.revision for act in busy.values())])
         return self._result
 
     def _begin_pass(self, desired: HeadDesiredState) -> dict[VolumeId, _Act]:
@@ -271,6 +278,8 @@ class HeadRole:
         for spec in last.volumes:
             plan = Plan(plan_leg_repairs(spec, observed, failures), None)
             self._begin(spec.id, self._masks.amend(spec, plan, observed, failures).actions, 0)
+        for volume in sorted(self._blocked.given_up):
+            self._begin(volume, plan_forced_removal(volume, observed), 0)
 
     def _watch_legs(
         self, desired: HeadDesiredState, observed: ObservedDevices

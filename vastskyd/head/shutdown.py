@@ -161,21 +161,34 @@ class HeadShutdown:
         return True
 
 
-def next_use_actions(use: ObservedUse, observed: ObservedDevices) -> tuple[DeviceAction, ...]:
-    """Returns the next actions for a use of a shared volume. One that is open and works stays."""
+def use_works(use: ObservedUse, observed: ObservedDevices) -> bool:
     link, base = use.link, observed.volumes.get(use.name.volume)
     devices = [path.device for path in use.paths if path.alive] + ([base.device] if base else [])
-    works = link is not None and any(map(link.works_through, devices))
+    return link is not None and any(map(link.works_through, devices))
+
+
+def holds_writes(volume: VolumeId, observed: ObservedDevices) -> bool:
+    """Returns whether an array's writes wait for the manager, or a mirror holds writes that a leg
+    has refused."""
+    return (
+        any(each.writes_held for (of, _), each in observed.arrays.items() if of == volume)
+        or any(each.status.failed for (of, _), each in observed.mirrors.items() if of == volume)
+        or any(each.status.failed for (of, _), each in observed.copies.items() if of == volume)
+    )
+
+
+def next_use_actions(use: ObservedUse, observed: ObservedDevices) -> tuple[DeviceAction, ...]:
+    """Returns the next actions for a use of a shared volume. One that is open and works stays."""
     is_open = use.top is not None and use.top.open_count > 0
-    return () if is_open and works else plan_removal(use, force=is_open)
+    return () if is_open and use_works(use, observed) else plan_removal(use, force=is_open)
 
 
 def next_actions(
-    volume: VolumeId, observed: ObservedDevices, *, forced: bool
+    volume: VolumeId, observed: ObservedDevices, *, forced: bool, is_given_up: bool = False
 ) -> tuple[DeviceAction, ...]:
     """Returns the next actions for a volume. One that is in use and works stays.
 
-    `forced`: the time for a clean removal is over.
+    `forced`: the time for a clean removal is over. `is_given_up`: it goes even if it works.
     """
     legs = [leg for leg in observed.legs.values() if leg.name.volume == volume]
     gone = {leg.name.extent: _GONE for leg in legs if not _reaches(leg, observed)}
@@ -186,13 +199,10 @@ def next_actions(
         for (owner, _), array in sorted(observed.arrays.items())
         if owner == volume and array.writes_held
     )
-    # A mirror holds writes that a leg has refused.
-    refused = any(
-        mirror.status.failed for (owner, _), mirror in observed.mirrors.items() if owner == volume
-    ) or any(copy.status.failed for (owner, _), copy in observed.copies.items() if owner == volume)
-    if used and not (gone or waiting or refused):
+    is_blocked = is_given_up or bool(gone) or holds_writes(volume, observed)
+    if used and not is_blocked:
         return _bypass_export_server(legs, observed)
-    force = bool(gone or waiting or refused) and (used or forced)
+    force = is_blocked and (used or forced)
     # Only vastskyd can drop a leg of a parity array or its journal.
     force |= bool(gone and observed.parity_arrays(volume))
     actions = plan_teardown(volume, observed, gone, force=force)

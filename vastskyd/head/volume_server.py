@@ -65,6 +65,7 @@ class VolumeServer:
         self._listing_problem = ""
         self._is_listed = False
         self._packages_due_s = -math.inf
+        self.may_start = True  # systemd starts no unit during a shutdown
         self.allowed_units: tuple[str, ...] = ()
         self.missing_packages: tuple[tuple[str, str], ...] = ()
         self.networks: tuple[str, ...] = ()
@@ -139,7 +140,13 @@ class VolumeServer:
     def _add(self, volume: VolumeId, present: ServedVolume | None) -> None:
         changed = partial(self._changed, volume)
         self._services[volume] = VolumeServices(
-            volume, present, self._target, self._clock, self._claimed, changed
+            volume,
+            present,
+            self._target,
+            self._clock,
+            self._claimed,
+            changed,
+            lambda: self.may_start,
         )
 
     def _claimed(self, volume: VolumeId) -> frozenset[str]:

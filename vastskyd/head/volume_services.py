@@ -52,7 +52,9 @@ class VolumeServices:
         clock: Clock,
         claimed: Callable[[VolumeId], frozenset[str]],
         changed: Callable[[], None],
+        may_start: Callable[[], bool],
     ) -> None:
+        self._may_start = may_start
         self._volume = volume
         self._target = target
         self._clock = clock
@@ -229,7 +231,7 @@ class VolumeServices:
             await self._stop(self._present)
         if taken:
             raise BusyError(f"another volume still uses {', '.join(taken)}")
-        if wanted is not None:
+        if wanted is not None and self._may_start():
             await self._keep_serving(wanted)
             self._applied_digest = goal.settings
 

@@ -24,6 +24,7 @@ ERROR_LINES = 4
 BY_SYSTEMD = (
     "systemd-run", "--quiet", "--collect", "--wait",
     "--property=LimitCORE=0", "--property=CoredumpFilter=elf-headers",  # some handle keys
+    "--property=DefaultDependencies=no",  # or systemd would refuse it during a shutdown
 )  # fmt: skip
 
 # A killed process may sleep in the kernel until its I/O returns.

@@ -21,13 +21,13 @@ _RECOVER = "if most members cannot be repaired: `vastskyctl cluster recover --ag
 
 
 class Standby:
-    """`run` returns the records when this host becomes the leader. With `resigns`, it first gives
-    up the leadership and lets the other managers claim it."""
+    """`run` returns the records when this host becomes the leader. With `yields_s`, it first gives
+    up the leadership and leaves the other managers that long to claim it."""
 
     def __init__(
-        self, node: NodeId, shared: SharedRecords, clock: Clock, *, resigns: bool = False
+        self, node: NodeId, shared: SharedRecords, clock: Clock, *, yields_s: float = 0.0
     ) -> None:
-        self._resigns = resigns
+        self._yields_s = yields_s
         self._node = node
         self._shared = shared
         self._clock = clock
@@ -38,10 +38,10 @@ class Standby:
         self._why: VastskyError | None = None
 
     async def run(self) -> Store:
-        if self._resigns:
+        if self._yields_s:
             with contextlib.suppress(VastskyError):  # then the lease expires
                 await self._shared.resign()
-            await self._clock.sleep(2 * self._shared.limits.lease_s)
+            await self._clock.sleep(self._yields_s)
         heard_s = self._clock.monotonic_s()
         while True:
             try:

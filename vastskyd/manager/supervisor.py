@@ -248,14 +248,15 @@ class ManagerSupervisor:
             finally:
                 self._restart_service()
 
-    async def hand_over(self) -> None:
-        """Gives up the leadership, so that another manager takes it."""
+    async def hand_over(self, leases: float = 2.0) -> None:
+        """Gives up the leadership, and does not claim it for the duration of so many leases."""
         if self._shared is None:
             raise TypeError("this host has no shared records")
         async with self._switching:
             await self._end_manager()
+            yields_s = leases * self._shared.limits.lease_s
             self._replace_current(
-                Standby(self._identity.node, self._shared, self._clock, resigns=True)
+                Standby(self._identity.node, self._shared, self._clock, yields_s=yields_s)
             )
 
     def _restart_service(self) -> None:

@@ -12,7 +12,7 @@ from vastskyd.head.gateways import query_gateway
 from vastskyd.head.share_sessions import find_sessions
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import InvalidError, VastskyError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.protocol.patches import desired_after, report_patch
@@ -125,6 +125,7 @@ class NodeAgent:
         self._is_patched = False  # a manager that sends patches also accepts them
         self.reported_problems: tuple[str, ...] | None = None
         """The problems in the last report that the manager acknowledged in this session."""
+        self.reported_to: NodeId | None = None
 
     def add_service(self, name: str, service: Service) -> None:
         """Adds a service. `name` is the name of its member in the desired state."""
@@ -227,6 +228,9 @@ class NodeAgent:
 
     def extents(self) -> tuple[ExtentSpec, ...]:
         return () if self._desired is None else self._desired.storage.extents
+
+    def volumes(self) -> list[VolumeId]:
+        return [] if self._desired is None else [each.id for each in self._desired.head.volumes]
 
     def local_volumes(self, *, connected: bool) -> tuple[views.LocalVolume, ...]:
         if self._desired is None or "head" not in self._reported:
@@ -348,11 +352,12 @@ class NodeAgent:
         if self._is_patched and self._last_report and self._last_sent not in (None, content):
             request = report_patch(self._last_report, report)
         self._last_sent, self._last_report = content, report
+        leader = self._managers.leader
         try:
-            await self._peers.call(self._managers.leader, request, _REPORT_TIMEOUT_S)
+            await self._peers.call(leader, request, _REPORT_TIMEOUT_S)
         except VastskyError as error:
             self._last_sent = None
             log.debug("report: %s", error.message)
             return False
-        self.reported_problems = problems
+        self.reported_problems, self.reported_to = problems, leader
         return True

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -16,10 +17,17 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import latest
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.keys import id_of_key
+from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.records import Node, Role, with_manager_role
 from vastskyd.model.disk_selection import FROM_DISKS
-from vastskyd.model.errors import ConflictError, DeniedError, NotFoundError, UnreachableError
+from vastskyd.model.errors import (
+    ConflictError,
+    DeniedError,
+    NotFoundError,
+    UnreachableError,
+    VastskyError,
+)
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.host_inventory import HostInventory
@@ -30,7 +38,7 @@ from vastskyd.node.agent import NodeAgent
 from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
 from vastskyd.node.managers import ControlRoutes, Managers, with_managers
-from vastskyd.node.shutdown_notice import await_release, give_notice
+from vastskyd.node.shutdown_notice import Departure
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel
@@ -55,6 +63,8 @@ _Around = Callable[[Handler, _Changed], tuple[Handler, _Changed]]
 
 _KEY_REPORT_S = 15.0
 _KEY_POLL_S = 0.1
+# Short, because all managers may be shutting down, and one of them must still lead.
+_YIELDED_LEASES = 0.5
 
 _PathRequest = peer_requests.EndPaths | peer_requests.FlushPaths
 _StorageRequest = (
@@ -198,6 +208,7 @@ class ClusterNode:
         self.identity_changed: Callable[[Identity], None] = lambda _: None
         self._members = ports.members
         self._clock = ports.clock
+        self.departure = Departure(identity.node, self._agent, self._manager_client, ports.clock)
         self._routes = self._make_routes()
         self._storage: StorageRole | None = None
         self._head: HeadRole | None = None
@@ -309,6 +320,7 @@ class ClusterNode:
             group.create_task(self._agent.run(), name="agent")
             group.create_task(self._histories.run(self.progress), name="histories")
             group.create_task(self._routes.run(), name="routes")
+            group.create_task(self._depart(), name="shutdown")
 
     async def _change_managers(self, members: ManagerMembers) -> None:
         from vastskyd.manager.manager_changes import ManagerChanges  # noqa: PLC0415 - slow to load
@@ -367,10 +379,34 @@ class ClusterNode:
             self._routes.explain(error)
             raise
 
-    async def announce_shutdown(self) -> None:
-        """Notifies the manager, and gives the heads time to drop this host's legs."""
-        if await give_notice(self.identity.node, self.forward):
-            await await_release(self.identity.node, self._agent.extents, self._clock)
+    async def _depart(self) -> None:
+        await self.departure.begun.wait()
+        if self._storage is not None:
+            self._storage.may_start_servers = False
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self.departure.run(self._hand_over), name="shutdown notices")
+            while self._head is not None:
+                async with self.progress.turn("watching blocked volumes"):
+                    await self._head.follow_shutdown()
+
+    async def _hand_over(self) -> bool:
+        """Passes etcd's leadership and the manager's to other hosts, if any remain. Returns whether
+        this host's manager has resigned."""
+        manager, members = self.manager, self._members
+        if manager is None or members is None or not manager.shares_records:
+            return False
+        records, others = manager.records, self._peers.connected() - {self.identity.node}
+        if records is not None:
+            others -= {each.id for each in records.nodes.values() if is_departing(each.maintenance)}
+        hosts = [each for each in self.managers.hosts.values() if each.node in others]
+        if not hosts:
+            return False
+        with suppress(VastskyError):  # etcd tries again when it stops
+            await members.hand_over([address for each in hosts for address in each.addresses])
+        if manager.records is None or manager.records.the_cluster().new_managers:
+            return False
+        await manager.hand_over(_YIELDED_LEASES)
+        return True
 
     async def list_changes(self, request: requests.ListChanges) -> views.ChangeList:
         """Lists the changed ranges of a volume that is attached to this host."""

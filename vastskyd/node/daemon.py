@@ -53,7 +53,7 @@ from vastskyd.node.managers import Managers, connection_delay_s
 from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
-from vastskyd.node.shutdown_notice import is_shutting_down
+from vastskyd.node.shutdown_notice import extend_stop_timeout, is_shutting_down
 from vastskyd.node.transports import make_target, shorten_timeouts
 from vastskyd.node.tuning import changed_settings, tuning
 from vastskyd.peers import private_files
@@ -124,10 +124,16 @@ class Host:
             metrics.cancel()
             await asyncio.gather(metrics, return_exceptions=True)
 
+    async def check_shutdown(self) -> None:
+        """Begins the departure if the whole host is shutting down, not just vastskyd."""
+        if self._member and not self._member.departure.begun.is_set() and await is_shutting_down():
+            self._member.departure.begun.set()
+
     async def prepare_stop(self) -> None:
-        """Notifies the manager if the whole host is shutting down, not just vastskyd."""
-        if self._member is not None and await is_shutting_down():
-            await asyncio.gather(self._member.announce_shutdown(), shorten_timeouts(self._calls))
+        await self.check_shutdown()
+        if self._member is not None and self._member.departure.begun.is_set():
+            extend_stop_timeout()
+            await asyncio.gather(self._member.departure.finish(), shorten_timeouts(self._calls))
 
     async def _run_services(self) -> None:
         if self._identity is None and (token := self._credentials.join_token()):

@@ -100,7 +100,7 @@ class ManagerClient:
         while (took_s := self._clock.monotonic_s() - began_s) < _ASK_TIMEOUT_S:
             if self.is_outdated:
                 break
-            if self._lacks_majority() and took_s > _MINORITY_TIMEOUT_S:
+            if self.lacks_majority() and took_s > _MINORITY_TIMEOUT_S:
                 raise self._no_majority(errors)
             for manager in self._in_turn(request):
                 left_s = began_s + _ASK_TIMEOUT_S - self._clock.monotonic_s()
@@ -138,7 +138,7 @@ class ManagerClient:
         lost = "" if leader in self._candidates() else f"{leader} is not connected; "
         return UnreachableError(f"no manager is the leader: {lost}{error.message}", hint=error.hint)
 
-    def _lacks_majority(self) -> bool:
+    def lacks_majority(self) -> bool:
         return 2 * len(self._candidates()) <= len(self._managers.hosts)
 
     def _no_majority(self, errors: dict[NodeId, VastskyError]) -> UnreachableError:

@@ -1,27 +1,42 @@
-"""Notifies the manager of this host's shutdown, so that heads drop its legs while they still work,
-and its copies are not rebuilt meanwhile."""
+"""Hands this host's duties over when it shuts down. After its notice, the manager moves its
+volumes, has the heads drop its legs while they still work, and does not rebuild those meanwhile."""
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from vastskyd.kernel import subprocesses
-from vastskyd.model.api.requests import MaintainNode
+from vastskyd.kernel.systemd_notify import notify
+from vastskyd.model.api.requests import ListVolumes, MaintainNode
+from vastskyd.model.api.views import VolumeList
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
-from vastskyd.model.cluster.records import LegState
-from vastskyd.model.errors import DeviceError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.cluster.records import AttachmentState, LegState
+from vastskyd.model.errors import DeviceError, NotFoundError, VastskyError
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import ExtentSpec
+from vastskyd.node.agent import NodeAgent
+from vastskyd.node.manager_client import ManagerClient
 from vastskyd.ports.host import Clock
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
 
-_ASK_TIMEOUT_S = 3.0
-# With the timeouts above, this stays below TimeoutStopSec of vastskyd.service.
-_RELEASE_WAIT_S = 8.0
+# systemd is busy at the beginning of a shutdown.
+_ASK_TIMEOUT_S = 8.0
+_HAND_OVER_S = 5.0
+REPEAT_S = 10.0
+_RETRY_S = 1.0
+# Before it exits, vastskyd waits this long for any progress, and this long in all.
+STALLED_S, FINISH_MAX_S = 10.0, 45.0
+# The time for the rest of its stop, as TimeoutStopSec of vastskyd.service.
+_STOP_S = 20.0
+# A new leader chooses a standby head only after that head's first report.
+_CHOICE_S = 3.0
 _POLL_S = 0.5
+_LEADER_POLL_S = 0.05
 _STATES = ("systemctl", "is-system-running")
 # Statuses other than 0 belong to states other than "running": see systemctl(1).
 _ANY_STATUS = range(256)
@@ -38,8 +53,12 @@ async def is_shutting_down() -> bool:
     return outcome.output.strip() == "stopping"
 
 
-async def give_notice(node: NodeId, ask: Callable[[Record], Awaitable[Record]]) -> bool:
-    """Returns whether the manager was notified. If it is unreachable, the shutdown continues."""
+def extend_stop_timeout() -> None:
+    notify(f"EXTEND_TIMEOUT_USEC={(FINISH_MAX_S + _STOP_S) * 1e6:.0f}")
+
+
+async def give_notice(node: NodeId, ask: Callable[[Record], Awaitable[Record]]) -> str:
+    """Returns why the manager was not notified; empty if it was."""
     request = MaintainNode(
         node=node, for_s=SHUTDOWN_S, shutting_down=True, asked_by=f"systemd on {node}"
     )
@@ -47,25 +66,99 @@ async def give_notice(node: NodeId, ask: Callable[[Record], Awaitable[Record]]) 
         async with asyncio.timeout(_ASK_TIMEOUT_S):
             await ask(request)
     except TimeoutError:
-        log.warning("cannot notify the manager of the shutdown: it does not answer")
+        return "it does not answer"
     except Exception as raised:  # noqa: BLE001 - logged by as_vastsky_error
-        error = as_vastsky_error("shutdown notice", raised)
-        log.warning("cannot notify the manager of the shutdown: %s", error.message)
-    else:
-        log.info("notified the manager of the shutdown")
-        return True
-    return False
+        return as_vastsky_error("shutdown notice", raised).message
+    return ""
 
 
-async def await_release(
-    node: NodeId, extents: Callable[[], tuple[ExtentSpec, ...]], clock: Clock
-) -> None:
-    """Waits until this host's legs have left the in-sync sets of other heads' volumes, and a little
-    longer: if this host is the only manager, those heads must still learn of it."""
-    deadline_s, was_used = clock.monotonic_s() + _RELEASE_WAIT_S, True
-    while was_used and clock.monotonic_s() < deadline_s:
-        was_used = any(_can_be_released(node, extent) for extent in extents())
-        await clock.sleep(_POLL_S)
+class Departure:
+    """Set `begun` when the shutdown begins, and call `finish` before vastskyd exits."""
+
+    def __init__(self, node: NodeId, agent: NodeAgent, client: ManagerClient, clock: Clock) -> None:
+        self.begun = asyncio.Event()
+        self._node = node
+        self._agent = agent
+        self._client = client
+        self._clock = clock
+        self._due = asyncio.Event()
+        self._noticed_s: float | None = None
+        self._volumes: list[VolumeId] = []
+
+    async def run(self, hand_over: Callable[[], Awaitable[bool]]) -> None:
+        """Gives up the leadership with `hand_over`, and then repeats the notice until cancelled.
+        In the opposite order, writes and moves would wait for the new leader."""
+        log.info("the host is shutting down")
+        self._volumes = self._agent.volumes()
+        try:
+            async with asyncio.timeout(_HAND_OVER_S):
+                if await asyncio.shield(hand_over()):
+                    await self._await_successor()
+        except TimeoutError:
+            log.warning("no other manager has taken over yet")
+        except Exception as raised:  # noqa: BLE001 - logged by as_vastsky_error
+            log.warning("%s", as_vastsky_error("hand over the leadership", raised).message)
+        logged = None
+        while True:
+            self._due.clear()
+            problem = await give_notice(self._node, self._client.forward)
+            if problem and not logged:
+                log.warning("cannot notify the manager of the shutdown: %s", problem)
+            elif not problem and logged != "":
+                log.info("notified the manager of the shutdown")
+            logged = problem
+            if not (problem or self._due.is_set()):
+                self._noticed_s = self._clock.monotonic_s()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_RETRY_S if problem else REPEAT_S):
+                    await self._due.wait()
+
+    async def _await_successor(self) -> None:
+        """A leader before 0.8.0 takes a first report after the notice for the host's return."""
+        while self._agent.reported_to == self._node:
+            await self._clock.sleep(_LEADER_POLL_S)
+        log.info("handed the leadership over to %s", self._agent.reported_to)
+
+    async def finish(self) -> None:
+        """Repeats the notice, because the last volumes are closed now. Waits until they have moved,
+        and this host's legs have left the in-sync sets of other heads' volumes."""
+        self._noticed_s = None
+        self._due.set()
+        self.begun.set()
+        now_s, least = asyncio.get_running_loop().time, (math.inf, math.inf)
+        try:
+            async with asyncio.timeout(FINISH_MAX_S), asyncio.timeout(STALLED_S) as stalled:
+                while any(least) and not self._client.lacks_majority():
+                    if (left := await self._work_left()) < least:
+                        least = left
+                        stalled.reschedule(now_s() + STALLED_S)
+                    # Also at the end: if this host is the only manager, heads have yet to learn it.
+                    await self._clock.sleep(_POLL_S)
+        except TimeoutError:
+            log.warning("other hosts have not taken over all volumes and legs; stopping anyway")
+
+    async def _work_left(self) -> tuple[float, float]:
+        """Counts the detaches and attaches that may follow, and the legs that heads can drop."""
+        if self._noticed_s is None:
+            return math.inf, math.inf
+        is_early = self._clock.monotonic_s() < self._noticed_s + _CHOICE_S
+        with suppress(VastskyError):  # the next poll asks again
+            while self._volumes and not await self._is_moving(self._volumes[-1], is_early=is_early):
+                self._volumes.pop()
+        legs = sum(_can_be_released(self._node, each) for each in self._agent.extents())
+        return len(self._volumes) + len(set(self._volumes) & set(self._agent.volumes())), legs
+
+    async def _is_moving(self, volume: VolumeId, *, is_early: bool) -> bool:
+        """A move lasts until the attach, for which the managers may need this host's vote."""
+        try:
+            answer = await self._client.forward(ListVolumes(volume=volume))
+        except NotFoundError:
+            return False
+        return isinstance(answer, VolumeList) and any(
+            view.attachment not in (None, AttachmentState.ATTACHED)
+            or (is_early and view.head == self._node and set(view.standby) - {self._node})
+            for view in answer.volumes
+        )
 
 
 def _can_be_released(node: NodeId, extent: ExtentSpec) -> bool:

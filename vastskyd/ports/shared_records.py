@@ -1,6 +1,6 @@
 """Defines the ports for replicated records and leader election among several managers."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Protocol, Self
 
 import msgspec
@@ -110,6 +110,10 @@ class ManagerMembers(Protocol):
 
     async def remove(self, address: str) -> None:
         """Removes a member, whether or not it runs."""
+
+    async def hand_over(self, addresses: Collection[str]) -> None:
+        """If this host's member is etcd's leader, makes a voter with one of these addresses the
+        leader. That is independent of which manager leads."""
 
     async def start(self, membership: str) -> None:
         """Starts the member on this host, with the membership that `add` returned."""

@@ -6,7 +6,7 @@ import asyncio
 import copy
 import math
 import random
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator
 from typing import Any
 
 from vastskyd.model.cluster.records import Node
@@ -312,6 +312,10 @@ class FakeManagerMembers:
         name = self._name(address)
         self._members.votes.pop(name, None)
         self._members.running.pop(name, None)
+
+    async def hand_over(self, addresses: Collection[str]) -> None:
+        """Simulated members have no leader of their own, so this only takes time, or fails."""
+        await self._ask("members.hand_over")
 
     async def start(self, membership: str) -> None:
         await self._door.point("members.start")

@@ -140,6 +140,7 @@ class StorageRole:
         self._removal_error = ""
         # The export servers that run with these settings.
         self._servers: dict[NodeId, ExportServer] = {}
+        self.may_start_servers = True  # systemd refuses that during a shutdown
 
     @property
     def problems(self) -> dict[str, str]:
@@ -466,7 +467,7 @@ class StorageRole:
         unchanged settings are skipped.
         """
         asked = False
-        for spec in desired.servers:
+        for spec in (s for s in desired.servers if self.may_start_servers or s.head in running):
             server = ExportServer(spec.head, spec.port, spec.addresses, spec.encryption)
             if spec.head in running and self._servers.get(spec.head) == server:
                 continue

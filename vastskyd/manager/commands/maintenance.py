@@ -6,12 +6,18 @@ from vastskyd.manager.rules.hosts.maintenance import bytes_on, end_maintenance
 from vastskyd.manager.rules.hosts.managers import has_substitute, make_way, managers_of
 from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
 from vastskyd.manager.state.absences import is_released, stopped_nodes
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import NotYetError, PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import MaintainNode, ResumeNode, StopCluster
-from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.maintenance import DEPARTURE_S, MAINTENANCE_MAX_S, NEVER_S, Maintenance
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.cluster.maintenance import (
+    DEPARTURE_S,
+    MAINTENANCE_MAX_S,
+    NEVER_S,
+    Maintenance,
+    is_departing,
+)
 from vastskyd.model.cluster.records import Node, Severity
 from vastskyd.model.errors import CancelledError, ConflictError, InvalidError
 from vastskyd.model.state.capabilities import Capability
@@ -27,6 +33,9 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
             f"maintenance cannot last {request.for_s:g} s",
             hint=f"at most {format_duration(MAINTENANCE_MAX_S)}, which you can extend later",
         )
+    status = context.node_status[node.id]
+    if request.shutting_down and context.may_wait and status.online and status.report is None:
+        raise NotYetError  # without the boot id, its first report would count as its return
     if not request.shutting_down:
         check_not_held(node)
         if _gives_up_manager_role(context, node, force=request.force):
@@ -40,6 +49,10 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
         context.records.update(node, maintenance=_with_volumes_closed(context, plan))
     for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
         return job
+    if request.shutting_down and is_departing(node.maintenance):  # the notice is repeated
+        for job in reversed(list(context.records.jobs.values())):
+            if (job.kind, job.subject, job.state) == (JobKind.MAINTAIN, node.id, JobState.DONE):
+                return job
     total_bytes = bytes_on(context, node) if request.empty else 0
     job = context.start_job(JobKind.MAINTAIN, node.id, node.id, total_bytes=total_bytes)
     if request.shutting_down:
@@ -48,8 +61,8 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
 
 
 def _with_volumes_closed(context: PlanningContext, plan: Maintenance) -> Maintenance:
-    """A shutdown has stopped the programs, so their volumes can follow the others. A shared volume
-    stays, because its hand-over would not complete."""
+    """A shutdown stops the programs, so each notice retries their volumes. A shared volume stays,
+    because its hand-over might not complete."""
     volumes = filter(None, map(context.records.volumes.get, plan.stays))
     stays = {each.id: plan.stays[each.id] for each in volumes if each.shared}
     return msgspec.structs.replace(plan, stays=stays)

@@ -434,8 +434,8 @@ def _leg_spec(
     own = node.id == head.id and source_volume(extent.disk) is None
     local = own and not _is_looped_back(context, volume, segment, leg, disk)
     transport = _NBD if own else leg.transport
-    # If the head shuts down too, a clean detach may still spare the leg its resync.
-    departing = is_departing(node.maintenance) and not is_departing(head.maintenance)
+    # Even a head that shuts down too must drop it, because its programs may outlast that host.
+    departing = is_departing(node.maintenance) and node.id != head.id
     ready = _is_ready(status, attachment, None if local else (head.id, transport))
     ready = ready and ((is_admitted and not departing) or _is_needed(context, volume, segment, leg))
     if not node_status.seen and not local:
@@ -443,7 +443,9 @@ def _leg_spec(
     has_started = ready and segment.initialised and node_status.fresh
     is_assumed = ready and segment.initialised and not node_status.seen
     is_starting = leg.state is _IN_SYNC and not has_started
-    omitted = is_starting and segment.initialised and is_omitted(context, volume, leg.extent)
+    omitted = (
+        is_starting and segment.initialised and is_omitted(context, volume, segment, leg.extent)
+    )
     write_back = volume.cached and is_write_back(context, volume, segment, leg)
     reads_directly = own and not local and _is_readable_directly(volume, segment, leg, disk)
     return LegSpec(

@@ -10,7 +10,8 @@ import msgspec
 
 from vastskyd.manager.derived.uses import shared_job_progress
 from vastskyd.manager.rules.attachment.attach import is_interrupted
-from vastskyd.manager.rules.attachment.states import awaited_source, fenced_legs
+from vastskyd.manager.rules.attachment.fencing import fenced_legs
+from vastskyd.manager.rules.attachment.states import awaited_source
 from vastskyd.manager.rules.hosts.maintenance import awaited_return
 from vastskyd.manager.rules.hosts.switch_off import legs_of, obstacles
 from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle

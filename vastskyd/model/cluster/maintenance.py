@@ -7,7 +7,7 @@ from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import PointInTime, SparseRecord
 
 SHUTDOWN_S = 1800.0  # a server with a lot of memory takes minutes to reboot
-DEPARTURE_S = 30.0  # longer than vastskyd may take to stop
+DEPARTURE_S = 30.0  # the host repeats its notice well within this time
 MAINTENANCE_MAX_S = 30 * 86_400.0
 NEVER_S = 1e10  # in the year 2286
 

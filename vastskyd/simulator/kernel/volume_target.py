@@ -86,6 +86,8 @@ class FakeVolumeTarget:
             kernel = self._kernel
             await kernel.latency()
             old = kernel.served.get(volume.volume)
+            if kernel.is_shutting_down:
+                raise DeviceError("the transaction is destructive")
             if volume.volume in kernel.unservable:
                 raise DeviceError(f"{volume.volume} cannot be served")
             if old is not None:

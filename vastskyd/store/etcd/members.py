@@ -14,7 +14,7 @@ import os
 import re
 import shutil
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -167,6 +167,15 @@ class EtcdMembers:
         if (member := await self._member(address)) is not None:
             await self._call("cluster/member/remove", {"ID": member["ID"]})
 
+    async def hand_over(self, addresses: Collection[str]) -> None:
+        status = await self._call("maintenance/status", {})
+        if status.get("leader") != status["header"]["member_id"]:
+            return
+        for each in await self._list():
+            if not (each.get("isLearner") or set(addresses).isdisjoint(_addresses(each))):
+                await self._call("maintenance/transfer-leadership", {"targetID": each["ID"]})
+                return
+
     async def start(self, membership: str) -> None:
         await self._start(membership)
 
@@ -202,7 +211,7 @@ class EtcdMembers:
 
     async def _start_unit(self) -> None:
         """Restarts a running member only if it has other certificates or options. Does not wait,
-        because a member only becomes ready when it has a majority."""
+        because a member without a majority is slow to stop."""
         self._version = self._version or await self._read_version()
         options = _options(self._addresses, self.limits.election_s, self._version)
         found = options + self._certificates()

@@ -198,7 +198,9 @@ class QemuExports:
         self._deaths.forget(head)
         self._listings.pop(head, None)
         del self._start_attempts[head]
-        await self._run(("systemctl", "stop", export_unit(head)), STOP_TIMEOUT_S)
+        # In a shutdown, the unit already has a stop job, which waits until vastskyd has exited.
+        stop = ("systemctl", "stop", "--job-mode=ignore-dependencies", export_unit(head))
+        await self._run(stop, STOP_TIMEOUT_S)
         if listens(self._socket(head)):
             raise DeviceError(
                 f"the export server for {head} is still running after {export_unit(head)} stopped",

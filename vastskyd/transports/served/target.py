@@ -352,8 +352,12 @@ class ServedVolumes:
             return
         reason = directory.problem() or "the volume is still mounted"
         # The next attempt must find an active unit, or systemd would do nothing.
-        with suppress(DeviceError):
+        try:
             await self.systemd.job("start", plan.foundations(volume)[:1])
+        except DeviceError:  # no unit starts during a shutdown
+            with suppress(DeviceError):
+                await self.systemd.run(("/bin/bash", str(directory.path / "steps"), "mount_stop"))
+                return
         raise BusyError(reason, hint="`fuser -vm` with the mount point lists the programs using it")
 
 

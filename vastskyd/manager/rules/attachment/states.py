@@ -12,6 +12,11 @@ from vastskyd.manager.rules.attachment.attach import (
     with_unclean_head,
 )
 from vastskyd.manager.rules.attachment.detached_repair import finish_detach
+from vastskyd.manager.rules.attachment.fencing import (
+    dispensable_legs,
+    fenced_legs,
+    may_still_be_fenced,
+)
 from vastskyd.manager.rules.attachment.forced_attaches import note_unfenced, tainted_legs
 from vastskyd.manager.rules.attachment.hand_over import (
     continue_hand_over,
@@ -45,9 +50,9 @@ from vastskyd.manager.state.lost_legs import (
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices, knows_refusals
-from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import needs_alignment_check
+from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -75,13 +80,12 @@ from vastskyd.model.revisions import revision_after_rebuild
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.quorum import (
     has_all_writes,
-    recovery_candidates,
     recovery_quorum,
     recovery_set,
     spare_legs,
     stale_leg_advice,
 )
-from vastskyd.model.state.reported_state import ExtentCondition, VolumeCondition, VolumeStatus
+from vastskyd.model.state.reported_state import VolumeCondition, VolumeStatus
 
 # In these states the head keeps the volume.
 _KEPT = (AttachmentState.ATTACHING, AttachmentState.ATTACHED)
@@ -109,23 +113,6 @@ def _with_state(
     context.records.update(volume, attachment=changed)
 
 
-def fenced_legs(context: PlanningContext, segment: Segment, epoch: int) -> list[ExtentId]:
-    """Returns the legs that recovery may use and whose hosts report this epoch or a later one."""
-    fenced = []
-    for extent in recovery_candidates(segment):
-        node = context.node_of(extent)
-        status = None if node is None else context.node_status.extent(node, extent)
-        if (
-            node is not None
-            and context.node_status[node].online
-            and status is not None
-            and status.epoch >= epoch
-            and status.condition is ExtentCondition.READY
-        ):
-            fenced.append(extent)
-    return fenced
-
-
 def awaited_source(context: PlanningContext, volume: Volume, epoch: int) -> Volume | None:
     """Returns the source of a clone if it does not export the clone's legs for this epoch yet."""
     source = source_of(context, volume)
@@ -136,26 +123,11 @@ def awaited_source(context: PlanningContext, volume: Volume, epoch: int) -> Volu
     return None
 
 
-def _may_still_be_fenced(
-    context: PlanningContext, segment: Segment, fenced: list[ExtentId]
-) -> bool:
-    """Returns whether a leg is not fenced yet although its node is online and its disk works."""
-    for extent in recovery_set(segment):
-        disk = context.records.disk_of(extent)
-        if extent not in fenced and disk is not None and disk.state in SERVING:
-            node_status = context.node_status[disk.node]
-            status = node_status.extents.get(extent)
-            failed = status is not None and status.condition is ExtentCondition.FAILED
-            if node_status.online and not failed:
-                return True
-    return False
-
-
 def _awaits_other_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> bool:
     """Returns whether to wait for the legs beyond the recovery quorum, which would otherwise fall
     behind. One may be on a hung disk. If the quorum was slow too, they get as long again."""
     if not any(
-        _may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch))
+        may_still_be_fenced(context, segment, fenced_legs(context, segment, attachment.epoch))
         for segment in required_segments(volume)
     ):
         return False
@@ -167,12 +139,17 @@ def _awaits_other_legs(context: PlanningContext, volume: Volume, attachment: Att
     return waited_s < (max(_OTHER_LEGS_S, quorum_s) if attachment.fences else _OTHER_LEGS_MAX_S)
 
 
-def is_omitted(context: PlanningContext, volume: Volume, extent: ExtentId) -> bool:
+def is_omitted(
+    context: PlanningContext, volume: Volume, segment: Segment, extent: ExtentId
+) -> bool:
     """Returns whether the head need not wait for the leg to assemble the volume: it is on the lost
-    head, or fencing has already waited for it."""
+    head or on a departing host, or fencing has already waited for it."""
     on, node = volume.attachment, context.node_of(extent)
     if on is None or on.state is not AttachmentState.ATTACHING or node is None:
         return False
+    is_leaving = node != on.head and is_departing(context.records.nodes[node].maintenance)
+    if is_leaving and dispensable_legs(context, segment, fenced_legs(context, segment, on.epoch)):
+        return True
     status = context.node_status[node]
     if not (status.online and status.seen):
         is_overdue = status.online and not first_report_left_s(context, node)
@@ -341,7 +318,7 @@ def _replace_lost_journals(
         is_unwritten = not (journal.initialised or journal.in_doubt)
         if (
             len(fenced) >= recovery_quorum(max(1, len(recovery_set(journal))))
-            or _may_still_be_fenced(context, journal, fenced)
+            or may_still_be_fenced(context, journal, fenced)
             or (is_unwritten and (fenced or not journal.in_sync()))
         ):
             continue

@@ -1,0 +1,53 @@
+"""Finds the legs that have an attachment's epoch, and those that are worth waiting for."""
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.cluster.disks import SERVING
+from vastskyd.model.cluster.maintenance import is_departing
+from vastskyd.model.cluster.records import Segment
+from vastskyd.model.ids import ExtentId
+from vastskyd.model.state.quorum import recovery_candidates, recovery_quorum, recovery_set
+from vastskyd.model.state.reported_state import ExtentCondition
+
+
+def fenced_legs(context: PlanningContext, segment: Segment, epoch: int) -> list[ExtentId]:
+    """Returns the legs that recovery may use and whose hosts report this epoch or a later one."""
+    fenced = []
+    for extent in recovery_candidates(segment):
+        node = context.node_of(extent)
+        status = None if node is None else context.node_status.extent(node, extent)
+        if (
+            node is not None
+            and context.node_status[node].online
+            and status is not None
+            and status.epoch >= epoch
+            and status.condition is ExtentCondition.READY
+        ):
+            fenced.append(extent)
+    return fenced
+
+
+def may_still_be_fenced(context: PlanningContext, segment: Segment, fenced: list[ExtentId]) -> bool:
+    """Returns whether a needed leg is not fenced yet although its node and its disk work."""
+    for extent in set(recovery_set(segment)) - dispensable_legs(context, segment, fenced):
+        disk = context.records.disk_of(extent)
+        if extent not in fenced and disk is not None and disk.state in SERVING:
+            node_status = context.node_status[disk.node]
+            status = node_status.extents.get(extent)
+            failed = status is not None and status.condition is ExtentCondition.FAILED
+            if node_status.online and not failed:
+                return True
+    return False
+
+
+def dispensable_legs(
+    context: PlanningContext, segment: Segment, fenced: list[ExtentId]
+) -> set[ExtentId]:
+    """Returns the legs on hosts that are shutting down, if the other fenced legs are a recovery
+    quorum. Such a host cannot start an export server for a new head."""
+    legs, nodes = set(recovery_set(segment)), context.records.nodes
+    hosts = ((leg, context.node_of(leg)) for leg in legs)
+    leaving = {leg for leg, host in hosts if host and is_departing(nodes[host].maintenance)}
+    if not leaving:
+        return leaving
+    need = recovery_quorum(len(legs), segment.parity, in_doubt=segment.in_doubt)
+    return leaving if len(legs.intersection(fenced) - leaving) >= need else set()
