@@ -18,6 +18,7 @@ from vastskyd.manager.commands.serving import INITIATORS_MAX
 from vastskyd.manager.features.backups.commands import TARGETS_MAX
 from vastskyd.manager.features.objects import creation as store_creation
 from vastskyd.manager.features.policies import POLICIES_MAX
+from vastskyd.manager.restart_monitor import RESTART_S
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state.cluster_state import EVENTS_MAX, JOBS_MAX
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
@@ -134,6 +135,7 @@ EXPECTED = {
     ),
     "maintenance after a shutdown": format_duration(SHUTDOWN_S),
     "its volumes fail over": f"{format_duration(TIMES.failover_delay_s)} later",
+    "its volumes fail over if only vastskyd has exited": format_duration(RESTART_S),
     "idempotency key lifetime": f"{dispatch.REMEMBERED_S / DAY_S:.0f} d",
     "host certificate lifetime": f"{NODE_LIFE_S / DAY_S // 365:.0f} years",
 }

@@ -429,6 +429,25 @@ async def test_silent_peer_is_disconnected(lab: Lab) -> None:
     assert await raw.is_cut()
     await until(lambda: manager.changes == [(S1, True), (S1, False)])
     assert "was silent" in lab.log.events("disconnected")[0].getMessage()
+    assert manager.hub.fell_silent(S1)
+
+
+@pytest.mark.parametrize("resets", [False, True])
+@pytest.mark.parametrize("is_late", [False, True])
+async def test_only_a_late_reset_counts_as_silence(lab: Lab, resets: bool, is_late: bool) -> None:
+    limits = quick(heartbeat_s=0.05 if is_late else 60, dead_after_s=120)
+    manager = await lab.node(M1, limits=limits)
+    raw = await lab.greeted(manager)
+    for _ in range(3 * is_late):
+        assert await soon(raw.reader.read(65536))  # the manager's heartbeats
+    connection = raw.writer.get_extra_info("socket")
+    if resets:
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        raw.writer.transport.abort()
+    else:
+        connection.shutdown(socket.SHUT_WR)
+    await until(lambda: manager.changes == [(S1, True), (S1, False)])
+    assert manager.hub.fell_silent(S1) == (resets and is_late)
 
 
 async def test_peer_that_never_completes_a_frame_is_disconnected(lab: Lab) -> None:

@@ -24,7 +24,7 @@ from vastskyd.model.errors import ConflictError, NotLeadingError, UnreachableErr
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.protocol.manager_requests import KeepCa
-from vastskyd.simulator.cluster import PORT
+from vastskyd.simulator.peers import PORT
 
 N1, N2, N3 = map(NodeId, ("n1", "n2", "n3"))
 THREE = (N1, N2, N3)

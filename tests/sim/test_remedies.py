@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from tests.sim.cluster import APART, POLICY, TUNING, SimCluster, data_grain
+from tests.sim.cluster import APART, TUNING, SimCluster, data_grain
 from tests.sim.fixtures.caches import with_caches
 from tests.sim.fixtures.pauses import SHAPE, Writers, measure
 from tests.sim.fixtures.recovery import heard, lose
@@ -18,19 +18,6 @@ from vastskyd.model.units import MIB
 
 LONG = pytest.mark.long
 BAD = 3
-
-
-@pytest.mark.parametrize(("delay_s", "head"), [(5, "h1"), (60, "h2")])
-def test_longer_failover_delay_covers_a_slow_restart(delay_s: int, head: str) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await cluster.create(size_bytes=8 * MIB)
-        await cluster.attach(head="h2")
-        await cluster.ask(requests.SetStandby(volume="v", heads=("h1",)))
-        cluster.world.kill_daemon("h2", down_s=20)
-        await asyncio.sleep(30)
-        assert cluster.attached_on("v") == head
-
-    simulate(body, lambda: SimCluster(1, policy=replace(POLICY, failover_delay_s=delay_s)))
 
 
 @simulated(lambda: converged(1, 3, disks=1))

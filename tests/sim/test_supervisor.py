@@ -60,6 +60,9 @@ class Alone:
     def connected(self) -> frozenset[NodeId]:
         return frozenset({ME})
 
+    def fell_silent(self, node: NodeId) -> bool:
+        return True
+
     def rivals(self) -> list[NodeId]:
         return []
 

@@ -174,6 +174,9 @@ class Hosts:
     def connected(self) -> frozenset[NodeId]:
         return frozenset(self.states)
 
+    def fell_silent(self, node: NodeId) -> bool:
+        return True
+
     def rivals(self) -> list[NodeId]:
         return []
 

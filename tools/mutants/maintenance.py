@@ -10,8 +10,31 @@ _TESTS = "tests/sim/test_maintenance.py"
 _STOP = "tests/sim/test_cluster_stop.py"
 _REPLACEMENT = "tests/sim/test_host_replacement.py"
 _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_written_to"
+_MONITOR = "vastskyd/manager/restart_monitor.py"
+_RESTARTS = "tests/sim/test_restarts.py"
 
 MUTANTS = (
+    mutant(
+        "restart-fails-over",
+        "an upgrade kills the programs that use a head's volumes",
+        _MOVING,
+        ("context.awaits_restart(attachment.head)", "False"),
+        f"{_RESTARTS}::test_slow_restarts_move_nothing",
+    ),
+    mutant(
+        "any-refusal-is-a-restart",
+        "a crashed head that boots quickly delays its failover by a minute",
+        _MONITOR,
+        ("self._peers.fell_silent(node.id)", "False"),
+        f"{_RESTARTS}::test_new_leader_knows_that_its_predecessor_crashed",
+    ),
+    mutant(
+        "restart-hides-a-crash",
+        "a head that crashes during a restart keeps its volumes for a minute",
+        _MONITOR,
+        ("await self._peers.is_silent(node.addresses, node.port, _SILENT_S)", "False"),
+        f"{_RESTARTS}::test_failure_is_not_taken_for_a_restart",
+    ),
     mutant(
         "stop-ignores-open-shared-volumes",
         "the I/O of a virtual machine blocks after a successful stop",

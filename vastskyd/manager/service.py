@@ -34,6 +34,7 @@ from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
 from vastskyd.manager.rebuild.readmission import Hosts, readmit
 from vastskyd.manager.record_store import RecordStore
+from vastskyd.manager.restart_monitor import RestartMonitor
 from vastskyd.manager.returning_hosts import ReturningHosts
 from vastskyd.manager.rules.hosts.managers import displace
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
@@ -139,6 +140,7 @@ class Manager:
         self._probes = Probes(
             node, peers, clock, self._node_status, lambda: self._state, self._due.set
         )
+        self._restarts = RestartMonitor(peers, clock, self._node_status, self._due.set)
         self._networks = NetworkMonitor(
             node, peers, clock, lambda: self._state.nodes, self._due.set
         )
@@ -207,6 +209,8 @@ class Manager:
         networks = asyncio.create_task(self._networks.run(), name="data networks")
         returning = asyncio.create_task(self._returning.run(), name="returning hosts")
         try:
+            for node in self._state.nodes.values():
+                self._restarts.session_changed(node)
             with self._watchdog.loop("manager"):
                 await self._loop()
         finally:
@@ -216,7 +220,8 @@ class Manager:
                 task.cancel()
             async with self._pass_done:  # long polls continue on the restarted manager
                 self._pass_done.notify_all()
-            await asyncio.gather(*tasks, self._probes.stop(), return_exceptions=True)
+            stops = (self._probes.stop(), self._restarts.stop())
+            await asyncio.gather(*tasks, *stops, return_exceptions=True)
 
     async def _loop(self) -> None:
         while True:
@@ -430,6 +435,8 @@ class Manager:
         self._pending.add_session(self._state, node, is_seen=node_status.seen)
         self._sender.session_changed(node, up)
         self._ages.session_changed(node)
+        if node in self._state.nodes and not self._changes.has_ended:
+            self._restarts.session_changed(self._state.nodes[node])
         self._due.set()
 
     async def _readmit(self, hosts: Hosts) -> None:

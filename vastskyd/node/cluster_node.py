@@ -154,6 +154,9 @@ class _PeersWithSelf:
     def connected(self) -> frozenset[NodeId]:
         return self._peers.connected() | {self._me}
 
+    def fell_silent(self, node: NodeId) -> bool:
+        return self._peers.fell_silent(node)
+
     def rivals(self) -> list[NodeId]:
         return self._peers.rivals()
 

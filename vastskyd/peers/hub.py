@@ -96,6 +96,7 @@ class PeerHub:
         self._calls: set[Session] = set()
         self._dials = SharedDials(options.limits.call_stagger_s)
         self._ending: set[Session] = set()
+        self._fell_silent: dict[NodeId, bool] = {}
         self._refusals: dict[NodeId, DeniedError] = {}
         self._duplicates: dict[NodeId, tuple[tuple[str, str], float]] = {}
         self._kept: dict[NodeId, _PermanentSession] = {}
@@ -137,6 +138,9 @@ class PeerHub:
 
     def connected(self) -> frozenset[NodeId]:
         return frozenset(self._sessions)
+
+    def fell_silent(self, node: NodeId) -> bool:
+        return self._fell_silent.get(node, False)
 
     def rivals(self) -> list[NodeId]:
         return self._acceptor.rivals.recent()
@@ -367,6 +371,7 @@ class PeerHub:
         session.add_finished_callback(self._ending.discard)
         if self._sessions.get(node) is session:
             del self._sessions[node]
+            self._fell_silent[node] = session.fell_silent
             self.interrupted_s = asyncio.get_running_loop().time()
             self._log.event("disconnected", node, f"session ended: {session.reason}")
             self._report_change(node, False)

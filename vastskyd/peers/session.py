@@ -39,6 +39,9 @@ from vastskyd.peers.silence import SilenceLimits
 from vastskyd.peers.stream import FrameStream
 from vastskyd.ports.peers import Handler
 
+# A heartbeat counts as missed after this many intervals.
+_MISSED = 1.25
+
 
 class RunState(enum.Enum):
     NEW = "new"
@@ -64,6 +67,8 @@ class Session:
         self.peer = peer
         self.state = RunState.NEW
         self.reason = ""
+        self.fell_silent = False
+        self._heard_s = 0.0
         self._stream = stream
         self._context = context
         self._limits = context.limits
@@ -148,6 +153,10 @@ class Session:
             self._end(error.message)
             raise
         except VastskyError as error:
+            silent_s = asyncio.get_running_loop().time() - self._heard_s
+            if isinstance(error.__cause__, OSError) and self.state is RunState.RUNNING:
+                is_late = silent_s > _MISSED * self._limits.heartbeat_s
+                self.fell_silent = is_late or isinstance(error.__cause__, TimeoutError)
             self._end(error.message)
             raise
 
@@ -188,6 +197,7 @@ class Session:
     async def _receive(self) -> bytes:
         now_s, silence = asyncio.get_running_loop().time, self._context.silence
         timeout_s = self._limits.dead_after_s * silence.factor(self.peer.node, now_s())
+        self._heard_s = now_s()
         try:
             return await self._stream.receive(timeout_s)
         except UnreachableError as error:

@@ -20,6 +20,10 @@ class Peers(Protocol):
     def connected(self) -> frozenset[NodeId]:
         """Returns the nodes that have a session."""
 
+    def fell_silent(self, node: NodeId) -> bool:
+        """Returns whether the node's last session timed out, or was reset after a missed heartbeat.
+        Neither happens when only its vastskyd exits."""
+
     def rivals(self) -> list[NodeId]:
         """Returns the nodes with which a handshake has recently ended in RivalError."""
 

@@ -14,11 +14,11 @@ from vastskyd.model.cluster.records import Cluster, Encryption, FailureDomain, N
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.node.cluster_node import ClusterNode, Ports, Tuning
 from vastskyd.simulator.loop import EPOCH_S
+from vastskyd.simulator.peers import PORT
 from vastskyd.simulator.store import MemoryStore
 from vastskyd.simulator.world import DaemonPorts, World
 
 CLUSTER = ClusterId("c" * 16)
-PORT = 8884
 
 SEALING_KEY = "5e" * 32
 

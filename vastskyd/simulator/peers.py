@@ -31,6 +31,7 @@ from vastskyd.simulator.faults import DaemonCrash, Door
 from vastskyd.simulator.loop import Signal
 from vastskyd.simulator.network import FakeNetwork
 
+PORT = 8884
 HEARTBEAT_TIMEOUT_S = 3.0
 MESSAGE_DELAY_S = (0.0005, 0.01)
 CONNECT_DELAY_S = (0.02, 0.5)
@@ -65,6 +66,7 @@ class SimPeers:
         self._changed: Callable[[NodeId, bool], None] | None = None
         self._sessions: dict[NodeId, Session] = {}
         self._pending: dict[tuple[NodeId, int], asyncio.Future[_Message]] = {}
+        self._fell_silent: dict[NodeId, bool] = {}
         self._number = 0
         self._rivals = RivalHosts()
         self.listening: Callable[[], None] = lambda: None
@@ -109,6 +111,9 @@ class SimPeers:
     def connected(self) -> frozenset[NodeId]:
         self.door.check()
         return frozenset(self._sessions)
+
+    def fell_silent(self, node: NodeId) -> bool:
+        return self._fell_silent.get(node, False)
 
     def rivals(self) -> list[NodeId]:
         return self._rivals.recent()
@@ -199,7 +204,8 @@ class SimPeers:
         self._sessions[other] = session
         self._notify(other, True)
 
-    def session_down(self, other: NodeId) -> None:
+    def session_down(self, other: NodeId, *, fell_silent: bool) -> None:
+        self._fell_silent[other] = fell_silent
         self._sessions.pop(other, None)
         for (node, _), future in list(self._pending.items()):
             if node == other and not future.done():
@@ -328,10 +334,11 @@ class Session:
             if left_s <= 0:
                 break
             await self._network.changed.wait_for(left_s)
+        silent_s = 0.0 if silent_since_s is None else loop.time() - silent_since_s
         for end, other in (self._ends, self._ends[::-1]):
             await asyncio.sleep(self._rng.uniform(*MESSAGE_DELAY_S))
             self._up[end.node] = False
-            end.session_down(other.node)
+            end.session_down(other.node, fell_silent=silent_s > HEARTBEAT_TIMEOUT_S / 2)
 
 
 async def keep_session(

@@ -19,8 +19,9 @@ from vastskyd.model.protocol.peer_requests import Join, Joined
 from vastskyd.node import bootstrap
 from vastskyd.node.joining import from_disks
 from vastskyd.node.manager_client import across_restarts
-from vastskyd.simulator.cluster import PORT, DaemonCluster
+from vastskyd.simulator.cluster import DaemonCluster
 from vastskyd.simulator.faults import DaemonCrash
+from vastskyd.simulator.peers import PORT
 
 _STATE = Path("/var/lib/vastsky")
 _REQUEST = InitCluster(name="", from_disks=True)

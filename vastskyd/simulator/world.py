@@ -30,7 +30,7 @@ from vastskyd.simulator.kernel.smart import FakeSmart
 from vastskyd.simulator.kernel.write_cache import WriteCache
 from vastskyd.simulator.loop import SimClock, SimLoop, context_of
 from vastskyd.simulator.network import FakeNetwork
-from vastskyd.simulator.peers import SimPeers, keep_session
+from vastskyd.simulator.peers import PORT, SimPeers, keep_session
 from vastskyd.simulator.shared_records import (
     FakeGenerationMemory,
     FakeManagerMembers,
@@ -376,7 +376,7 @@ class World:
     def _route_finding(self, name: str, address: str, port: int, large: bool) -> Finding | None:
         found = self.network.route_finding(name, address, port, large)
         host = self.network.host_at(address)
-        is_down = large and host is not None and self._peers(host.name) is None
+        is_down = port == PORT and host is not None and self._peers(host.name) is None
         return found or ((Symptom.REFUSED, 0) if is_down else None)
 
     def _by_address(

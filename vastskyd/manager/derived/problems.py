@@ -40,7 +40,7 @@ from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
 from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs, last_copy_note
 from vastskyd.manager.state.leg_status import reachable
-from vastskyd.manager.state.node_status import NodeStatus, route_faults
+from vastskyd.manager.state.node_status import NodeStatus, route_faults, unreachable_hint
 from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
@@ -341,6 +341,8 @@ def _describe_absence(
         return f"is unreachable from the manager, but {node_status.reached_by} reaches it", hint
     away_s = context.monotonic_s - node_status.since_s
     message = f"is unreachable (for {format_duration(away_s)})"
+    if context.awaits_restart(node.id):
+        return f"{message}: the host is running, but vastskyd is not", unreachable_hint(node.id)
     left_s = rebuild_delay_s(context, node.id) - away_s
     if left_s <= 0:
         return message, f"if it is lost permanently: `vastskyctl node remove {node.id}`"

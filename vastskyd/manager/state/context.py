@@ -203,8 +203,18 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         """Returns whether no host has reached the node for DEAD_S."""
         return self.node_status[node].unreachable_s(self.monotonic_s) >= DEAD_S
 
+    def awaits_restart(self, node: NodeId) -> bool:
+        """Returns whether the head's volumes presumably still work while its vastskyd restarts."""
+        known = self.records.nodes.get(node)
+        if known is None or known.lost or not self.node_status[node].is_daemon_down:
+            return False
+        plan = known.maintenance
+        return plan is None or not (plan.shutting_down or plan.departs_until_s)
+
     def is_gone(self, node: NodeId, patience_s: float = DEAD_S) -> bool:
         """Returns whether the node has been unreachable for that long, or was declared lost."""
+        if self.awaits_restart(node):
+            return False
         away_s = self.node_status[node].unreachable_s(self.monotonic_s)
         known = self.records.nodes.get(node)
         return away_s >= patience_s or (away_s > 0 and known is not None and known.lost)

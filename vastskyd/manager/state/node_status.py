@@ -71,13 +71,15 @@ class NodeStatus(msgspec.Struct, frozen=True):
 
     `connected_s` is the time of the first session. `inherited` means that the manager's host
     monitored the node's session as a follower. `skew_s` is how far its clock is ahead, if that is
-    a problem. A `returning` node has a session, but is not readmitted yet.
+    a problem. A `returning` node has a session, but is not readmitted yet. `is_daemon_down`
+    means that a head's vastskyd has recently exited, and its host is still running.
     """
 
     online: bool = False
     seen: bool = False
     inherited: bool = False
     returning: bool = False
+    is_daemon_down: bool = False
     since_s: float = 0.0
     connected_s: float | None = None
     reached_by: NodeId | None = None

@@ -213,7 +213,7 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
 def fail_over(context: PlanningContext) -> None:
     """Moves volumes to a standby head when no host can reach their head, or its own disk hangs.
 
-    If only the manager is cut off from the head, the volume stays.
+    If only the manager is cut off from the head, or only vastskyd restarts, the volume stays.
     """
     for volume in context.volumes():
         attachment = volume.attachment
@@ -225,12 +225,21 @@ def fail_over(context: PlanningContext) -> None:
             continue
         if volume.uses and not staying_users(volume):
             continue
+        if context.awaits_restart(attachment.head) and _works_without_daemon(volume, attachment):
+            continue
         away_s = context.node_status[attachment.head].unreachable_s(context.monotonic_s)
         patience_s = failover_delay_s(context, attachment.head)
         if away_s > 0 and away_s >= patience_s and (standby := next_standby(context, volume)):
             attach_on(context, volume, standby, f"unreachable for {format_duration(away_s)}")
         elif must_leave_head(context, volume) and (standby := next_standby(context, volume)):
             attach_on(context, volume, standby, "whose disk hangs")
+
+
+def _works_without_daemon(volume: Volume, on: Attachment) -> bool:
+    """A move first pauses the clients of a served or shared volume, but never a local program."""
+    if on.state is AttachmentState.DETACHING:
+        return not (volume.serving or volume.shared)
+    return on.state is AttachmentState.ATTACHED
 
 
 def failover_delay_s(context: PlanningContext, head: NodeId) -> float:
