@@ -185,3 +185,23 @@ async def test_a_logged_in_initiator_prevents_a_cluster_stop(cluster: SimCluster
     job = await cluster.job(await cluster.start_job(requests.StopCluster()))
     assert job.state is JobState.FAILED
     assert kernel.initiators
+
+
+@simulated(lambda: SimCluster(39))
+async def test_an_initiator_stays_connected_while_others_change(cluster: SimCluster) -> None:
+    kernel = await logged_in(cluster)
+    await serve(cluster, initiators=(IQN, f"{IQN}2"))
+    await cluster.until("one is added", 5, lambda: len(served_on(cluster, "h2")) == 2)
+    await serve(cluster)
+    await cluster.until("it is removed", 5, lambda: served_on(cluster, "h2") == (IQN,))
+    assert list(kernel.initiators.values()) == [(IQN,)]
+
+
+@simulated(lambda: SimCluster(40))
+async def test_trimming_begins_with_the_pool(cluster: SimCluster) -> None:
+    kernel = await logged_in(cluster)
+    (volume,) = kernel.served
+    assert not kernel.served[volume].discards
+    await cluster.do(requests.CreateSnapshot(volume="v"))
+    await cluster.until("it can be trimmed", 5, lambda: kernel.served[volume].discards)
+    assert kernel.initiators[volume] == (IQN,)

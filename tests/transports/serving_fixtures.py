@@ -95,6 +95,14 @@ class Host:
         self.log.append("create target")
         self.targets[volume.volume] = volume
 
+    async def update(self, volume):
+        if "target" in self.failing:
+            raise DeviceError("the target cannot be updated")
+        self.targets[volume.volume] = volume
+
+    async def lacks_unmap(self, volume):
+        return not self.targets[volume.volume].discards
+
     async def disconnect(self, volume):
         self.log.append("abort sessions")
         if "sessions" in self.stuck:

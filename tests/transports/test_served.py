@@ -15,7 +15,7 @@ from tests.transports.serving_fixtures import BOTH, ID, ISCSI, SERVICE, SHARE, H
 from vastskyd.model.cluster.serving import Domain, Mount, NfsNetwork, Share
 from vastskyd.model.errors import BusyError, DeviceError, InvalidError
 from vastskyd.model.join_file import secret_of
-from vastskyd.ports.volume_target import PreviousVersion
+from vastskyd.ports.volume_target import PreviousVersion, ServiceStatus
 from vastskyd.transports.served import clients, plan, smb_domain
 from vastskyd.transports.served.systemd import UnitState, unit_state
 
@@ -249,6 +249,23 @@ def test_iscsi_listens_before_its_address_is_added(host):
     assert host.do("served") == (ISCSI,)
     host.do("disconnect", ID)
     assert host.log == ["abort sessions", "stop address"]
+
+
+def test_a_running_target_is_updated_in_place(host):
+    host.do("serve", ISCSI)
+    host.do("serve", thin := replace(ISCSI, discards=True))
+    assert (host.log, host.do("served")) == ([], (thin,))
+    assert host.do("status", ID).ready
+    host.targets[ID] = ISCSI  # its device did not accept discards yet
+    assert host.do("status", ID) == ServiceStatus(ready=False)
+
+
+def test_an_interrupted_update_is_not_ready(host):
+    host.do("serve", export := replace(ISCSI, serving=replace(ISCSI.serving, address="")))
+    host.failing = {"target"}
+    with pytest.raises(DeviceError):
+        host.do("serve", export)
+    assert host.do("status", ID) == ServiceStatus(ready=False)
 
 
 def test_a_fenced_head_removes_the_address_even_if_a_session_remains(host):

@@ -93,6 +93,20 @@ MUTANTS = (
         "tests/sim/test_served_failures.py::test_a_start_in_progress_does_not_undo_the_fence",
     ),
     mutant(
+        "recovery-export-leaves-its-initiators",
+        "an export without a floating address moves away from a logged-in initiator",
+        "vastskyd/head/planning/serving.py",
+        (" is not None and spec.serving.address:", " is not None:"),
+        "tests/sim/test_served_volumes.py::test_an_export_stays_if_its_initiator_cannot_follow",
+    ),
+    mutant(
+        "recovery-export-trims-without-a-pool",
+        "initiators may trim a volume whose legs would then differ",
+        "vastskyd/head/planning/serving.py",
+        ("discards=_is_thin(spec.id, observed)", "discards=True"),
+        "tests/sim/test_served_volumes.py::test_trimming_begins_with_the_pool",
+    ),
+    mutant(
         "recovery-serves-by-observation",
         "services stop when a device seems unusable for a moment",
         "vastskyd/head/planning/serving.py",

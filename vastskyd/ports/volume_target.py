@@ -23,7 +23,7 @@ class PreviousVersion(msgspec.Struct, frozen=True):
 
 
 class ServedVolume(msgspec.Struct, frozen=True):
-    """A volume's device and its services. The members after `serving` are set only for a mount."""
+    """A volume's device and its services. `name` to `cipher_device` are set only for a mount."""
 
     volume: VolumeId
     device: str
@@ -40,6 +40,8 @@ class ServedVolume(msgspec.Struct, frozen=True):
     """If so, unwritten blocks do not read as zeros."""
     cipher_device: str = ""
     """The device below dm-crypt, while `Mount.if_blank` needs it."""
+    discards: bool = False
+    """Whether iSCSI initiators may trim the volume."""
 
     def ends_blank_check(self, old: "ServedVolume") -> bool:
         """Whether the volume is now to be formatted without the check that `old` may still run."""
@@ -98,7 +100,7 @@ class VolumeTarget(Protocol):
     async def serve(self, volume: ServedVolume) -> None:
         """Starts the steps that are not running, and returns when the volume is ready.
 
-        An iSCSI volume must not be served yet, or only with these same settings. The settings of a
+        A running iSCSI target may differ only in its initiators and `discards`. The settings of a
         mounted volume may differ from the present ones, except for `device`: only the affected
         steps are reloaded or restarted. Raises DeviceError if a step fails."""
 

@@ -100,7 +100,7 @@ def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
     spec, observed = draft.spec, draft.observed
     name, seen = PoolName(spec.id, spec.epoch), observed.pools.get(spec.id)
     volume = observed.base(spec.id)
-    is_plain = volume is not None and volume.usable and not _is_on_pool(volume.below, seen)
+    is_plain = volume is not None and volume.usable and not is_on_pool(volume.below, seen)
     if seen is None or not seen.made:
         is_new = PoolStep(number=1, kind=StepKind.CREATE) in pool.steps
         if not pool.mapped:
@@ -119,7 +119,7 @@ def plan_pool(draft: Draft, pool: PoolSpec, table: PoolTable) -> bool:
     return is_plain and not pool.mapped
 
 
-def _is_on_pool(below: tuple[str, ...], pool: ObservedPool | None) -> bool:
+def is_on_pool(below: tuple[str, ...], pool: ObservedPool | None) -> bool:
     return pool is not None and kernel_name(pool.status.device) in below
 
 
@@ -171,10 +171,10 @@ def _plan_devices(draft: Draft, pool: PoolSpec, seen: ObservedPool) -> None:
     if volume is not None and volume.dm_name != dm_name:
         draft.actions.append(RenameVolume(volume.dm_name, dm_name))
     elif volume is not None and (
-        volume.suspended or not _is_on_pool(volume.below, seen) or volume.size_bytes != size_bytes
+        volume.suspended or not is_on_pool(volume.below, seen) or volume.size_bytes != size_bytes
     ):
         draft.actions.append(mapped)
-        if top is not None and not _is_on_pool(volume.below, seen):  # it can pass discards now
+        if top is not None and not is_on_pool(volume.below, seen):  # it can pass discards now
             draft.actions += plan_volume_crypt(spec, draft.observed, reload=True)
     elif (top is not None or not steps) and (crypt := plan_volume_crypt(spec, draft.observed)):
         draft.actions += crypt

@@ -5,6 +5,7 @@ from collections.abc import Collection
 import msgspec
 
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
+from vastskyd.head.planning.pools import is_on_pool
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.serving import Serving, Share, mount_point
 from vastskyd.model.ids import VolumeId
@@ -56,7 +57,8 @@ def service_goal(
         return None  # clients outlive a head, and would not notice that unflushed writes were lost
     settings = serving.digest()
     if serving.mount is None:
-        return ServiceGoal(ServedVolume(spec.id, device.device, serving), settings=settings)
+        export = ServedVolume(spec.id, device.device, serving, discards=_is_thin(spec.id, observed))
+        return ServiceGoal(export, settings=settings)
     unlisted = ", ".join(unit for unit in serving.units if unit not in allowed_units)
     cipher = observed.ciphers.get(spec.id, {}).get(None) if serving.mount.if_blank else None
     # Until the manager has cleared `create`, another head could overwrite what clients write.
@@ -80,6 +82,12 @@ def service_goal(
     refusal = unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
     digest = "" if objects is None else objects.digest()
     return ServiceGoal(served, settings=settings, objects=digest, refusal=refusal)
+
+
+def _is_thin(volume: VolumeId, observed: ObservedDevices) -> bool:
+    """Without a pool, a discard would reach only local legs, which would then differ."""
+    base = observed.base(volume)
+    return base is not None and is_on_pool(base.below, observed.pools.get(volume))
 
 
 def has_cached_paths(spec: VolumeSpec, observed: ObservedDevices) -> bool:
@@ -131,6 +139,10 @@ def claims(served: ServedVolume | None) -> frozenset[str]:
 
 def needs_stop(present: ServedVolume, wanted: ServedVolume | None) -> bool:
     """Returns whether the steps must stop before they can get the wanted settings."""
-    if wanted is None or present.serving.mount is None or wanted.serving.mount is None:
-        return present != wanted
-    return present.device != wanted.device
+    if wanted is None or present.device != wanted.device:
+        return True
+    old, new = present.serving, wanted.serving
+    if old.mount is not None and new.mount is not None:
+        return False
+    # A target that is only partly set up has no initiators.
+    return not old.initiators or msgspec.structs.replace(old, initiators=new.initiators) != new

@@ -5,6 +5,8 @@ They survive the end of vastskyd. The state is in `KernelState.served` and `Kern
 
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion
 from vastskyd.model.cluster.serving import mount_point
@@ -103,7 +105,9 @@ class FakeVolumeTarget:
         if self._kernel.steps[old.volume].cut:
             raise DeviceError("this head was fenced while it served the volume")
         are_mounts = old.serving.mount is not None and new.serving.mount is not None
-        assert old == new or (are_mounts and old.device == new.device), f"{old} is not stopped"
+        is_same_target = replace(old.serving, initiators=new.serving.initiators) == new.serving
+        assert are_mounts or is_same_target, f"{old} is not stopped"
+        assert old.device == new.device, f"{old} is not stopped"
         if old.name != new.name:
             self._check_idle(old)
 
@@ -131,6 +135,9 @@ class FakeVolumeTarget:
             block.open(_label(volume))
         steps.opened = [(block, _label(volume)) for block in blocks]
         kernel.served[volume.volume] = volume
+        if volume.serving.mount is None and (names := kernel.initiators.get(volume.volume)):
+            admitted = volume.serving.initiators
+            kernel.initiators[volume.volume] = tuple(each for each in names if each in admitted)
         return steps
 
     def _close(self, steps: ServedSteps) -> None:

@@ -41,6 +41,7 @@ MODULES = TargetModules(
 _FILES = DEVICES.with_name("fileio_8885")
 _TARGET = re.compile(re.escape(IQN_PREFIX) + r"volume\.([0-9a-f]{24})")
 _NOBODY = "No active iSCSI Session"
+_UNMAP = "attrib/emulate_tpu"
 
 
 def volumes() -> tuple[ServedVolume, ...]:
@@ -53,16 +54,19 @@ def _served(volume: VolumeId) -> ServedVolume:
     # A target of release 0.3.0 has no fileio backstore, and is replaced like an incomplete one.
     is_complete = _is_enabled(volume) and _file(volume).is_dir()
     initiators = sysfs.names(group / "acls") if is_complete else ()
-    auth = group / "acls" / (initiators[0] if initiators else "") / "auth"
+    auths = (group / "acls" / name / "auth" for name in initiators)
+    # An interrupted `update` can leave an initiator without credentials.
+    auth = next((each for each in auths if sysfs.attribute(each / "password")), None)
     return ServedVolume(
         volume=volume,
         device=sysfs.attribute(opened / "udev_path") or "",
         serving=Serving(
             initiators=initiators,
-            user=sysfs.attribute(auth / "userid") or "",
-            secret=sysfs.attribute(auth / "password") or "",
+            user=(auth and sysfs.attribute(auth / "userid")) or "",
+            secret=(auth and sysfs.attribute(auth / "password")) or "",
             address=sysfs.attribute(opened / "alias") or "",
         ),
+        discards=sysfs.attribute(_file(volume) / _UNMAP) == "1",
     )
 
 
@@ -102,16 +106,53 @@ def serve(served: ServedVolume, address: str, port: int) -> None:
     unit = group / "lun" / "lun_0"
     unit.mkdir()
     (unit / "device").symlink_to(_file(served.volume))
-    for initiator in served.serving.initiators:
-        acl = group / "acls" / initiator
-        acl.mkdir()
-        sysfs.write_attribute(acl / "auth" / "userid", served.serving.user)
-        sysfs.write_attribute(acl / "auth" / "password", served.serving.secret)
-        (acl / "lun_0").mkdir()
-        (acl / "lun_0" / "unit").symlink_to(unit)
+    update(served)
     for each in _listen_addresses(address, port):
         add_portal(group, with_port(each, port))
     sysfs.write_attribute(group / "enable", "1")
+
+
+def update(served: ServedVolume) -> None:
+    """Applies the initiators and `discards`. Only the sessions of removed initiators end."""
+    group = _group(served.volume)
+    for name in sysfs.names(group / "acls"):
+        if name not in served.serving.initiators:
+            _remove_acl(group / "acls" / name)
+    for name in served.serving.initiators:
+        _admit(group, name, served.serving)
+    if lacks_unmap(served):
+        # fd_execute_unmap neither flushes nor drops cached pages, so old data can reappear. No
+        # initiator may expect zeros: unmap_zeroes_data and emulate_tpws must stay off.
+        sysfs.write_attribute(_file(served.volume) / _UNMAP, "1")
+
+
+def lacks_unmap(served: ServedVolume) -> bool:
+    """Returns whether UNMAP is wanted and can be enabled now. The kernel refuses that until the
+    device accepts discards, which dm-crypt does only some time after the volume got its pool."""
+    limit = sysfs.BLOCK / Path(served.device).name / "queue" / "discard_max_bytes"
+    return (
+        served.discards
+        and sysfs.attribute(_file(served.volume) / _UNMAP) == "0"
+        and sysfs.attribute(limit) not in (None, "0")
+    )
+
+
+def _admit(group: Path, initiator: str, serving: Serving) -> None:
+    """Creates or completes an ACL. Logins fail until it has a password, so none misses the LUN."""
+    acl = group / "acls" / initiator
+    acl.mkdir(exist_ok=True)
+    (acl / "lun_0").mkdir(exist_ok=True)
+    if not (acl / "lun_0" / "unit").is_symlink():
+        (acl / "lun_0" / "unit").symlink_to(group / "lun" / "lun_0")
+    for name, value in (("userid", serving.user), ("password", serving.secret)):
+        if sysfs.attribute(acl / "auth" / name) != value:
+            sysfs.write_attribute(acl / "auth" / name, value)
+
+
+def _remove_acl(acl: Path) -> None:
+    """Closes the initiator's sessions, and waits for them (core_tpg_del_initiator_node_acl)."""
+    (acl / "lun_0" / "unit").unlink(missing_ok=True)
+    remove_directories(acl / "lun_0", acl)
 
 
 def _listen_addresses(floating: str, port: int) -> tuple[str, ...]:
@@ -172,9 +213,7 @@ def remove(volume: VolumeId) -> None:
         with suppress(DeviceError, OSError):  # not every kernel can abort connections
             tcp_connections.abort_accepted(address.partition("/")[0], SERVED_PORT)
     for name in sysfs.names(group / "acls"):
-        acl = group / "acls" / name
-        (acl / "lun_0" / "unit").unlink(missing_ok=True)
-        remove_directories(acl / "lun_0", acl)
+        _remove_acl(group / "acls" / name)
     remove_disabled(group)
     remove_directories(_file(volume), opened)
 

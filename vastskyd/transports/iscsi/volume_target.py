@@ -37,6 +37,16 @@ class IscsiVolumes:
         act = partial(volume_configfs.is_intact, volume)
         return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
+    async def lacks_unmap(self, volume: ServedVolume) -> bool:
+        what = f"read the discard settings of volume {volume.volume}"
+        act = partial(volume_configfs.lacks_unmap, volume)
+        return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
+
+    async def update(self, volume: ServedVolume) -> None:
+        what = f"update the iSCSI target of volume {volume.volume}"
+        act = partial(volume_configfs.update, volume)
+        await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=_key(volume.volume))
+
     async def serve(self, volume: ServedVolume) -> None:
         await load(configfs.MODULES, subprocesses.run)
         await load(volume_configfs.MODULES, subprocesses.run)

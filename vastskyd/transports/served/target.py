@@ -98,6 +98,7 @@ class ServedVolumes:
             ready=all(state.running for state in states.values())
             and self._is_reachable(applied)
             and logins is not None
+            and not await self._is_target_outdated(applied)
             and (mounted or mount is None),
             problem=(directory.problem() or failed[0]) if failed else logins or unannounced,
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
@@ -121,6 +122,12 @@ class ServedVolumes:
         if volume.serving.mount is None and not await self.iscsi.is_intact(volume):
             return _TARGET_LOST
         return self._address_problem(volume, states) or host_state.leases_problem(volume, self.proc)
+
+    async def _is_target_outdated(self, applied: Applied) -> bool:
+        volume = applied.volume
+        if volume.serving.mount is not None:
+            return False
+        return not applied.complete or (volume.discards and await self.iscsi.lacks_unmap(volume))
 
     def _address_problem(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> str:
         with suppress(OSError):  # the next poll tries again
@@ -232,7 +239,9 @@ class ServedVolumes:
         return old
 
     async def _start_iscsi(self, volume: ServedVolume) -> None:
-        if all(each.volume != volume.volume for each in await self.iscsi.served()):
+        if any(each.volume == volume.volume for each in await self.iscsi.served()):
+            await self.iscsi.update(volume)
+        else:
             await self.iscsi.serve(volume)
         await self._add_address(volume)
 
