@@ -92,7 +92,10 @@ AREAS = {
         "/test_readme_recovery_ /test_readme_reinstallation_ /test_readme_reversions_"
         " /test_lost_database_",
     ),
-    "reboots": Area("shutdown maintenance.py served/ postinst", "/test_readme_clients_"),
+    "reboots": Area(
+        "shutdown blocked_volumes.py maintenance.py served/ postinst",
+        "/test_readme_clients_ /test_plain_reboots_",
+    ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),
     "systemd": Area(
         "units/ vastskyd/node/ vastskyd/program.py kernel/call_ shutdown.py local_attach.py",

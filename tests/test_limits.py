@@ -11,6 +11,7 @@ from vastskyd.cli.secrets import FILE_BYTES_MAX
 from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES, MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
 from vastskyd.drivers.libvirt.domain import XML_MAX_BYTES
+from vastskyd.head.blocked_volumes import BLOCKED_S
 from vastskyd.head.planning import leg_wait
 from vastskyd.head.planning.backlogs import STALL_S
 from vastskyd.manager.commands import dispatch, join, snapshots
@@ -58,6 +59,7 @@ from vastskyd.model.state.desired_state import (
 from vastskyd.model.times import format_duration
 from vastskyd.model.units import GIB, format_size
 from vastskyd.node import bootstrap
+from vastskyd.node.shutdown_notice import FINISH_MAX_S
 from vastskyd.peers import join_token
 from vastskyd.peers.limits import WireLimits
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S
@@ -134,6 +136,8 @@ EXPECTED = {
         f"{FIRST_CONTACT_S:g} s to connect, {FIRST_CONTACT_S:g} s to report"
     ),
     "maintenance after a shutdown": format_duration(SHUTDOWN_S),
+    "a shutdown fails blocked I/O": format_duration(BLOCKED_S),
+    "a shutdown waits for other hosts to take over": format_duration(FINISH_MAX_S),
     "its volumes fail over": f"{format_duration(TIMES.failover_delay_s)} later",
     "its volumes fail over if only vastskyd has exited": format_duration(RESTART_S),
     "idempotency key lifetime": f"{dispatch.REMEMBERED_S / DAY_S:.0f} d",

@@ -104,14 +104,12 @@ def test_shutdown_and_boot_complete_without_the_manager(cluster: Cluster, mounte
     try:
         mounted.shutdown(SHUTDOWN_LIMIT_S)
         cluster.power_on(HEAD)
-        # The head is a manager, and its etcd member is ready only with a majority.
-        eventually("the boot is over", lambda: jobs(mounted) == ["vastsky-etcd.service"], 150)
+        eventually("the boot is over", lambda: not jobs(mounted), 150)
         mounted.run("systemctl is-active multi-user.target")
         assert not is_mounted(mounted)
     finally:
         cluster.hosts.each(lambda guest: guest.run("systemctl start vastskyd", 120), others)
     eventually("it is mounted", lambda: is_mounted(mounted), 240)
-    eventually("etcd has started", lambda: not jobs(mounted), 60)
 
 
 def test_shutdown_completes_without_storage_and_manager(cluster: Cluster, mounted: Guest) -> None:

@@ -40,6 +40,7 @@ def test_the_daemon_is_shut_in_and_holds_its_memory(cluster: Cluster) -> None:
 def test_units_are_whole(cluster: Cluster) -> None:
     said = cluster[MANAGER].run(
         "cd /usr/lib/systemd/system; systemd-analyze verify --man=no vastskyd.service"
+        " vastsky-shutdown.service"
         f" vastsky-let-go.service {UNIT} vastsky-export@head1.service 2>&1 | grep -i vastsky",
         90,
         check=False,

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
@@ -290,3 +291,27 @@ async def test_an_invalid_rack_is_refused(start: Start) -> None:
         await host.init(init(rack="a\nb"))
     with pytest.raises(InvalidError, match="rack's name"):
         await host.join(requests.JoinCluster(token="", rack="a b"))
+
+
+@pytest.mark.usefixtures("fake_etcd")
+@pytest.mark.long
+async def test_leader_departs_only_in_a_shutdown(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(daemon, "shorten_timeouts", AsyncMock())
+    monkeypatch.setattr(daemon, "extend_stop_timeout", Mock())
+    first = start("a")
+    await first.init(init())
+    token = await first.forward(requests.CreateToken(roles=JOINING_ROLES))
+    join = partial(requests.JoinCluster, token=token.token)
+    await start("b").join(join(node="b", addresses=("127.0.0.2",)))
+    await start("c").join(join(node="c", addresses=("127.0.0.3",)))
+    async with asyncio.timeout(120):
+        while not (seen := await status(first)).managers or seen.jobs_running:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+    for is_shutdown in (False, True):
+        monkeypatch.setattr(daemon, "is_shutting_down", AsyncMock(return_value=is_shutdown))
+        await first.prepare_stop()
+        (node,) = (await first.forward(requests.ListNodes(node="a"))).nodes
+        assert bool(node.maintenance) == is_shutdown
+        assert (await status(first)).manager in (("b", "c") if is_shutdown else (seen.manager,))

@@ -20,7 +20,6 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState
 from vastskyd.model.device_names import volume_dm_name
-from vastskyd.model.units import GIB
 from vastskyd.node.shutdown_notice import REPEAT_S, STALLED_S
 from vastskyd.simulator.cluster import with_default_managers
 from vastskyd.simulator.kernel.blocks import Block
@@ -101,20 +100,20 @@ def test_a_service_moves_while_another_volumes_user_is_stopping(
     on_three(body, ["two"], host)
 
 
-@pytest.mark.parametrize("count", long_except([4, len(UNSHARED), 100], 4))
+@pytest.mark.parametrize("count", long_except([4, 2 * len(UNSHARED)], 4))
 def test_idle_volumes_have_moved_when_the_daemon_exits(count: int) -> None:
     async def body(writers: Writers, cluster: SimCluster) -> None:
         await set_standby(writers, "n2")
         for name in writers.names:
             assert await cluster.checker.write("n1", name, 0)
         begin_shutdown(cluster, "n1")
-        async with asyncio.timeout(PAUSE_S if count < 100 else 10):
+        async with asyncio.timeout(PAUSE_S):
             await cluster.members["n1"].departure.finish()
         for name in writers.names:
             assert is_on(cluster, name, "n2")
             await cluster.checker.read_all("n2", name)
 
-    on_three(body, list(islice(cycle(UNSHARED), count)), "n1", disk_bytes=32 * GIB)
+    on_three(body, list(islice(cycle(UNSHARED), count)), "n1")
 
 
 def test_volumes_move_before_the_managers_lose_their_majority() -> None:
@@ -213,7 +212,7 @@ def test_an_isolated_head_fails_its_held_writes(kind: str, restarts: bool) -> No
     async def body(writers: Writers, cluster: SimCluster) -> None:
         (name,) = writers.names
         if kind == "use":
-            await cluster.attach(name, "n1")
+            await cluster.do(requests.AttachVolume(volume=name, head="n1", also=True))
         write = await block(cluster, "n1", name)
         if restarts:
             cluster.world.kill_daemon("n1")
@@ -263,6 +262,7 @@ def test_short_outages_during_a_shutdown_fail_no_write() -> None:
     on_three(body, ["three"], "n1")
 
 
+@pytest.mark.long
 def test_a_shutdown_respects_a_long_leg_timeout() -> None:
     async def body(writers: Writers, cluster: SimCluster) -> None:
         await writers.start()

@@ -588,3 +588,14 @@ async def test_each_manager_knows_the_records_after_a_reboot_without_a_majority(
     assert (
         await leader.records.last_known() == await follower.records.last_known() == [cluster, new]
     )
+
+
+@pytest.mark.long
+async def test_etcds_leader_hands_over(hosts: list[ManagerHost]) -> None:
+    first, second = hosts[:2]
+    await found(first)
+    await add(first, second)
+    for _ in range(2):  # a follower does nothing
+        await first.members.hand_over([second.address])
+        status = second.etcd.gateway.call("maintenance/status", {})
+        assert status["leader"] == status["header"]["member_id"]

@@ -75,9 +75,9 @@ class Host:
 
     async def run(self, command):
         self.log.append(command[-1])
-        if "address" in self.stuck:
-            raise DeviceError("the link stays up")
-        (self.directory / "announced").unlink()
+        if (step := command[-1].removesuffix("_stop")) in self.stuck:
+            raise DeviceError("the link stays up" if step == "address" else "it is busy")
+        (self.directory / MARKERS[step]).unlink()
 
     async def kill(self, units):
         self.log += [f"kill {short(each)}" for each in units]

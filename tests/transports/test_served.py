@@ -233,8 +233,10 @@ def test_an_unchanged_export_table_is_not_truncated(host):
     assert (host.directory / "exports").stat().st_mtime == 0
 
 
-def test_a_busy_mount_is_reported_and_unmounted_later(host):
+@pytest.mark.parametrize("is_shutting_down", [False, True])
+def test_a_busy_mount_is_reported_and_unmounted_later(host, is_shutting_down):
     host.do("serve", SHARE)
+    host.failing = {"mount"} if is_shutting_down else set()
     host.stuck = {"mount"}
     with pytest.raises(BusyError):
         host.do("stop", SHARE)

@@ -52,3 +52,18 @@ def test_a_served_volume_stops_before_vastskyd_but_never_delays_its_start(step: 
     after = listed(f"vastsky-{step}@.service", "After")
     assert "vastskyd.service" not in after
     assert after & listed("vastskyd.service", "Before") & listed("vastskyd.service", "Wants")
+
+
+def test_etcd_stops_after_vastskyd_but_never_delays_its_start() -> None:
+    assert listed("vastsky-etcd.service", "Before") == {"vastsky-let-go.service"}
+    assert listed("vastsky-etcd.service", "Type") == {"exec"}
+
+
+def test_nothing_delays_the_notice_of_a_shutdown() -> None:
+    """A target is ordered after the units that it wants. Restarting vastskyd starts those that it
+    wants, which covers an upgrade."""
+    unit = "vastsky-shutdown.service"
+    assert unit in listed("vastskyd.service", "Wants")
+    assert listed(unit, "After") == {"vastskyd.service"}
+    assert not any(listed(unit, key) for key in ("Before", "WantedBy", "PartOf", "Requires"))
+    assert not [path for path in UNITS.iterdir() if unit in listed(path.name, "After")]

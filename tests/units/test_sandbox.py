@@ -23,7 +23,7 @@ EXPOSURE_MOST = {
     "vastskyd.service": 39,
     "vastsky-export@.service": 15,
     "vastsky-let-go.service": 30,
-    "vastsky-shutdown.service": 20,
+    "vastsky-shutdown.service": 30,
     "vastsky-attach@.service": 10,
     "vastsky-backup@.service": 14,
     "vastsky-backup-job@.service": 39,
@@ -123,7 +123,9 @@ OPEN = {
         "PrivateUsers",
     },
     "vastsky-let-go.service": DAEMON_OPEN | {"PrivateTmp"},  # neither /tmp nor a folder in it
-    "vastsky-shutdown.service": ANY_OPEN | {"PrivateTmp", "PrivateUsers", "ProtectProc"},
+    "vastsky-shutdown.service": {
+        each for each in HOST_STEP_OPEN if not each.startswith(("Capability", "SystemCall"))
+    },
     "vastsky-leases.service": ANY_OPEN | {"PrivateUsers", "ProtectKernelTunables"},
     "vastsky-attach@.service": ANY_OPEN | {"PrivateUsers"},
     # smbd acts as each of its users.

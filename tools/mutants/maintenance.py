@@ -12,8 +12,37 @@ _REPLACEMENT = "tests/sim/test_host_replacement.py"
 _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_written_to"
 _MONITOR = "vastskyd/manager/restart_monitor.py"
 _RESTARTS = "tests/sim/test_restarts.py"
+_REBOOTS = "tests/sim/test_plain_reboots.py::test_"
 
 MUTANTS = (
+    mutant(
+        "shutdown-looks-like-a-detach",
+        "a volume that was removed by force counts as cleanly detached",
+        "vastskyd/head/blocked_volumes.py",
+        ("(*report.volumes, *volumes)", "report.volumes"),
+        f"{_REBOOTS}a_volume_that_was_given_up_is_neither_assembled_nor_detached_cleanly",
+    ),
+    mutant(
+        "shutdown-adds-outages-up",
+        "a short outage during a shutdown kills a volume's writers",
+        "vastskyd/head/blocked_volumes.py",
+        ("since_s = {volume:", "since_s |= {volume:"),
+        f"{_REBOOTS}short_outages_during_a_shutdown_fail_no_write",
+    ),
+    mutant(
+        "shutdown-notice-is-forgotten",
+        "a host's first report to a new leader ends the maintenance of its shutdown",
+        "vastskyd/manager/commands/maintenance.py",
+        ("raise NotYetError  # without the boot", "pass  # without the boot"),
+        f"{_REBOOTS}a_first_report_to_a_new_leader_is_no_return",
+    ),
+    mutant(
+        "shutdown-delays-assembly",
+        "a new head waits for legs that a departing host cannot export",
+        "vastskyd/manager/rules/attachment/states.py",
+        ("if is_leaving and", "if False and"),
+        f"{_REBOOTS}idle_volumes_have_moved_when_the_daemon_exits[4]",
+    ),
     mutant(
         "restart-fails-over",
         "an upgrade kills the programs that use a head's volumes",

@@ -40,7 +40,7 @@ from vastskyd.head.planning.exposure import exposes_volume, snapshot_of
 from vastskyd.head.planning.leg_paths import free_releases, leg_keys, legs_changed, new_paths
 from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
-from vastskyd.head.planning.parity_actions import StartParity
+from vastskyd.head.planning.parity_actions import ResumeSync, StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
 from vastskyd.head.planning.rest import not_at_rest, only_connecting
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
@@ -473,7 +473,7 @@ class HeadRole:
                     self._connections.begin(action)
             elif isinstance(action, Disconnect):
                 self._cut(action)
-            else:
+            elif self._server.may_start or not isinstance(action, ResumeSync):  # it starts a unit
                 batch.append(action)
         if batch and volume not in self._acts:
             task = self._run(volume, batch, releases)

@@ -1,4 +1,4 @@
-"""Follows the documented remedies for hung disks, and for shares in a reboot or a failover."""
+"""Follows the documented remedies for hung disks, and for shares in a failover."""
 
 import pytest
 
@@ -12,7 +12,7 @@ from tests.cluster.apart.remedy_fixtures import (
     system_share,
 )
 from tools.cluster.cluster import enrol, eventually
-from tools.cluster.shares import ADDRESS, RECOMMENDED, SMB, LabShare, mount_smb, wait_until_served
+from tools.cluster.shares import ADDRESS, RECOMMENDED, SMB, LabShare, mount_smb
 from tools.lab.kernels import BACKPORTS, STABLE, UML
 from tools.lab.progress import completes
 
@@ -74,39 +74,6 @@ def test_resetting_a_hung_disks_host_releases_new_legs(debs):
         cluster[SECOND].kill()
         cluster.power_on(SECOND)
         eventually("the new leg is in sync", lambda: has_second_leg(cluster), 30)
-
-
-def make_share(cluster):
-    cluster.lab.each(lambda guest: enrol(guest, "d0"), cluster.all)
-    LabShare(cluster, "docs", f"--head {SECOND} --standby {FIRST} --smb")
-
-
-def test_maintenance_moves_a_share_before_a_slow_shutdown(debs):
-    slow = "systemd-run -r -p After=vastskyd.service -p 'ExecStop=/bin/sleep 80' true"
-    with small_cluster(debs, {FIRST: 1, SECOND: 1}) as cluster:
-
-        def answers():
-            return cluster[FIRST].run(f"nc -zw2 {ADDRESS} 445", check=False).exit == 0
-
-        make_share(cluster)
-        assert answers()
-        cluster[SECOND].run(f"{slow} && sync && systemctl --no-block reboot")
-        eventually("the share stops", lambda: not answers(), 15)
-        stays("it does not move", lambda: cluster.volume("docs").head == SECOND, 15)
-        cluster[SECOND].kill()
-        cluster.power_on(SECOND)
-        cluster.online(30)
-        cluster.healthy("docs", limit_s=30)
-        if cluster.volume("docs").head != SECOND:
-            cluster.ctl(f"volume failover docs {SECOND} --yes")
-        wait_until_served(cluster, "docs", SECOND)
-
-        cluster.ctl(f"node maintain {SECOND} --until-online")
-        moved = cluster.volume("docs")
-        assert (moved.head, moved.attachment) == (FIRST, "attached")
-        cluster[SECOND].run(f"{slow} && systemctl --no-block reboot")
-        eventually("the share answers", answers, 10)
-        stays("the share answers", answers)
 
 
 # The connection is reset while the close is in flight, as it is by the new head in a failover.
