@@ -96,17 +96,16 @@ async def serve_http(
     """Serves HTTP. On exit, waits for the requests in flight. aiohttp's own shutdown would stop
     reading their bodies, so it runs afterwards."""
     handler = server.request_handler
-    in_flight = 0
+    in_flight: set[asyncio.Task[object] | None] = set()
     stopping = False
     finished = asyncio.Event()
 
     async def count(request: web.BaseRequest) -> web.StreamResponse:
-        nonlocal in_flight
-        in_flight += 1
+        in_flight.add(task := asyncio.current_task())
         try:
             response = await handler(request)
         finally:
-            in_flight -= 1
+            in_flight.remove(task)
             if stopping and not in_flight:
                 finished.set()
         if stopping:
@@ -127,3 +126,6 @@ async def serve_http(
                 await asyncio.wait_for(finished.wait(), stop_wait_s)
     finally:
         await runner.cleanup()
+        # aiohttp forgets the requests of disconnected clients, which would outlive the store.
+        if late := [each for each in in_flight if each and each.cancel()]:
+            await asyncio.wait(late, timeout=1)
