@@ -22,10 +22,14 @@ BuildRequires:  mkdocs >= 1.4
 BuildRequires:  python3 >= 3.11
 BuildRequires:  systemd-rpm-macros
 
+Requires:       bash
+Requires:       coreutils
 Requires:       (dbus-broker or dbus-daemon)
 Requires:       device-mapper
 Requires:       device-mapper-persistent-data
 Requires:       e2fsprogs
+Requires:       findutils
+Requires:       grep
 Requires:       iproute
 Requires:       kmod
 Requires:       mdadm
@@ -44,6 +48,7 @@ Recommends:     polkit
 Recommends:     cryptsetup >= 2.4
 Recommends:     restic >= 0.18
 Recommends:     smartmontools
+Suggests:       btrfs-progs
 Suggests:       iscsi-initiator-utils
 Suggests:       nfs-utils
 Suggests:       openssh-clients
@@ -52,6 +57,7 @@ Suggests:       samba
 Suggests:       samba-winbind-clients
 Suggests:       vastsky-objects
 Suggests:       vastskyd-doc
+Suggests:       xfsprogs
 %{?systemd_requires}
 
 %description
