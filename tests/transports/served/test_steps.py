@@ -418,7 +418,7 @@ def test_an_address_is_not_withdrawn_by_deleting_the_name_of_its_namespace(head,
 
 LEASES = "/proc/sys/fs/leases-enable"
 NFS_STUBS = """mount() { :; }; exportfs() { :; }; grep() { :; }; rpc.mountd() { :; }
-    nfsdcld() { exec sleep infinity >/dev/null 2>&1; }
+    nfsdcld() { exec sleep infinity >/dev/null 2>&1 63>&-; }  # 63: the pipe to log_tracker
     systemd-notify() { echo ready; }"""
 
 
@@ -436,6 +436,14 @@ def test_a_daemon_that_ends_while_nfsd_starts_is_noticed(head, nfs_files):
     """`wait -n` ignores a process that has already ended."""
     stubs = NFS_STUBS + "\nunshare() { while kill -0 $! 2>/dev/null; do /bin/true; done; }"
     assert head.step("nfs_run", stubs) == "rpc.mountd did not start\n"
+
+
+def test_a_message_that_nfsdcld_repeats_is_logged_once(head, nfs_files):
+    stubs = """
+        unshare() { return 1; }
+        nfsdcld() { printf '%s\\n' 'pipe read failed: Broken pipe'{,,,} other other >&2; }"""
+    logged = head.step("nfs_run", NFS_STUBS + stubs)
+    assert (logged.count("Broken pipe"), logged.count("other")) == (1, 2)
 
 
 def test_the_grace_period_is_short_only_after_a_head_that_was_a_client(head, nfs_files, announced):

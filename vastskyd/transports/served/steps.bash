@@ -596,6 +596,16 @@ grace_seconds() {
     fi
 }
 
+# A stopping nfsd deletes its pipe, which nfsdcld then reads in a loop (cldcb in nfsdcld.c). nfsdcld
+# cannot be stopped first, because an upcall would wait for it.
+log_tracker() {
+    local line previous=''
+    while IFS= read -r line; do
+        [[ $line == "$previous" && $line == *"pipe read failed: Broken pipe" ]] || printf '%s\n' "$line"
+        previous=$line
+    done
+}
+
 # Runs in the unit's own mount namespace. It uses the files of nfsd(7) because rpc.nfsd would also
 # set the grace time of the host's lock manager.
 nfs_run() {
@@ -606,7 +616,7 @@ nfs_run() {
     must "mount rpc_pipefs" mount -t rpc_pipefs -o X-mount.mkdir sunrpc "$pipes"
     trap 'echo 0 >/proc/fs/nfsd/threads' EXIT
     trap 'exit 0' TERM
-    nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" &
+    nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" 2> >(log_tracker) &
     local tracker=$!
     must "export the files" exportfs -r
     rpc.mountd --foreground --no-nfs-version 2 --no-nfs-version 3 &
