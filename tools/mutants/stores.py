@@ -13,6 +13,13 @@ _REFUSED = f"{_STORES}::test_requests_that_would_damage_a_store_are_refused"
 
 MUTANTS = (
     mutant(
+        "fenced-head-announces-its-address",
+        "a fenced head takes the clients from the next head",
+        "vastskyd/transports/served/directory.py",
+        ('if not self.has("fenced"):', "if True:"),
+        "tests/transports/served/test_address.py::test_a_fenced_head_stops_announcing",
+    ),
+    mutant(
         "store-deletes-an-undrained-set",
         "a set is deleted while the index still has its files",
         _REMOVAL,
