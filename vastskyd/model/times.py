@@ -2,7 +2,9 @@
 
 from datetime import UTC, datetime
 
-_UNITS = (("d", 2 * 86400, 86400), ("h", 3600, 3600), ("min", 60, 60))
+_UNIT_S = {"d": 86400, "h": 3600, "min": 60, "s": 1}
+# A unit, the count from which it is used, the next unit, and the count from which that is omitted.
+_UNITS = (("d", 2, "h", 31), ("h", 1, "min", 48), ("min", 1, "s", 5))
 
 
 def has_passed(duration_s: float, since_s: float, now_s: float) -> bool:
@@ -16,14 +18,16 @@ def has_passed(duration_s: float, since_s: float, now_s: float) -> bool:
 
 
 def format_duration(duration_s: float) -> str:
-    """Returns the duration in whole units, rounded down.
+    """Returns the duration in at most two units, rounded down.
 
-    >>> [format_duration(s) for s in (45, 695, 7300, 100_000, 200_000)]
-    ['45 s', '11 min', '2 h', '27 h', '2 d']
+    >>> [format_duration(s) for s in (45, 90, 695, 7080, 7230, 200_000)]
+    ['45 s', '1 min 30 s', '11 min', '1 h 58 min', '2 h', '2 d 7 h']
     """
-    for name, least_s, unit_s in _UNITS:
-        if duration_s >= least_s:
-            return f"{int(duration_s // unit_s)} {name}"
+    for name, least, smaller, many in _UNITS:
+        count, rest_s = divmod(int(duration_s), _UNIT_S[name])
+        if count >= least:
+            rest = rest_s // _UNIT_S[smaller] if count < many else 0
+            return f"{count} {name} {rest} {smaller}" if rest else f"{count} {name}"
     return f"{int(duration_s)} s"
 
 

@@ -382,7 +382,7 @@ def _missing_managers(context: PlanningContext, node: Node) -> list[NodeId]:
 
 def ready_message(context: PlanningContext, node: Node, plan: Maintenance) -> str:
     """Reports that the node can be switched off, and what stops working then."""
-    # In whole minutes, or two hours would read as one a moment after the request.
+    # Rounded up, so that an immediate answer repeats the requested duration.
     left = format_duration(math.ceil((plan.until_s - context.wall_s) / 60) * 60)
     message = f"{node.id} can be switched off; for {left} its legs are not rebuilt elsewhere"
     return ". ".join((message, *_consequences(context, node, plan)))
