@@ -7,7 +7,6 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.cluster.conftest import REBUILD_DELAY_S
 from tests.lab.fixtures import PASSED
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.hosts import MIB
@@ -207,14 +206,15 @@ def test_shares_survive_killed_processes_and_move_independently(cluster: Cluster
     wait_until_served(cluster, share.name, HEAD)
 
     servers = [invocation(share, step) for step in ("nfs", "smb", "address")]
-    # An emulated vastskyd needs longer to start than the manager waits by default.
-    cluster.settings(rebuild_delay_s=REBUILD_DELAY_S, failover_delay_s=600)
-    cluster.kill_daemon(HEAD)
+    head.run("systemctl stop vastskyd", 60)
+    away = re.compile(r"\(for \d\d s\): the host is running, but vastskyd is not")
+    others = cluster.hosts.on(STANDBY)
+    eventually("the failover delay has passed", lambda: away.search(str(others.status())), 60)
+    head.run("systemctl start vastskyd", 120)
     keep_writing(writers)
     # This returns only when the new vastskyd has applied it.
     share.set_password("add", "bob", "second")
     assert [invocation(share, step) for step in ("nfs", "smb", "address")] == servers
-    cluster.settings(rebuild_delay_s=REBUILD_DELAY_S)
 
     head.run("systemd-run --collect --unit shell -p WorkingDirectory=/srv/vastsky/docs sleep 900")
     refused = cluster[STANDBY].run("vastskyctl volume detach docs", 180, check=False)
