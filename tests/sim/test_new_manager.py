@@ -17,7 +17,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.records import Layout
-from vastskyd.model.errors import ConflictError
+from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.protocol.peer_requests import SendReport
 from vastskyd.model.units import MIB
 
@@ -341,3 +341,37 @@ async def test_leader_that_has_just_started_gives_a_head_time_to_connect(
         cluster.world.kill_daemon(name)
     await cluster.until("all have reported", 60, lambda: is_healthy(cluster))
     assert cluster.attached_on("v") == head
+
+
+GROW = requests.GrowVolume(volume="v", size_bytes=32 * MIB)
+PARITY = requests.CreateVolume(name="v", size_bytes=16 * MIB, layout=Layout.RAID5)
+
+
+@pytest.mark.parametrize(
+    ("change", "error"),
+    [(GROW, NoSpaceError), (requests.CreateSnapshot(volume="v", name="s"), ConflictError)],
+    ids=["grow", "snapshot"],
+)
+@simulated(three_hosts)
+async def test_change_waits_for_the_report_of_a_host_that_reconnects(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, change, error
+) -> None:
+    await cluster.do(PARITY)
+    deliver = delay_reports(monkeypatch)
+    await restart_manager(cluster)
+    await asyncio.sleep(35)
+    with pytest.raises(error, match="n3 is connected, but has not reported"):
+        await cluster.ask(change)
+    cluster.world.kill_daemon("n3")
+    await asyncio.sleep(3)
+    asyncio.get_running_loop().call_later(5, deliver.set)
+    await cluster.do(change)
+
+
+@simulated(lambda: shapes.converged(1, 3, disks=1, managers=3))
+async def test_growth_waits_for_a_leader_that_restarts(cluster: SimCluster) -> None:
+    await cluster.do(PARITY)
+    leader = cluster.state().the_cluster().manager
+    cluster.world.kill_daemon(leader, down_s=18)
+    await cluster.ask(GROW, by=min(set(cluster.heads) - {leader}))
+    await cluster.do(GROW)

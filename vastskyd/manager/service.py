@@ -39,8 +39,9 @@ from vastskyd.manager.returning_hosts import ReturningHosts
 from vastskyd.manager.rules.hosts.managers import displace
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
 from vastskyd.manager.rules.rest import RestJudge
+from vastskyd.manager.state.absences import is_premature
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
-from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.context import NotYetError, PlanningContext, Policy
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses, SharedStatuses
 from vastskyd.manager.state.pending_volumes import PendingVolumes
@@ -55,6 +56,7 @@ from vastskyd.model.api import views as answers
 from vastskyd.model.api.statistics import ShowStatistics
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.errors import (
+    ConflictError,
     DeniedError,
     InvalidError,
     NoSpaceError,
@@ -507,6 +509,10 @@ class Manager:
             if isinstance(request, requests.ChangeRequest):
                 return await self._execute_change(request, may_wait)
             return await self._answer(request)
+        except (ConflictError, NoSpaceError) as error:
+            if may_wait and not self._store.error and is_premature(self._context(), error):
+                raise NotYetError from error
+            raise
         except UnreachableError as error:
             if isinstance(error, EndedError) or self._store.error:
                 raise  # a retry may succeed, here or on the next leader

@@ -31,7 +31,7 @@ from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
 from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
 from vastskyd.manager.state.leg_status import lacks_legs
-from vastskyd.manager.state.lost_legs import lacks_data, last_resort_legs
+from vastskyd.manager.state.lost_legs import lacks_data, last_resort_legs, waiting_advice
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.manager.state.services import how_to_detach
@@ -144,7 +144,8 @@ def delete_volume(context: PlanningContext, request: DeleteVolume) -> Job:
         raise BusyError(
             f"volume {volume.name}: its last head {attachment.head} is not fenced"
             " and may still write to it",
-            hint=f"wait for {attachment.head}; if it is lost, attach it elsewhere first:"
+            hint=waiting_advice(context, volume)
+            or f"wait for {attachment.head}; if it is lost, attach it elsewhere first:"
             f" `vastskyctl volume attach {volume.name} HEAD`, with --force if legs are lost with"
             " it",
         )

@@ -27,8 +27,10 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.lost_legs import (
+    assembly_message,
     lost_legs_hint,
     reverted_disks_advice,
+    stale_leg_advice,
     unseen_disks_advice,
 )
 from vastskyd.manager.state.pools import pool_report
@@ -43,7 +45,7 @@ from vastskyd.model.cluster.pools import PoolCondition
 from vastskyd.model.cluster.records import AttachmentState, FailureDomain, LegState, Segment, Volume
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.ids import ExtentId, VolumeId
-from vastskyd.model.state.quorum import has_all_writes, stale_leg_advice
+from vastskyd.model.state.quorum import has_all_writes, stale_leg_note
 from vastskyd.model.state.reported_state import LegCondition, LegStatus, VolumeCondition
 from vastskyd.model.times import format_duration
 
@@ -95,7 +97,7 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
             if status.condition is VolumeCondition.FAILED and status.hint:
                 return Health.UNAVAILABLE, f"{status.message}; {status.hint}"
             if status.condition not in _WORKING:
-                return Health.UNAVAILABLE, status.message
+                return Health.UNAVAILABLE, assembly_message(context, volume, status)
     elif attachment is None and has_clones(volume) and (why := _restart_obstacle(context, volume)):
         return Health.UNAVAILABLE, why
     statuses = _leg_statuses(context, volume)
@@ -148,7 +150,8 @@ def _restart_obstacle(context: PlanningContext, volume: Volume) -> str:
     on, status = volume.attachment, volume_status(context, volume)
     if on is None or on.state is not AttachmentState.ATTACHED or status is None:
         return ""
-    return "" if any(segment.created for segment in status.segments) else status.message
+    has_begun = any(segment.created for segment in status.segments)
+    return "" if has_begun else assembly_message(context, volume, status)
 
 
 def _own_disk_health(context: PlanningContext, volume: Volume) -> tuple[Health, str]:
@@ -305,8 +308,7 @@ def _only_suspect_legs(context: PlanningContext, volume: Volume, segment: Segmen
         return ""
     if has_all_writes(len(in_sync), present, suspect):
         return ""
-    user = volume.user_attachment()
-    return stale_leg_advice(volume.name, suspect.values(), user.head if user else "HEAD")
+    return stale_leg_advice(context, volume, stale_leg_note(suspect.values()))
 
 
 def _lacking_legs(context: PlanningContext, volume: Volume, segment: Segment) -> tuple[Health, str]:

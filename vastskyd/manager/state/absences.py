@@ -3,14 +3,20 @@
 from collections.abc import Iterable
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
-from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, absence_limit_s, awaited_hosts
+from vastskyd.manager.state.first_reports import (
+    FIRST_CONTACT_S,
+    absence_limit_s,
+    awaited_hosts,
+    first_report_left_s,
+    is_about_to_report,
+)
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack
 from vastskyd.model.cluster.disks import SERVING, DiskState
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, Node, Volume
-from vastskyd.model.errors import NoSpaceError
+from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import ExtentId, NodeId
 
 
@@ -49,10 +55,31 @@ def is_restarting(context: PlanningContext, node: NodeId) -> bool:
 def awaits_storage_host(context: PlanningContext) -> bool:
     """Returns whether a lack of space may end within seconds, as after a restart of the manager."""
     return bool(awaited_hosts(context)) or any(
-        is_restarting(context, node)
-        and context.monotonic_s - context.node_status[node].since_s < FIRST_CONTACT_S
+        (context.awaits_restart(node) and context.records.nodes[node].maintenance is None)
+        or (
+            is_restarting(context, node)
+            and context.monotonic_s - context.node_status[node].since_s < FIRST_CONTACT_S
+        )
         for node in absent_nodes(context)
     )
+
+
+def is_premature(context: PlanningContext, refusal: ConflictError | NoSpaceError) -> bool:
+    """Returns whether a host that is about to report or return may resolve the refusal. Until it
+    reports, a host has no features, or those from before its upgrade."""
+    if any(is_about_to_report(context, node) for node in context.records.nodes):
+        return True
+    return isinstance(refusal, NoSpaceError) and awaits_storage_host(context)
+
+
+def is_expected_back(context: PlanningContext, node: NodeId) -> bool:
+    """Returns whether the host is offline for a reboot, a maintenance or a restart of vastskyd, or
+    has yet to find a new manager."""
+    known = context.records.nodes[node]
+    if known.lost or context.node_status[node].online:
+        return False
+    is_planned = known.maintenance is not None and not known.maintenance.replacing
+    return is_planned or context.awaits_restart(node) or first_report_left_s(context, node) > 0
 
 
 def is_released(context: PlanningContext, node: Node) -> bool:

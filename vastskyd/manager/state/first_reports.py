@@ -32,6 +32,13 @@ def awaited_hosts(context: PlanningContext) -> list[NodeId]:
     return sorted(node for node in unseen if first_report_left_s(context, node))
 
 
+def is_about_to_report(context: PlanningContext, node: NodeId) -> bool:
+    """Returns whether the host has just connected or reconnected, and has not reported since."""
+    status = context.node_status[node]
+    is_new = context.monotonic_s - status.since_s < FIRST_CONTACT_S
+    return status.online and is_new and not status.fresh
+
+
 def absence_limit_s(context: PlanningContext, node: NodeId, delay_s: float) -> float:
     """Returns `delay_s`, or more if the host may not have found this manager yet."""
     return delay_s if context.node_status[node].is_tracked else max(delay_s, FIRST_CONTACT_S)

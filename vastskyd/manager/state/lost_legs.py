@@ -1,5 +1,6 @@
 """Says how to continue with a volume that cannot be assembled from its reachable legs."""
 
+from vastskyd.manager.state.absences import is_expected_back
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.leg_status import (
@@ -17,11 +18,13 @@ from vastskyd.model.cluster.records import Attachment, AttachmentState, LegState
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import (
+    MAY_BE_STALE,
     recovery_candidates,
     recovery_quorum,
     recovery_set,
     spare_legs,
 )
+from vastskyd.model.state.reported_state import ExtentCondition, VolumeStatus
 
 _RESTORE = "restore the missing hosts or disks; or, if they are permanently lost,"
 _POWER_OFF = "power off any unreachable head of the volume"
@@ -108,8 +111,50 @@ def _lacks_quorum(context: PlanningContext, segment: Segment) -> bool:
     return _reachable_legs(context, segment) < needed
 
 
+def waiting_advice(context: PlanningContext, volume: Volume) -> str:
+    """Advises to wait if a host is expected back with one of the volume's legs; else empty. This
+    replaces any advice that gives up data."""
+    legs = (leg for segment in required_segments(volume) for leg in recovery_set(segment))
+    nodes = {d.node for d in map(context.records.disk_of, legs) if d and d.state in SERVING}
+    node = min((each for each in nodes if is_expected_back(context, each)), default="")
+    return node and f"wait for {node}; if it will not return: `vastskyctl node fail {node}`"
+
+
+def stale_leg_advice(context: PlanningContext, volume: Volume, note: str) -> str:
+    """Appends the next step to a `stale_leg_note`."""
+    if advice := waiting_advice(context, volume):
+        return f"{note}; {advice}"
+    on = volume.user_attachment()
+    return (
+        f"{note}. Restore the other legs, or accept the possible loss of the last writes:"
+        f" `vastskyctl volume attach {volume.name} {on.head if on else 'HEAD'} --force`"
+    )
+
+
+def assembly_message(context: PlanningContext, volume: Volume, status: VolumeStatus) -> str:
+    """Returns the head's message with advice. A head cannot tell a lost leg from a late one."""
+    if not status.message.endswith(MAY_BE_STALE):
+        return status.message
+    legs = (leg for segment in required_segments(volume) for leg in segment.in_sync())
+    if all(_can_connect(context, leg) for leg in legs):
+        return f"{status.message}; waiting for the other legs, whose hosts are online"
+    return stale_leg_advice(context, volume, status.message)
+
+
+def _can_connect(context: PlanningContext, extent: ExtentId) -> bool:
+    disk, status = context.records.disk_of(extent), extent_status(context, extent)
+    if disk is None or disk.hung or not reachable(context, extent):
+        return False
+    return status is None or status.condition is ExtentCondition.READY
+
+
 def lost_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -> str:
     """Returns the next step for an attachment that waits; empty if enough legs are reachable."""
+    hint = _last_resort(context, volume, on)
+    return hint and (waiting_advice(context, volume) or hint)
+
+
+def _last_resort(context: PlanningContext, volume: Volume, on: Attachment) -> str:
     if advice := reverted_disks_advice(context, volume):
         return advice
     if lacks_data(context, volume):
@@ -222,7 +267,8 @@ def blocked_io_hint(context: PlanningContext, volume: Volume) -> str:
     """Returns how to release programs that wait for lost legs, and therefore cannot be stopped."""
     if all(is_readable(context, each) for each in volume.segments):
         return ""
-    return f"{_RESTORE} make its I/O fail: `vastskyctl volume failover {volume.name} HEAD`"
+    command = f"`vastskyctl volume failover {volume.name} HEAD`"
+    return waiting_advice(context, volume) or f"{_RESTORE} make its I/O fail: {command}"
 
 
 def deletion_hint(records: ClusterState, volume: Volume) -> str:

@@ -6,7 +6,8 @@ if it is online and may get the volume, or if the caller names it.
 
 from collections.abc import Iterable
 
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import NotYetError, PlanningContext
+from vastskyd.manager.state.first_reports import is_about_to_report
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.cluster.records import Role, Volume
 from vastskyd.model.errors import ConflictError, VastskyError
@@ -63,6 +64,9 @@ def check_reported(
     in its class, which determines their exit code."""
     for node in nodes:
         status = context.node_status[node]
+        is_near = is_about_to_report(context, node) or context.awaits_restart(node)
+        if status.report is None and context.may_wait and is_near:
+            raise NotYetError
         if status.report is None and status.online:
             raise error(
                 f"{node} is connected, but has not reported its features yet",

@@ -67,13 +67,12 @@ def has_all_writes(
     return len(present) == legs or trusted >= recovery_quorum(legs)
 
 
-def stale_leg_advice(volume: str, nodes: Iterable[NodeId], head: str) -> str:
+MAY_BE_STALE = "may be stale, because the volume was not detached there"
+
+
+def stale_leg_note(nodes: Iterable[NodeId]) -> str:
     """Explains why `has_all_writes` is false although a recovery quorum is present."""
-    return (
-        f"the leg on {', '.join(sorted(set(nodes)))} may be stale, because the volume was not"
-        " detached there. Restore the other legs, or accept the possible loss of the last writes:"
-        f" `vastskyctl volume attach {volume} {head} --force`"
-    )
+    return f"the leg on {', '.join(sorted(set(nodes)))} {MAY_BE_STALE}"
 
 
 def recovery_set(segment: Segment) -> tuple[ExtentId, ...]:

@@ -24,7 +24,7 @@ from vastskyd.model.state.quorum import (
     has_all_writes,
     may_acknowledge,
     recovery_quorum,
-    stale_leg_advice,
+    stale_leg_note,
 )
 from vastskyd.model.state.reported_state import LegCondition, LegStatus
 from vastskyd.ports.md import MdArray, MemberState
@@ -170,8 +170,7 @@ def legs_to_start(
     elif segment.spec.initialised and not (
         parity or has_all_writes(len(committed), found, suspect)
     ):
-        head = next((leg.node for leg in committed if leg.local), "HEAD")
-        why = f"; {stale_leg_advice(spec.name, suspect.values(), head)}"
+        why = f"; {stale_leg_note(suspect.values())}"
     else:
         return there
     draft.wait_for(

@@ -43,9 +43,12 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.lost_legs import (
+    assembly_message,
     blocked_io_hint,
     has_returning_disk,
     lost_legs_hint,
+    stale_leg_advice,
+    waiting_advice,
 )
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
@@ -83,7 +86,7 @@ from vastskyd.model.state.quorum import (
     recovery_quorum,
     recovery_set,
     spare_legs,
-    stale_leg_advice,
+    stale_leg_note,
 )
 from vastskyd.model.state.reported_state import VolumeCondition, VolumeStatus
 
@@ -198,7 +201,8 @@ def _missing_quorum(context: PlanningContext, volume: Volume, attachment: Attach
         )
         if not is_journal(segment.index):
             return missing
-        missing += f". {_force_advice(volume, attachment)}"
+        if not waiting_advice(context, volume):
+            missing += f". {_force_advice(volume, attachment)}"
     return missing
 
 
@@ -218,7 +222,7 @@ def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Att
         suspect = suspect_legs(context, volume, segment) if segment.initialised else {}
         fenced = fenced_legs(context, segment, attachment.epoch) if suspect else []
         if suspect and not has_all_writes(len(recovery_set(segment)), fenced, suspect):
-            advice = stale_leg_advice(volume.name, suspect.values(), attachment.head)
+            advice = stale_leg_advice(context, volume, stale_leg_note(suspect.values()))
             return f"{segment_name(volume, segment)}: {advice}"
     return ""
 
@@ -373,6 +377,13 @@ def _settle_doubtful_legs(context: PlanningContext, volume: Volume) -> Volume:
     return volume
 
 
+def _assembly_obstacle(
+    context: PlanningContext, volume: Volume, status: VolumeStatus | None
+) -> str:
+    message = status and assembly_message(context, volume, status)
+    return message or "its head has not assembled it yet"
+
+
 def _fail_late_attach(
     context: PlanningContext,
     volume: Volume,
@@ -434,7 +445,7 @@ def _attaching(context: PlanningContext, volume: Volume, attachment: Attachment)
             context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
         _announce(context, volume, attachment)
         return
-    message = (status and status.message) or "its head has not assembled it yet"
+    message = _assembly_obstacle(context, volume, status)
     _fail_late_attach(context, volume, attachment, message, status)
 
 
@@ -458,7 +469,7 @@ def _attached(context: PlanningContext, volume: Volume, attachment: Attachment) 
             if not volume.shared:
                 context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
         elif _has_waited_too_long(context, job, attachment, status):
-            why = (status and status.message) or "its head has not assembled it yet"
+            why = _assembly_obstacle(context, volume, status)
             message = f"volume {volume.name} is not available on {attachment.head}: {why}"
             context.fail_job(job, volume_error(volume, attachment, status, message))
 

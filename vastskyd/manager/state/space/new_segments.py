@@ -30,10 +30,19 @@ from vastskyd.manager.state.space.placement import (
 )
 from vastskyd.manager.state.space.sector_sizes import sector_bytes, sector_size_note
 from vastskyd.manager.state.space.shortage import fewer_legs_hint, join_names
+from vastskyd.manager.state.support import check_reported
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.parity import Parity, next_journal
 from vastskyd.model.cluster.pools import Pool
-from vastskyd.model.cluster.records import FailureDomain, Layout, Leg, LegState, Segment, Volume
+from vastskyd.model.cluster.records import (
+    FailureDomain,
+    Layout,
+    Leg,
+    LegState,
+    Role,
+    Segment,
+    Volume,
+)
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.units import align_down, align_up, format_above, format_size
 
@@ -149,6 +158,10 @@ def place_for(context: PlanningContext, volume: Volume, size_bytes: int) -> Plac
     try:
         return _place(context, size_bytes, policy, partial(suitable, context, volume))
     except NoSpaceError as error:
+        # A host that has not reported seems to lack what the volume needs.
+        nodes = sorted({space.node for space in context.free_spaces()})
+        unfit = (n for n in nodes if context.node_status[n].lacks_for(volume, Role.STORAGE))
+        check_reported(context, unfit, NoSpaceError)
         message = error.message + sector_size_note(context, volume)
         raise NoSpaceError(message, hint=error.hint) from error
 
