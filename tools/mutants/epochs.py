@@ -191,14 +191,14 @@ MUTANTS = (
     mutant(
         "fence-any-epoch-counts",
         "a leg counts as fenced whatever epoch its disk has",
-        "vastskyd/manager/rules/attachment/states.py",
+        "vastskyd/manager/rules/attachment/fencing.py",
         ("            and status.epoch >= epoch\n", ""),
         f"{_MOVES}::test_while_the_old_head_is_being_fenced_no_head_has_the_volume",
     ),
     mutant(
         "fence-not-waited-for",
         "legs that could be fenced are not waited for",
-        "vastskyd/manager/rules/attachment/states.py",
+        "vastskyd/manager/rules/attachment/fencing.py",
         (
             "            if node_status.online and not failed:\n",
             "            if failed and status is None:\n",

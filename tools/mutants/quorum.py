@@ -199,8 +199,8 @@ MUTANTS = (
         "a head reports the newest revision while steps of an older one are running",
         "vastskyd/head/service.py",
         (
-            "self._report(), min([revision, *(act.revision for act in busy.values())])",
-            "self._report(), revision",
+            "report, min([revision, *(act.revision for act in busy.values())])",
+            "report, revision",
         ),
         "tests/sim/test_head_service.py::test_running_actions_use_the_desired_state_that_planned_them",
     ),

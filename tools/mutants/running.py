@@ -51,14 +51,14 @@ MUTANTS = (
         "running-shutdown-holds",
         "queued I/O is not released at shutdown",
         _LETTING_GO,
-        ("force = bool(gone or waiting or refused) and (used or forced)", "force = False"),
+        ("force = is_blocked and (used or forced)", "force = False"),
         f"{_SHUTDOWN}::test_stuck_write_ends_without_being_acknowledged",
     ),
     mutant(
         "running-shutdown-breaks",
         "a shutdown removes working volumes that are in use",
         _LETTING_GO,
-        ("if used and not (gone or waiting or refused):", "if False:"),
+        ("if used and not is_blocked:", "if False:"),
         f"{_SHUTDOWN}::test_a_volume_in_use_that_works_is_left_alone",
     ),
     mutant(
