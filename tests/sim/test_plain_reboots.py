@@ -4,6 +4,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import cycle, islice
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -107,8 +108,9 @@ def test_idle_volumes_have_moved_when_the_daemon_exits(count: int) -> None:
         for name in writers.names:
             assert await cluster.checker.write("n1", name, 0)
         begin_shutdown(cluster, "n1")
-        async with asyncio.timeout(PAUSE_S):
-            await cluster.members["n1"].departure.finish()
+        began_s = cluster.world.now_s()
+        await cluster.members["n1"].departure.finish()
+        assert cluster.world.now_s() - began_s < PAUSE_S
         for name in writers.names:
             assert is_on(cluster, name, "n2")
             await cluster.checker.read_all("n2", name)
@@ -149,16 +151,17 @@ def test_a_service_that_cannot_move_is_not_restarted(caplog: pytest.LogCaptureFi
     on_three(body, [], "n2")
 
 
-def test_a_first_report_to_a_new_leader_is_no_return() -> None:
+def test_a_first_report_to_a_new_leader_is_no_return(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(_: Writers, cluster: SimCluster) -> None:
-        cluster.world.freeze("n3")
-        await resign(cluster)
-        notice = cluster.spawn(cluster.ask(maintain("n3", shutting_down=True), by="n2"))
-        await asyncio.sleep(1)
-        cluster.world.thaw("n3")
+        with monkeypatch.context() as slow:
+            slow.setattr(cluster.members["n1"]._agent, "_report", AsyncMock(return_value=False))
+            await resign(cluster)
+            notice = cluster.spawn(cluster.ask(maintain("n1", shutting_down=True), by="n1"))
+            await asyncio.sleep(3)
+        cluster.members["n1"]._agent.session_up()
         await notice
         await asyncio.sleep(3)
-        assert cluster.state().node("n3").maintenance
+        assert cluster.state().node("n1").maintenance
 
     on_three(body, [], "n2")
 
