@@ -2,7 +2,9 @@
 
 import asyncio
 import select
+import struct
 import sys
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -196,3 +198,33 @@ def test_an_export_whose_start_was_interrupted_is_served_again(tmp_path):
     host.do("serve", ISCSI)
     SettingsDirectory(host.directory).save(Applied(ISCSI, complete=False), {})
     assert not host.do("status", ID).ready
+
+
+def test_infiniband_announcements_have_the_whole_link_address(tmp_path, monkeypatch):
+    own, everyone, ip = bytes(range(20)), bytes(range(100, 120)), bytes((192, 0, 2, 10))
+    (tmp_path / "lo").mkdir()
+    for name, value in (("address", own), ("broadcast", everyone)):
+        (tmp_path / "lo" / name).write_text(value.hex(":") + "\n")
+    monkeypatch.setattr(neighbours, "query_link", lambda *_: struct.pack("H14s", 32, own))
+    monkeypatch.setattr(neighbours, "_LINKS", tmp_path)
+    monkeypatch.setattr(neighbours, "_send_arp", send_arp := MagicMock())
+    monkeypatch.setattr(neighbours.socket, "socket", raw := MagicMock())
+    neighbours.announce("lo", ip)
+    request = bytes.fromhex("0020 0800 14 04 0001") + own + ip + bytes(20) + ip
+    send_arp.assert_called_once_with("lo", request, everyone)
+    neighbours.announce("lo", ip * 4)
+    assert raw().__enter__().sendto.call_args.args[0][8:] == ip * 4 + b"\2\3\0\0" + own
+
+
+@pytest.mark.long
+def test_the_kernel_accepts_a_long_link_address():
+    """Ethernet uses the first six bytes of it."""
+    code = """if True:
+        import socket
+        from vastskyd.transports.served.neighbours import _send_arp
+        receiver = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(0x806))
+        _send_arp("lo", b"request", bytes(range(1, 21)))
+        assert receiver.recv(99) == bytes(range(1, 7)) + bytes(6) + b"\\x08\\x06request"
+    """
+    with namespace() as host:
+        host.run(sys.executable, "-c", code)

@@ -5,6 +5,7 @@ tickle.py calls this in a volume's network namespace, and announcer.py in the ho
 """
 
 import fcntl
+import os
 import socket
 import struct
 from functools import cache
@@ -19,6 +20,9 @@ _SIOCGIFFLAGS: Final = 0x8913
 _SIOCGIFHWADDR: Final = 0x8927
 _IFF_UP_AND_RUNNING: Final = 0x41
 _ARPHRD_ETHER: Final = 1
+_ARPHRD_INFINIBAND: Final = 32
+_LINKS: Final = "/sys/class/net"
+_SLL_ADDR_BYTES: Final = 8
 _ETH_P_IP: Final = 0x0800
 _ETH_P_ARP: Final = 0x0806
 
@@ -43,23 +47,48 @@ def _packet_socket() -> socket.socket:
     return socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM)
 
 
+def _send_arp(link: str, packet: bytes, to: bytes) -> None:
+    if len(to) <= _SLL_ADDR_BYTES:
+        _packet_socket().sendto(packet, socket.MSG_DONTWAIT, (link, _ETH_P_ARP, 0, 0, to))
+        return
+    # Python refuses an address that extends beyond `struct sockaddr_ll`; packet_snd accepts it.
+    import ctypes  # noqa: PLC0415 - slow to load, and only for this
+
+    protocol, index = socket.htons(_ETH_P_ARP), socket.if_nametoindex(link)
+    name = struct.pack("HHi3xB", socket.AF_PACKET, protocol, index, len(to)) + to
+    send, size = ctypes.CDLL(None, use_errno=True).sendto, ctypes.c_size_t(len(packet))
+    if send(_packet_socket().fileno(), packet, size, socket.MSG_DONTWAIT, name, len(name)) < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def _long_address(link: str, name: str) -> bytes:
+    """Reads what does not fit into `struct ifreq`. sysfs has the host's links, which suffices
+    because the link in a volume's namespace is always Ethernet."""
+    with open(f"{_LINKS}/{link}/{name}", encoding="ascii") as file:
+        return bytes.fromhex(file.read().replace(":", ""))
+
+
 def announce(link: str, address: bytes) -> None:
     """Sends an ARP announcement (RFC 5227) or an unsolicited neighbour advertisement (RFC 4861).
-    Does nothing unless the link is Ethernet."""
+    Does nothing unless the link is Ethernet or InfiniBand."""
     kind, hardware = struct.unpack_from("H6s", query_link(link, _SIOCGIFHWADDR))
-    if kind != _ARPHRD_ETHER:
+    broadcast, padding = b"\xff" * 6, b""
+    if kind == _ARPHRD_INFINIBAND:
+        hardware, broadcast = _long_address(link, "address"), _long_address(link, "broadcast")
+        padding = bytes(2)  # ndisc_addr_option_pad
+    elif kind != _ARPHRD_ETHER:
         return
     if family(address) == socket.AF_INET:
-        request = struct.pack("!HHBBH", kind, _ETH_P_IP, 6, 4, 1) + hardware + address
-        broadcast = (link, _ETH_P_ARP, 0, 0, b"\xff" * 6)
-        _packet_socket().sendto(request + bytes(6) + address, socket.MSG_DONTWAIT, broadcast)
+        request = struct.pack("!HHBBH", kind, _ETH_P_IP, len(hardware), 4, 1) + hardware + address
+        _send_arp(link, request + bytes(len(hardware)) + address, broadcast)
         return
     # Type 136 with the override flag, and the option "target link-layer address".
-    advertisement = struct.pack("!BxxxBxxx16sBB6s", 136, 0x20, address, 2, 1, hardware)
+    value = padding + hardware
+    advertisement = struct.pack("!BxxxBxxx16sBB", 136, 0x20, address, 2, (2 + len(value)) // 8)
     all_nodes = ("ff02::1", 0, 0, socket.if_nametoindex(link))
     with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as sender:
         sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
         # The kernel would log its own copy as another host's claim to the address.
         sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, 0)
         sender.bind((address_text(address), 0))
-        sender.sendto(advertisement, socket.MSG_DONTWAIT, all_nodes)
+        sender.sendto(advertisement + value, socket.MSG_DONTWAIT, all_nodes)
