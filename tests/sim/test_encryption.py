@@ -11,6 +11,7 @@ from tests.sim.encryption import plaintext
 from tests.sim.fixtures.encrypted import GRAINS, KEY_ID, OTHER_KEY, Body, new_volume
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import lose, recover
+from tests.sim.fixtures.services import serve
 from tests.sim.shares import new_share, served, share_view
 from tests.sim.sharing import device_of
 from vastskyd.model.api import requests
@@ -446,3 +447,15 @@ def test_its_disks_require_the_feature() -> None:
         assert "encryption" in choose(slots).description.required_features
 
     simulate(body)
+
+
+@simulated()
+async def test_initiators_can_trim_once_the_volume_has_a_pool(cluster: SimCluster) -> None:
+    await written(cluster)
+    await serve(cluster)
+    host = cluster.world.hosts[HEAD]
+    exports = host.kernel.served.values()
+    await cluster.until("it is served", 5, lambda: [e.discards for e in exports] == [False])
+    await cluster.checker.snapshots.make("v", "s")
+    await cluster.until("it can be trimmed", 5, lambda: [e.discards for e in exports] == [True])
+    assert host._volume("v").table.discards

@@ -9,7 +9,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.recovery import HOSTS
 from tests.sim.fixtures.services import ADDRESS, IQN, serve
 from tests.sim.fixtures.volumes import at_the_end, writing
-from tests.sim.shapes import simulated
+from tests.sim.shapes import converged, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.errors import ConflictError, InvalidError
@@ -205,3 +205,23 @@ async def test_trimming_begins_with_the_pool(cluster: SimCluster) -> None:
     await cluster.do(requests.CreateSnapshot(volume="v"))
     await cluster.until("it can be trimmed", 5, lambda: kernel.served[volume].discards)
     assert kernel.initiators[volume] == (IQN,)
+
+
+@pytest.mark.parametrize("standby", [("n3", "n1"), ("n3",)], ids="+".join)
+@pytest.mark.parametrize("earlier_s", [0, 20])
+@simulated(lambda: converged(41, 3, disks=1))
+async def test_an_export_survives_maintenance_while_a_host_is_down(
+    cluster: SimCluster, standby: tuple[NodeId, ...], earlier_s: int
+) -> None:
+    await cluster.create(copies=3)
+    await cluster.ask(requests.SetStandby(volume="v", heads=standby))
+    await serve(cluster, address=ADDRESS)
+    await cluster.attach(head="n2")
+    await cluster.until("n2 serves it", 5, lambda: served_on(cluster, "n2"))
+    cluster.world.hosts["n2"].kernel.initiators[cluster.state_of("v").id] = (IQN,)
+    cluster.world.power_cut("n3")
+    await asyncio.sleep(earlier_s)
+    await cluster.start_job(requests.MaintainNode(node=NodeId("n2")))
+    await asyncio.sleep(60)  # half of the time for which open-iscsi waits
+    heads = [each for each in ("n1", "n2") if served_on(cluster, each)]
+    assert heads == ["n1" if "n1" in standby else "n2"]
