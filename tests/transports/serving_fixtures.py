@@ -85,7 +85,7 @@ class Host:
     async def reset_failed(self, units):
         pass
 
-    async def served(self):
+    async def served(self, known):
         return tuple(self.targets.values())
 
     async def is_intact(self, volume):
@@ -110,4 +110,6 @@ class Host:
 
     async def stop(self, volume):
         self.log.append("remove target")
+        if "target" in self.stuck:
+            raise DeviceError("a session waits for its write")
         self.targets.pop(volume.volume, None)

@@ -270,6 +270,14 @@ def test_an_interrupted_update_is_not_ready(host):
     assert host.do("status", ID) == ServiceStatus(ready=False)
 
 
+def test_a_moving_export_loses_its_address_even_if_a_write_blocks(host):
+    host.do("serve", ISCSI)
+    host.stuck = {"target"}
+    with pytest.raises(DeviceError):
+        host.do("stop", ISCSI)
+    assert host.log == ["remove target", "stop address"]
+
+
 def test_a_fenced_head_removes_the_address_even_if_a_session_remains(host):
     host.do("serve", ISCSI)
     host.stuck = {"sessions"}

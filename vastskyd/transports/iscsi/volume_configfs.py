@@ -11,8 +11,11 @@ exclusively, so an iblock backstore without a LUN keeps the head from mounting t
 """
 
 import re
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from vastskyd.kernel import sysfs, tcp_connections
 from vastskyd.kernel.addresses import HostAddresses
@@ -44,30 +47,45 @@ _NOBODY = "No active iSCSI Session"
 _UNMAP = "attrib/emulate_tpu"
 
 
-def volumes() -> tuple[ServedVolume, ...]:
+def volumes(known: Mapping[VolumeId, Serving]) -> tuple[ServedVolume, ...]:
+    """Lists the targets. The ACLs of those with `known` settings are not read, because
+    `_remove_acls` can keep them locked. `is_intact` checks them for one target at a time."""
+    return tuple(_served(volume, known.get(volume)) for volume in _volume_ids())
+
+
+def _volume_ids() -> list[VolumeId]:
     found = (_TARGET.fullmatch(name) for name in sysfs.names(TARGETS))
-    return tuple(_served(VolumeId(match[1])) for match in found if match is not None)
+    return [VolumeId(match[1]) for match in found if match is not None]
 
 
-def _served(volume: VolumeId) -> ServedVolume:
-    group, opened = _group(volume), _device(volume)
+def _served(volume: VolumeId, known: Serving | None) -> ServedVolume:
     # A target of release 0.3.0 has no fileio backstore, and is replaced like an incomplete one.
-    is_complete = _is_enabled(volume) and _file(volume).is_dir()
-    initiators = sysfs.names(group / "acls") if is_complete else ()
-    auths = (group / "acls" / name / "auth" for name in initiators)
-    # An interrupted `update` can leave an initiator without credentials.
-    auth = next((each for each in auths if sysfs.attribute(each / "password")), None)
+    if _is_enabled(volume) and _file(volume).is_dir():
+        serving = known or _read_acls(_group(volume) / "acls")
+    else:
+        serving = Serving(initiators=(), user="", secret="")
     return ServedVolume(
         volume=volume,
-        device=sysfs.attribute(opened / "udev_path") or "",
-        serving=Serving(
-            initiators=initiators,
-            user=(auth and sysfs.attribute(auth / "userid")) or "",
-            secret=(auth and sysfs.attribute(auth / "password")) or "",
-            address=sysfs.attribute(opened / "alias") or "",
-        ),
+        device=sysfs.attribute(_device(volume) / "udev_path") or "",
+        serving=replace(serving, address=_floating_address(volume)),
         discards=sysfs.attribute(_file(volume) / _UNMAP) == "1",
     )
+
+
+def _read_acls(acls: Path) -> Serving:
+    initiators = sysfs.names(acls)
+    auths = (acls / name / "auth" for name in initiators)
+    # An interrupted `update` can leave an initiator without credentials.
+    auth = next((each for each in auths if sysfs.attribute(each / "password")), None)
+    return Serving(
+        initiators=initiators,
+        user=(auth and sysfs.attribute(auth / "userid")) or "",
+        secret=(auth and sysfs.attribute(auth / "password")) or "",
+    )
+
+
+def _floating_address(volume: VolumeId) -> str:
+    return sysfs.attribute(_device(volume) / "alias") or ""
 
 
 def is_intact(served: ServedVolume) -> bool:
@@ -115,9 +133,7 @@ def serve(served: ServedVolume, address: str, port: int) -> None:
 def update(served: ServedVolume) -> None:
     """Applies the initiators and `discards`. Only the sessions of removed initiators end."""
     group = _group(served.volume)
-    for name in sysfs.names(group / "acls"):
-        if name not in served.serving.initiators:
-            _remove_acl(group / "acls" / name)
+    _remove_acls(group, keep=served.serving.initiators)
     for name in served.serving.initiators:
         _admit(group, name, served.serving)
     if lacks_unmap(served):
@@ -149,17 +165,21 @@ def _admit(group: Path, initiator: str, serving: Serving) -> None:
             sysfs.write_attribute(acl / "auth" / name, value)
 
 
-def _remove_acl(acl: Path) -> None:
-    """Closes the initiator's sessions, and waits for them (core_tpg_del_initiator_node_acl)."""
-    (acl / "lun_0" / "unit").unlink(missing_ok=True)
-    remove_directories(acl / "lun_0", acl)
+def _remove_acls(group: Path, keep: Collection[str] = ()) -> None:
+    """Takes the LUN from all other initiators, and then closes their sessions. That waits for their
+    commands (core_tpg_del_initiator_node_acl), with the directory `acls` locked."""
+    acls = [group / "acls" / name for name in sysfs.names(group / "acls") if name not in keep]
+    for acl in acls:
+        (acl / "lun_0" / "unit").unlink(missing_ok=True)
+    for acl in acls:
+        remove_directories(acl / "lun_0", acl)
 
 
 def _listen_addresses(floating: str, port: int) -> tuple[str, ...]:
     in_use = {_address(each.name) for each in TARGETS.glob(f"*/tpgt_*/np/*:{port}")}
     own: tuple[str, ...] = ()
     if in_use and not floating:
-        moving = {each.serving.address.partition("/")[0] for each in volumes()}
+        moving = {_floating_address(each).partition("/")[0] for each in _volume_ids()}
         own = tuple(each for each in HostAddresses().all() if each not in moving)
     return volume_portals.choose(floating, in_use, listen_addresses(), own)
 
@@ -208,12 +228,11 @@ def remove(volume: VolumeId) -> None:
     """Closes the target's connections and removes it, even if it is only partly set up."""
     group, opened = _group(volume), _device(volume)
     disable(group)
-    if address := sysfs.attribute(opened / "alias"):
+    if address := _floating_address(volume):
         # A login in progress could still complete, and its commands would fail without the LUN.
         with suppress(DeviceError, OSError):  # not every kernel can abort connections
             tcp_connections.abort_accepted(address.partition("/")[0], SERVED_PORT)
-    for name in sysfs.names(group / "acls"):
-        _remove_acl(group / "acls" / name)
+    _remove_acls(group)
     remove_disabled(group)
     remove_directories(_file(volume), opened)
 

@@ -1,10 +1,12 @@
 """Runs the kernel's iSCSI targets for this head's volumes."""
 
+from collections.abc import Mapping
 from functools import partial
 
 from vastskyd.kernel import subprocesses, tcp_connections
 from vastskyd.kernel.call_client import Calls
 from vastskyd.model.cluster.network import SERVED_PORT
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.iscsi import configfs, volume_configfs
@@ -17,13 +19,12 @@ class IscsiVolumes:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
 
-    async def served(self) -> tuple[ServedVolume, ...]:
+    async def served(self, known: Mapping[VolumeId, Serving]) -> tuple[ServedVolume, ...]:
         if not configfs.MODULES.are_loaded():
             return ()
         what = "list the volumes served by iSCSI"
-        return await self._calls.call(
-            volume_configfs.volumes, CALL_TIMEOUT_S, what, exclusive_key=what
-        )
+        act = partial(volume_configfs.volumes, known)
+        return await self._calls.call(act, CALL_TIMEOUT_S, what, exclusive_key=what)
 
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         if not configfs.MODULES.are_loaded():

@@ -56,8 +56,14 @@ class ServedVolumes:
     def _objects(self, volume: VolumeId) -> objects.ObjectUnits:
         return objects.ObjectUnits(self.root / volume)
 
+    async def _iscsi_targets(self) -> dict[VolumeId, ServedVolume]:
+        applied = (SettingsDirectory(path).applied() for path in self.root.glob("*"))
+        volumes = (each.volume for each in applied if each is not None)
+        known = {each.volume: each.serving for each in volumes if each.serving.mount is None}
+        return {each.volume: each for each in await self.iscsi.served(known)}
+
     async def served(self) -> tuple[ServedVolume, ...]:
-        found = {each.volume: each for each in await self.iscsi.served()}
+        found = await self._iscsi_targets()
         for path in sorted(self.root.glob("*")):
             directory = SettingsDirectory(path)
             if (applied := directory.applied()) is None:
@@ -239,7 +245,7 @@ class ServedVolumes:
         return old
 
     async def _start_iscsi(self, volume: ServedVolume) -> None:
-        if any(each.volume == volume.volume for each in await self.iscsi.served()):
+        if volume.volume in await self._iscsi_targets():
             await self.iscsi.update(volume)
         else:
             await self.iscsi.serve(volume)
@@ -342,7 +348,11 @@ class ServedVolumes:
             if applied is None and volume.serving.address:
                 self._adopt_address(volume, directory)
             # The target first, so that initiators learn that their connections are closed.
-            await self.iscsi.stop(volume)
+            try:
+                await self.iscsi.stop(volume)
+            except VastskyError:
+                await self.withdraw_address(volume.volume)  # an isolated head's writes never end
+                raise
             await self.withdraw_address(volume.volume)
         if directory.has("steps"):
             await self.systemd.reset_failed([plan.unit("*", volume.volume)])
