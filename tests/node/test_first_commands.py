@@ -299,6 +299,7 @@ async def test_leader_departs_only_in_a_shutdown(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(daemon, "shorten_timeouts", AsyncMock())
+    monkeypatch.setattr(daemon, "attached_by_units", AsyncMock(return_value=[]))
     monkeypatch.setattr(daemon, "extend_stop_timeout", Mock())
     first = start("a")
     await first.init(init())

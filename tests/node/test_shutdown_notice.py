@@ -35,6 +35,15 @@ async def test_daemon_restart_is_not_a_shutdown(
     assert await is_shutting_down() == is_ending
 
 
+@pytest.mark.parametrize(("status", "names"), [(0, ["my-data.1"]), (1, [])])
+async def test_attach_units_are_listed(
+    monkeypatch: pytest.MonkeyPatch, status: int, names: list[str]
+) -> None:
+    line = "vastsky-attach@my-data.1.service loaded active exited stop Vastsky volume my-data.1"
+    monkeypatch.setattr(shutdown_notice, "_UNITS", ("sh", "-c", f"echo {line}; exit {status}"))
+    assert await shutdown_notice.attached_by_units() == names
+
+
 async def test_manager_is_notified() -> None:
     asked: list[Record] = []
 

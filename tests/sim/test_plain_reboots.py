@@ -118,6 +118,24 @@ def test_idle_volumes_have_moved_when_the_daemon_exits(count: int) -> None:
     on_three(body, list(islice(cycle(UNSHARED), count)), "n1")
 
 
+@pytest.mark.parametrize("leaves", long_except([True, False], True))
+def test_an_attach_unit_detaches_its_volume_before_any_move(leaves: bool) -> None:
+    async def body(writers: Writers, cluster: SimCluster) -> None:
+        await set_standby(writers, "n3")
+        await cluster.ask(requests.SetStandby(volume="two-2", heads=()))
+        cluster.members["n2"].departure.unit_volumes = ["two-0", "two-2", "deleted"]
+        begin_shutdown(cluster, "n2")
+        await asyncio.sleep(PAUSE_S)
+        assert is_on(cluster, "two-0", "n2")
+        if leaves:
+            await cluster.do(requests.DetachVolume(volume="two-0"))
+        else:
+            await cluster.members["n2"].departure.finish()
+        await cluster.until("others move", PAUSE_S, lambda: is_on(cluster, "two-1", "n3"))
+
+    on_three(body, ["two"] * 3, "n2", compared=False)
+
+
 def test_volumes_move_before_the_managers_lose_their_majority() -> None:
     async def body(writers: Writers, cluster: SimCluster) -> None:
         await set_standby(writers, "n2")

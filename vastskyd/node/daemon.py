@@ -53,7 +53,7 @@ from vastskyd.node.managers import Managers, connection_delay_s
 from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
-from vastskyd.node.shutdown_notice import extend_stop_timeout, is_shutting_down
+from vastskyd.node.shutdown_notice import attached_by_units, extend_stop_timeout, is_shutting_down
 from vastskyd.node.transports import make_target, shorten_timeouts
 from vastskyd.node.tuning import changed_settings, tuning
 from vastskyd.peers import private_files
@@ -127,7 +127,9 @@ class Host:
     async def check_shutdown(self) -> None:
         """Begins the departure if the whole host is shutting down, not just vastskyd."""
         if self._member and not self._member.departure.begun.is_set() and await is_shutting_down():
-            self._member.departure.begun.set()
+            departure = self._member.departure
+            departure.unit_volumes = await attached_by_units()
+            departure.begun.set()
 
     async def prepare_stop(self) -> None:
         await self.check_shutdown()

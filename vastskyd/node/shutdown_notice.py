@@ -4,13 +4,14 @@ volumes, has the heads drop its legs while they still work, and does not rebuild
 import asyncio
 import logging
 import math
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from vastskyd.kernel import subprocesses
 from vastskyd.kernel.systemd_notify import notify
 from vastskyd.model.api.requests import ListVolumes, MaintainNode
-from vastskyd.model.api.views import VolumeList
+from vastskyd.model.api.views import VolumeList, VolumeView
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.records import AttachmentState, LegState
 from vastskyd.model.errors import DeviceError, NotFoundError, VastskyError
@@ -40,6 +41,10 @@ _LEADER_POLL_S = 0.05
 _STATES = ("systemctl", "is-system-running")
 # Statuses other than 0 belong to states other than "running": see systemctl(1).
 _ANY_STATUS = range(256)
+_UNITS = (
+    "systemctl", "list-units", "--plain", "--full", "--no-legend", "--state=active,deactivating",
+    "vastsky-attach@*.service",
+)  # fmt: skip
 
 
 async def is_shutting_down() -> bool:
@@ -51,6 +56,16 @@ async def is_shutting_down() -> bool:
         log.warning("cannot determine whether the host is shutting down: %s", error.message)
         return False
     return outcome.output.strip() == "stopping"
+
+
+async def attached_by_units() -> list[str]:
+    """Returns the volumes that `vastsky-attach@.service` has yet to detach."""
+    try:
+        outcome = await subprocesses.run(_UNITS, _ASK_TIMEOUT_S)
+    except DeviceError as error:
+        log.warning("cannot list the vastsky-attach@ units: %s", error.message)
+        return []
+    return re.findall(r"vastsky-attach@(\S+)\.service", outcome.output)
 
 
 def extend_stop_timeout() -> None:
@@ -77,6 +92,7 @@ class Departure:
 
     def __init__(self, node: NodeId, agent: NodeAgent, client: ManagerClient, clock: Clock) -> None:
         self.begun = asyncio.Event()
+        self.unit_volumes: list[str] = []
         self._node = node
         self._agent = agent
         self._client = client
@@ -98,6 +114,7 @@ class Departure:
             log.warning("no other manager has taken over yet")
         except Exception as raised:  # noqa: BLE001 - logged by as_vastsky_error
             log.warning("%s", as_vastsky_error("hand over the leadership", raised).message)
+        await self._await_attach_units()
         logged = None
         while True:
             self._due.clear()
@@ -118,6 +135,17 @@ class Departure:
         while self._agent.reported_to == self._node:
             await self._clock.sleep(_LEADER_POLL_S)
         log.info("handed the leadership over to %s", self._agent.reported_to)
+
+    async def _await_attach_units(self) -> None:
+        """A notice would move their volumes to standby heads, and the units would fail at boot."""
+        for volume in self.unit_volumes:
+            while not self._due.is_set():
+                with suppress(VastskyError, TimeoutError):  # the next poll asks again
+                    async with asyncio.timeout(_ASK_TIMEOUT_S):
+                        views = await self._views(volume)
+                    if not any(self._has_standby(each) and not each.shared for each in views):
+                        break
+                await self._clock.sleep(_POLL_S)
 
     async def finish(self) -> None:
         """Repeats the notice, because the last volumes are closed now. Waits until they have moved,
@@ -150,15 +178,21 @@ class Departure:
 
     async def _is_moving(self, volume: VolumeId, *, is_early: bool) -> bool:
         """A move lasts until the attach, for which the managers may need this host's vote."""
+        return any(
+            view.attachment not in (None, AttachmentState.ATTACHED)
+            or (is_early and self._has_standby(view))
+            for view in await self._views(volume)
+        )
+
+    def _has_standby(self, view: VolumeView) -> bool:
+        return view.head == self._node and bool(set(view.standby) - {self._node})
+
+    async def _views(self, volume: str) -> tuple[VolumeView, ...]:
         try:
             answer = await self._client.forward(ListVolumes(volume=volume))
         except NotFoundError:
-            return False
-        return isinstance(answer, VolumeList) and any(
-            view.attachment not in (None, AttachmentState.ATTACHED)
-            or (is_early and view.head == self._node and set(view.standby) - {self._node})
-            for view in answer.volumes
-        )
+            return ()
+        return answer.volumes if isinstance(answer, VolumeList) else ()
 
 
 def _can_be_released(node: NodeId, extent: ExtentSpec) -> bool:
