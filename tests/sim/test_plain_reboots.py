@@ -206,9 +206,32 @@ def test_all_hosts_shut_down_together(apart_s: float) -> None:
     on_three(body, ["two", "raid5"], "n1")
 
 
+@pytest.mark.parametrize("open_s", long_except([0, 3], 3))
+def test_a_joint_shutdown_costs_no_resync(open_s: float) -> None:
+    async def body(writers: Writers, cluster: SimCluster) -> None:
+        for name in writers.names:
+            assert await cluster.checker.write("n2", name, 0)
+            device(cluster, "n2", name).open("a program")
+        begin_shutdown(cluster, "n2")
+        others = asyncio.gather(shut_down(cluster, ["n1"]), shut_down(cluster, ["n3"]))
+        await asyncio.sleep(open_s)
+        for name in writers.names:
+            device(cluster, "n2", name).close("a program")
+        await asyncio.sleep(1.5 * open_s)
+        await asyncio.gather(others, shut_down(cluster, ["n2"]))
+        for host in HOSTS:
+            cluster.power_on(host)
+        await asyncio.sleep(10)
+        await writers.verify()
+        assert not await writers.lost_legs()
+
+    on_three(body, ["cached", "raid5"], "n2")
+
+
 def test_a_slow_head_outlasts_another_host_that_shuts_down() -> None:
     async def body(writers: Writers, cluster: SimCluster) -> None:
         await writers.start()
+        device(cluster, "n2", "three-0").open("a slow program")
         begin_shutdown(cluster, "n2")
         await shut_down(cluster, ["n1"])
         await asyncio.sleep(8)

@@ -15,7 +15,7 @@ from vastskyd.head.blocked_volumes import BlockedVolumes, plan_forced_removal
 from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.extent_reader import ExtentReader
-from vastskyd.head.legs.monitor import LegMonitor
+from vastskyd.head.legs.monitor import CLOSING_S, LegMonitor
 from vastskyd.head.legs.pauses import Pauses
 from vastskyd.head.legs.start_waits import LegWaits
 from vastskyd.head.legs.watch import LegWatch
@@ -175,6 +175,8 @@ class HeadRole:
 
     async def follow_shutdown(self) -> None:
         self._server.may_start = False
+        self._monitor.shutdown_s = self._clock.monotonic_s()
+        asyncio.get_running_loop().call_later(CLOSING_S + _REST_MIN_S, self._wake, ALL_DEVICES)
         await self._blocked.watch(self._monitor.timeouts)
 
     def _wake(self, key: str) -> None:

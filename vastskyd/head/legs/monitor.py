@@ -39,6 +39,8 @@ log = logging.getLogger(__name__)
 K = TypeVar("K")
 
 _SUSPEND_AGAIN_S = 0.5
+# Shorter than a departing host of any release waits for its legs to be dropped.
+CLOSING_S = 5.0
 _UNMAPPED = Facts(path=Path.UNMAPPED, queues_io=False)
 
 
@@ -92,6 +94,7 @@ class LegMonitor:
 
     def __init__(self, timeouts: Timeouts) -> None:
         self.timeouts = timeouts
+        self.shutdown_s: float | None = None
         self._legs: dict[ExtentId, _Watched] = {}
         # These three are by disk.
         self._searching: set[str] = set()
@@ -144,11 +147,21 @@ class LegMonitor:
                 fault=find_fault(known, spec, seen, observed, signals.lost_caches),
             )
             watched.facts = _with_role(facts, want, observed, signals.silent) if want else facts
+            if want and watched.facts.is_departing and self._may_stop_first(want, observed, now_s):
+                watched.facts = replace(watched.facts, is_departing=False)
             step = self._advance(watched, facts.stall, now_s)
             self._apply(extent, step, seen, decided)
             if seen and (facts.path is not Path.WORKS or watched.dead or step.command):
                 _quiesce(watched, want, seen, observed, decided, now_s)
         return decided
+
+    def _may_stop_first(self, want: _Wanted, observed: ObservedDevices, now_s: float) -> bool:
+        """Returns whether this head shuts down too, and the volume is closed or may be soon. A
+        clean stop then spares a departing leg its resync."""
+        if self.shutdown_s is None:
+            return False
+        device = observed.volumes.get(want.volume.id)
+        return now_s < self.shutdown_s + CLOSING_S or not (device and device.open_count)
 
     def _begin_pass(self, observed: ObservedDevices, now_s: float) -> None:
         self._legs, self.restless = without(self._legs, observed.scope), {}

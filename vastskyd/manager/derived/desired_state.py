@@ -434,7 +434,7 @@ def _leg_spec(
     own = node.id == head.id and source_volume(extent.disk) is None
     local = own and not _is_looped_back(context, volume, segment, leg, disk)
     transport = _NBD if own else leg.transport
-    # Even a head that shuts down too must drop it, because its programs may outlast that host.
+    # Even a head that shuts down too must know it, because its programs may outlast that host.
     departing = is_departing(node.maintenance) and node.id != head.id
     ready = _is_ready(status, attachment, None if local else (head.id, transport))
     ready = ready and ((is_admitted and not departing) or _is_needed(context, volume, segment, leg))
