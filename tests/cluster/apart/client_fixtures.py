@@ -18,6 +18,7 @@ from tools.cluster.shares import (
     RECOMMENDED,
     SMB,
     LabShare,
+    keep_neighbours,
     mount_smb,
     wait_until_served,
 )
@@ -31,7 +32,7 @@ SLOTS, PAUSE_S = 7200, 0.5
 FLOOD_LINES = 50
 TIMED_OUT = r"leg \w+ is given up: .*|leg \w+: no progress .*"
 
-_ARP_LIFETIME = "ip ntable change name arp_cache dev {} base_reachable 1200000"
+_ARP_LIFETIME = "ip ntable change name arp_cache dev brA base_reachable 1200000"
 _KEEP_JOURNAL = """\
 printf '[Journal]\\nStorage=persistent\\n' >/etc/systemd/journald.conf.d/persistent.conf
 systemctl restart systemd-journald && journalctl --flush
@@ -67,7 +68,8 @@ class Office(Cluster):
     def start_clients(self, stack, folder):
         self.hosts.each(lambda guest: guest.run(_KEEP_JOURNAL, LIMIT_S), HOSTS)
         client = self[CLIENT]
-        client.run(f"systemctl stop vastskyd && {_ARP_LIFETIME.format('eth0')}", LIMIT_S)
+        client.run("systemctl stop vastskyd", LIMIT_S)
+        keep_neighbours(client)
         share = LabShare(self, "docs", BOTH, mib=128)
         share.mount_nfs(client)
         mount_smb(client, f"//{share.address}/docs", SMB, RECOMMENDED)
@@ -94,7 +96,7 @@ class Office(Cluster):
         access = self.hosts.ask(views.StoreAccess, create, timeout_s=object_fixtures.JOB_S)
         ca_file.write_text(access.store.ca_certificate)
         prefix = self.lab.segments.reach("A")
-        run_host([*prefix, *_ARP_LIFETIME.format("brA").split()])
+        run_host([*prefix, *_ARP_LIFETIME.split()])
         login = (access.key_id, access.secret)
         return verifying_client(prefix, access.store.endpoint, str(ca_file), *login, SDK_DEFAULTS)
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.cluster.apart.client_fixtures import CLIENT, TIMED_OUT, Office, other_than
 from tests.cluster.apart.object_fixtures import MEMORY_MIB, PACKAGES
-from tests.cluster.apart.readme_fixtures import HOSTS, LIMIT_S, ROOT, follow_readme
+from tests.cluster.apart.readme_fixtures import HOSTS, LIMIT_S, ROOT, VOLUME, follow_readme
 from tests.cluster.releases.upgrade_fixtures import with_objects
 from tests.samples import require_history
 from tools.cluster.shares import finish_writers
@@ -47,7 +47,7 @@ def unnoticed(office, step):
         yield outcome
     assert not outcome.failed_requests
     assert not outcome.logged(TIMED_OUT)
-    assert not outcome.logged("Traceback.*|.*ordering cycle.*")
+    assert not outcome.logged("Traceback.*|.*ordering cycle.*|.*stopping anyway")
     assert not outcome.floods()
 
 
@@ -68,15 +68,24 @@ def kinds(outcome):
     return {event.kind for event in outcome.events}
 
 
-def test_upgrades_move_nothing(office, debs):
-    for name in HOSTS:
+def test_the_upgrade_from_the_previous_release(office, debs):
+    """Its leader needs the guide's temporary setting. All other tests have the defaults."""
+    guide = (ROOT / "docs/guide/upgrading.md").read_text()
+    ((prepare, setting),) = re.findall(r"^(printf .* >(.*)\n.*)", guide, re.M)
+    office.hosts.each(lambda guest: guest.run(prepare, LIMIT_S), HOSTS)
+    with unnoticed(office, f"upgrade from {PREVIOUS}") as outcome:
+        for name in HOSTS:
+            upgrade(office, debs, name)
+        finish = f"rm {setting} && systemctl reload vastskyd"
+        office.hosts.each(lambda guest: guest.run(finish, LIMIT_S), HOSTS)
+    assert "leg-lost" not in kinds(outcome)
+
+
+def test_upgrades_and_plain_reboots(office, debs):
+    for name in office.hosts_by_load():
         with unnoticed(office, f"upgrade of {name}") as outcome:
             upgrade(office, debs, name)
         assert "leg-lost" not in kinds(outcome)
-
-
-def test_plain_reboots(office):
-    for name in office.hosts_by_load():
         with unnoticed(office, f"reboot of {name}") as outcome:
             reboot(office, name)
         assert "node-unreachable" not in kinds(outcome)
@@ -85,6 +94,7 @@ def test_plain_reboots(office):
 def test_upgrades_and_reboots_in_maintenance(office, debs):
     guide = (ROOT / "docs/guide/maintenance.md").read_text()
     (maintain,) = re.findall(r"(vastskyctl .*) && ssh \$host systemctl reboot", guide)
+    office.ctl(f"volume set {VOLUME} --standby any", LIMIT_S)  # otherwise the loop stops for it
     for name in office.hosts_by_load():
         with unnoticed(office, f"maintenance of {name}"):
             office[other_than(name)].run(f"host={name}; {maintain}", LIMIT_S)
