@@ -1,4 +1,5 @@
-"""One head with 100 volumes of all kinds, under writers, with TLS and the default timeouts.
+"""One head with 100 volumes of all kinds, under writers, with the defaults: TLS, three managers
+and the timeouts.
 
 The tests build on each other. Each prints its longest write for each kind of volume.
 """
@@ -14,16 +15,13 @@ import pytest
 
 from tools.cluster import writer
 from tools.cluster.cluster import NOTES, WRITER_LIMIT_S, Cluster, eventually, make_cluster
-from tools.cluster.deviations import Deviations
 from tools.cluster.hosts import MANAGER, PROGRAMS, STORES
+from tools.cluster.leaders import make_leader
 from tools.lab.lab import Lab
 from vastskyd.model.api import views
 
 pytestmark = pytest.mark.lab
 
-DEVIATIONS = Deviations(
-    one_manager="the test measures a head that also does all of the manager's work"
-)
 HEAD = MANAGER
 JOB_S = 900
 KINDS = {
@@ -93,6 +91,8 @@ class FullHead(Cluster):
 
     @contextmanager
     def pauses_below(self, limit_s, event):
+        """The head leads at first, so that it also does the manager's work."""
+        make_leader(self, HEAD)
         before, began_s = self.latencies(), time.monotonic()
         yield
         self.keep_writing()
@@ -112,9 +112,7 @@ def lab():
 
 @pytest.fixture(scope="module")
 def full(lab, debs):
-    made = make_cluster(
-        lab, debs, heads=(HEAD,), deviations=DEVIATIONS, disk_mib=2048, rebuild_delay_s=3600
-    )
+    made = make_cluster(lab, debs, heads=(HEAD,), disk_mib=2048, rebuild_delay_s=3600)
     cluster = FullHead(lab, made.hosts)
     cluster.cache_on_fast_disks()
     cluster.create_volumes()

@@ -157,7 +157,6 @@ def test_power_cut_of_the_leader(site: Site) -> None:
         site.cluster[MANAGER].kill()
 
 
-@pytest.mark.qemu
 def test_hung_disk(site: Site) -> None:
     guest = site.cluster[_host_of_two_copies(site)]
     try:
