@@ -3,6 +3,7 @@
 from functools import partial
 from itertools import count
 
+from tools.bench import ceph
 from tools.bench.comparison import Run, job_lines, summary_lines
 from tools.bench.jobs import Counts, Speed
 from tools.bench.rounds import interleave
@@ -31,3 +32,16 @@ def test_summary_has_the_geometric_mean_and_the_worst_job():
     assert summary_lines(jobs) == [
         "ours: geometric mean 1.00 (0.50 to 2.00) of DRBD, lowest job 0.25"
     ]
+
+
+def test_cpu_time_is_reported_for_each_host():
+    run = ceph.Run(Speed(5, 10, mean_ms=2, p99_ms=9), Counts(busy_ms=30), Counts(busy_ms=10))
+    _, total, by_host, latency = ceph.result_lines({"Ceph": [run]}, with_latency=True)
+    assert "4.00 ms CPU" in total
+    assert by_host.endswith("head 3.00 (3.00 to 3.00), storage host 1.00 (1.00 to 1.00)")
+    assert latency.endswith("mean 2.00 (2.00 to 2.00), 99th percentile 9.00 (9.00 to 9.00)")
+
+
+def test_memory_adds_up_the_processes():
+    text = "MemTotal: 10240 kB\nMemFree: 1 kB\nMemAvailable: 4096 kB\nPss:  1024 kB\nPss: 2048 kB\n"
+    assert ceph.parse_memory(text) == {"daemons (PSS)": 3, "whole host": 6}

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tools.bench import (
+    ceph,
     control,
     data_path,
     lists,
@@ -110,7 +111,7 @@ def parse_arguments() -> argparse.Namespace:
         help="with --data or --partners: also measure a volume with two copies and these options"
         " of `volume create`, as in --extra='--transport iscsi'",
     )
-    parser.add_argument("--seconds", type=int, default=RUN_S, help="with --partners: for each run")
+    parser.add_argument("--seconds", type=int, help="with --partners: for each run")
     parser.add_argument(
         "--writes", action="store_true", help="with --partners: only writes, and only beside DRBD"
     )
@@ -121,6 +122,7 @@ def parse_arguments() -> argparse.Namespace:
         "--stress", action="store_true", help="with --partners: only saturation and a power cut"
     )
     parser.add_argument("--pgbench", action="store_true", help="with --partners: PostgreSQL too")
+    parser.add_argument("--ceph", action="store_true", help="with --partners: Ceph, not DRBD")
     parser.add_argument("--rebuild", action="store_true", help="rebuild rate after a disk loss")
     parser.add_argument("--parity", action="store_true", help="raid5, raid1 and md built by hand")
     parser.add_argument("--control", action="store_true", help="create, attach, detach, delete")
@@ -131,6 +133,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--volumes", type=int, default=10_000, help="with --scale")
     parser.add_argument("--nodes", type=int, default=100, help="with --scale")
     options = parser.parse_args()
+    if options.ceph and (not options.partners or options.encryption == "none"):
+        parser.error("--ceph needs --partners and encryption")
+    options.seconds = options.seconds or (ceph.RUN_S if options.ceph else RUN_S)
     options.encryption = options.encryption or ("tls" if options.partners else "none")
     return options
 
@@ -173,6 +178,8 @@ def main() -> int:
         shared.run(options.deb, options.rounds, options.encryption)
     elif options.shares:
         shares.run(options.deb, options.rounds)
+    elif options.ceph:
+        ceph.run(options.deb, options.rounds, options.seconds)
     elif options.partners:
         if not options.stress:
             partners.run(options.deb, Path("build"), partners_plan(options))

@@ -1,7 +1,7 @@
 """Compares block devices of one head, in interleaved rounds of the same jobs."""
 
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from functools import partial
 
@@ -61,7 +61,7 @@ def compare(
         before = counts(hosts)
         return job(hosts[0], device), counts(hosts).since(before)
 
-    hosts[0].run(_UNWATCH.format(devices=" ".join(devices.values())), 120)
+    unwatch(hosts[0], devices.values())
     print(f"== {heading}; median (range) of {rounds} rounds", flush=True)
     results = {}
     for what, job in jobs.items():
@@ -72,6 +72,10 @@ def compare(
         if runs := [results[what] for what in group if what in results]:
             summary = summary_lines(runs)
             print(f"{len(runs)} standard jobs that {verb}", *summary, sep="\n    ", flush=True)
+
+
+def unwatch(head: Guest, devices: Iterable[str]) -> None:
+    head.run(_UNWATCH.format(devices=" ".join(devices)), 120)
 
 
 def use_flushing_disks(hosts: Sequence[Guest], kind: Disks) -> None:

@@ -31,10 +31,13 @@ umount /run/bench
 
 
 class Speed(msgspec.Struct, frozen=True):
-    """What a job did: requests a second, and how many in all."""
+    """What a job did: requests a second, and how many in all. fio also reports the latency of
+    its reads or writes, whichever are more."""
 
     iops: float
     requests: int
+    mean_ms: float = 0
+    p99_ms: float = 0
 
 
 def stop_daemons(lab: Lab) -> None:
@@ -46,11 +49,17 @@ def stop_daemons(lab: Lab) -> None:
 def run_fio(options: str, head: Guest, device: str) -> Speed:
     command = (
         f"fio --name=job --filename={device} --direct=1 --ioengine=libaio --time_based"
-        f" --runtime={RUN_S} --output-format=json {options}"
+        f" --runtime={RUN_S} --lat_percentiles=1 --output-format=json {options}"
     )
     (job,) = json.loads(head.run(command, 120).stdout)["jobs"]
     ways = (job["read"], job["write"])
-    return Speed(sum(way["iops"] for way in ways), sum(way["total_ios"] for way in ways))
+    latency = max(ways, key=lambda way: way["total_ios"])["lat_ns"]
+    return Speed(
+        iops=sum(way["iops"] for way in ways),
+        requests=sum(way["total_ios"] for way in ways),
+        mean_ms=latency["mean"] / 1e6,
+        p99_ms=latency.get("percentile", {}).get("99.000000", 0) / 1e6,
+    )
 
 
 def warm_up(head: Guest, device: str) -> None:
