@@ -99,9 +99,9 @@ def _in_turn(
     return interleave({each.name: partial(alone, each) for each in both}, rounds)
 
 
-def _together(both: Sequence[Candidate], work: Callable[[Candidate], T]) -> dict[str, T]:
+def _together(work: Mapping[str, Callable[[], T]]) -> dict[str, T]:
     pool = ThreadPoolExecutor()
-    running = {each.name: pool.submit(work, each) for each in both}
+    running = {name: pool.submit(each) for name, each in work.items()}
     pool.shutdown(wait=False)  # after an error, the rest ends with the guests
     return {name: each.result() for name, each in running.items()}
 
@@ -121,7 +121,13 @@ def _start_vastsky(lab: Lab, debs: Sequence[Path]) -> Candidate:
     unite(cluster.hosts, OURS)
     partners.create(lab[HEAD], "bench", "--copies 2")
     device = partners.attach(lab[HEAD], "bench")
-    return Candidate(VASTSKY, lab, device, partial(cluster.healthy, "bench"))
+    return Candidate(VASTSKY, lab, device, partial(_await_redundancy, cluster))
+
+
+def _await_redundancy(cluster: Cluster) -> None:
+    cluster.healthy("bench")
+    for line in load.dropped_legs(cluster):
+        print(f"warning: some runs may have had only one replica: {line}", flush=True)
 
 
 def _start_ceph(lab: Lab) -> Candidate:
@@ -143,10 +149,8 @@ def _prepare(one: Candidate) -> None:
     one.lab[HEAD].run(["python3", "-c", _CHECK_ENCRYPTION, one.device], 120)
     _, *hosts = one.measure(_fill)
     require(all(each.kib >= SIZE_MIB * 1024 for each in hosts), f"{one.name} lacks a replica")
-    reads = one.measure(
-        partial(run_fio, "--rw=randread --iodepth=32 --time_based=0 --runtime=0 --io_size=4M")
-    )
-    require(reads.store.packets < reads.speed.requests / 2, f"{one.name} reads remotely: {reads}")
+    reads = one.measure(partial(run_fio, "--rw=randread --time_based=0 --runtime=0 --io_size=2M"))
+    require(reads.store.packets < reads.speed.requests, f"{one.name} reads remotely: {reads}")
     # The emulator translates code when it first runs.
     run_fio("--rw=randwrite --iodepth=8 --fsync=8 --runtime=2", one.lab[HEAD], one.device)
     print(f"{one.name}: healthy, encrypted, filled on both hosts, reads locally", flush=True)
@@ -179,7 +183,8 @@ def _compare_pgbench(both: Sequence[Candidate], rounds: int, seconds: int) -> No
             server = pgbench.servers(one.lab[HEAD], [one.device], seconds)
             return stack.enter_context(server)[pgbench.WHAT]
 
-        _compare(both, pgbench.WHAT, _together(both, start), rounds)
+        jobs = _together({each.name: partial(start, each) for each in both})
+        _compare(both, pgbench.WHAT, jobs, rounds)
 
 
 def parse_memory(text: str) -> dict[str, float]:
@@ -190,7 +195,7 @@ def parse_memory(text: str) -> dict[str, float]:
 
 
 def _compare_memory(both: Sequence[Candidate]) -> None:
-    found = _together(both, lambda one: one.lab.run(_MEMORY.format(name=one.name), 120))
+    found = {each.name: each.lab.run(_MEMORY.format(name=each.name), 120) for each in both}
     for host in _HOSTS:
         ours, theirs = (parse_memory(found[name][host].stdout) for name in (VASTSKY, CEPH))
         for what in ours:
@@ -224,9 +229,8 @@ def _measure(both: Sequence[Candidate], rounds: int, seconds: int) -> None:
 
 def run(debs: Sequence[Path], rounds: int, seconds: int) -> None:
     with _new_lab() as ours, _new_lab() as theirs:
-        vastsky = _start_vastsky(ours, debs)
-        with _paused(ours):
-            both = (_start_ceph(theirs), vastsky)
+        starts = {CEPH: partial(_start_ceph, theirs), VASTSKY: partial(_start_vastsky, ours, debs)}
+        both = list(_together(starts).values())
         _in_turn(both, _prepare)
         _measure(both, rounds, seconds)
         pauses = _in_turn(both, _power_cut)

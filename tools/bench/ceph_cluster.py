@@ -36,8 +36,9 @@ osd_pool_default_pg_autoscale_mode = off
 mon_osd_min_down_reporters = 1
 # The scheduler then assumes an SSD's capacity, rather than that of a starting emulator.
 osd_mclock_skip_benchmark = true
-# The guests' system disks are small.
+# The guests' system disks are small, and one slow request would cause a warning for a day.
 mon_data_avail_warn = 5
+bluestore_slow_ops_warn_lifetime = 10
 mgr_initial_modules = iostat
 mgr_disabled_modules = {_UNUSED_MODULES}
 """
@@ -57,6 +58,16 @@ ceph-mon --mkfs -i a --monmap /run/monmap --setuser ceph --setgroup ceph
 install -o ceph -m 600 {_KEYRING} /var/lib/ceph/mon/ceph-a/keyring
 systemctl start ceph-mon@a
 """
+# As packaged, the manager's modules do not load: bcrypt, which only hashes passwords, refuses
+# subinterpreters, and most lack NOTIFY_TYPES. Each would also compile the shared files again.
+_MANAGER = """\
+set -e
+cd /usr/share/ceph/mgr
+sed -i '/^import bcrypt$/d' mgr_util.py
+echo 'MgrModule.NOTIFY_TYPES = []' >>mgr_module.py
+python3 -m compileall -q *.py orchestrator
+systemctl start ceph-mgr@a
+"""
 _OSD = """\
 set -e
 mkdir -p /run/udev/rules.d
@@ -65,7 +76,8 @@ udevadm control --reload
 chown ceph {disk}
 install -d -o ceph -g ceph /var/lib/ceph/osd/ceph-{number}
 ln -s {disk} /var/lib/ceph/osd/ceph-{number}/block
-ceph-osd -i {number} --mkfs --osd-uuid {uuid} --setuser ceph --setgroup ceph
+ceph-osd -i {number} --mkfs --osd-uuid {uuid} --setuser ceph --setgroup ceph \
+    --bluestore-fsck-on-mkfs=false
 systemctl start ceph-osd@{number}
 """
 # Without `notrim`, mkfs would deallocate the filled image.
@@ -116,7 +128,7 @@ def _start_osds(lab: Lab, disk: str) -> None:
         guest.run(_OSD.format(disk=guest.disk_link(disk), number=number, uuid=uuids[number]), 300)
 
     _ask(lab, *(_command("osd new", uuid=each, id=number) for number, each in uuids.items()))
-    lab[HEAD].run("systemctl start ceph-mgr@a", 120)
+    lab[HEAD].run(_MANAGER, 120)
     lab.each(start_osd)
 
 
