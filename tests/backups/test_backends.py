@@ -233,6 +233,13 @@ def test_server_fails_during_a_restore(volume, rest_server, fault):
         Target(access, patience_s=3).restore(backup, lambda *_: os.killpg(server.pid, fault))
 
 
+def test_silent_server_ends_an_extraction(volume, rest_server):
+    backup = volume.back_up()
+    os.killpg(rest_server[1].pid, signal.SIGSTOP)
+    with pytest.raises(UnreachableError):
+        Target(rest_server[0], patience_s=3).extract(backup, volume.directory / "out")
+
+
 @pytest.mark.parametrize("rest_server", [["--append-only"]], indirect=True)
 def test_append_only_server_fails_each_removal(volume, rest_server):
     first, second = volume.back_up(), volume.back_up()

@@ -287,6 +287,8 @@ def test_missing_directory_does_not_restore_as_zeros(volume):
     directories.unlink()
     with pytest.raises(DamagedError):
         volume.target.restore(second, lambda offset, content: None)
+    with pytest.raises(DamagedError):
+        volume.target.extract(second, volume.directory / "out")
     assert volume.target.repair(volume.id) == [first, second]
     volume.base = first.content
     restored = {}

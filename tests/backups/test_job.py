@@ -122,7 +122,7 @@ def test_verification_reports_each_volume_with_the_name(
 def test_restore_opens_the_repository_twice(
     volume: Volume, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Each start of restic derives the key, and each dump loads the repository's index."""
+    """Each start of restic derives the key, and each restore loads the repository's index."""
     back_up(volume, 1, b"x")
     commands, start = [], Repository.start
 
@@ -134,7 +134,7 @@ def test_restore_opens_the_repository_twice(
     new = BackedUpVolume(id=VolumeId(24 * "b"), name="new", size_bytes=SIZE_BYTES)
     (volume.directory / new.id).write_bytes(bytes(SIZE_BYTES))
     assert not run(volume, Operation.RESTORE, selector=f"{volume.id}@t1", volume=new).error_code
-    assert commands == ["snapshots", "dump"]
+    assert commands == ["snapshots", "restore"]
     gone = run(volume, Operation.RESTORE, selector=f"{volume.id}@t2", volume=new)
     assert gone.error_code == "NotFound"
 

@@ -21,4 +21,5 @@ def test_target_of_the_release(version, programs, tmp_path):
     volume.target.verify(volume.id)
     digests = released["sha256"] | {added.name: digest(volume.image(*volume.snapshots))}
     for name, expected in digests.items():
-        assert digest(volume.restored(volume.target.find(name))) == expected
+        backup = volume.target.find(name)
+        assert digest(volume.restored(backup)) == digest(volume.read_in_order(backup)) == expected

@@ -101,6 +101,12 @@ class Volume:
         return backup
 
     def restored(self, backup) -> bytes:
+        with open(os.memfd_create("restored"), "r+b") as file:
+            file.truncate(backup.size_bytes)
+            self.target.restore_to(backup, file.fileno())
+            return os.pread(file.fileno(), backup.size_bytes, 0)
+
+    def read_in_order(self, backup) -> bytes:
         image = bytearray(backup.size_bytes)
         end = 0
 

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.long
 @pytest.mark.usefixtures("program_environment")
 @pytest.mark.parametrize(
     ("mode", "count"),
-    [(["--rounds=1"], 3), (["--restores", "--rounds=2"], 1), (["--standby", "--rounds=1"], 2)],
+    [(["--rounds=1"], 4), (["--restores", "--rounds=2"], 2), (["--standby", "--rounds=1"], 2)],
 )
 def test_benchmark_reports_its_ratios(tmp_path, mode, count):
     options = ("--size=10M", *mode, f"--directory={tmp_path}")

@@ -1,20 +1,22 @@
-"""Measures the backup engine beside restic on the plain image, with a folder as the target.
+"""Measures the backup engine beside restic on the plain image.
 
-The image has random data, and is not in the page cache when a backup starts. First backups include
-creating the repository, restores include fsync, and the order alternates between rounds.
+The image has random data, and is not in the page cache when a backup starts. Backups go to a
+folder, and the first includes creating the repository. Restores read that folder, directly or from
+a server that delays each request by 50 ms; they start without a cache, and include fsync. The
+engine restores to a loop device, and restic to a file. The order alternates between rounds.
 """
 
 import argparse
-import filecmp
 import os
 import resource
+import shutil
 import subprocess
 import sys
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Event
 from typing import NamedTuple
@@ -27,18 +29,21 @@ from vastskyd.model.cluster.backups import BackedUpVolume, Operation, Work
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.backup_state import RunInput
 from vastskyd.model.units import GIB, MIB, format_size, parse_size
+from vastskyd.stream.device_writer import open_exclusive
 
 PASSWORD = "benchmark"
 VOLUME_ID = "b" * 24
 FIRST, CHANGED, RESTORE = "first backup", "1 % changed", "restore"
 STANDBY, UPDATE = "new standby", "standby update"
-OPEN = "opening the repository"
+DISTANT, LATENCY_S = "restore at 50 ms", 0.05
 RESTIC = f"RESTIC_PASSWORD={PASSWORD} restic --cache-dir cache"
+ENGINE = (sys.executable, "-m", "tools.bench.backups")
 SCRIPTS = {
     FIRST: f"{RESTIC} --repo target init && {RESTIC} --repo target backup image",
     CHANGED: f"{RESTIC} --repo target backup image",
-    RESTORE: f"{RESTIC} --repo target restore latest --target out && sync out/image",
 }
+RESTORES = {"folder": RESTORE, "distant": DISTANT}
+PLAIN_RESTORE = f'{RESTIC} --repo "$0" restore latest --target out && sync out/image'
 
 
 class Sample(NamedTuple):
@@ -46,6 +51,8 @@ class Sample(NamedTuple):
     cpu_s: float
     peak_mib: float
     """The largest sum of the peak resident sizes of simultaneous processes."""
+    requests: int = 0
+    delays: float = 0
 
 
 Samples = dict[str, dict[str, list[Sample]]]
@@ -121,9 +128,6 @@ def standby_step(step: str) -> None:
 def engine_step(step: str) -> None:
     """Runs in a process of its own, in the directory of the image."""
     target, size_bytes = open_target(Path.cwd()), Path("image").stat().st_size
-    if step == RESTORE:
-        target.extract(target.backups(VOLUME_ID)[-1], Path("out/image"))
-        return
     number = 1 if step == FIRST else 2
     source = Source(
         device="image",
@@ -138,6 +142,13 @@ def engine_step(step: str) -> None:
     target.back_up(source)
 
 
+def restore_step(url: str, device: str) -> None:
+    """Does what a restore job does once its volume is attached."""
+    target = Target(BackupAccess(url=url, password=PASSWORD), Path("cache"))
+    with open_exclusive(device, device) as fd:
+        target.restore_to(target.find(VOLUME_ID), fd)
+
+
 def prepare(image: Path, directory: Path, *, plain: bool) -> None:
     (directory / "out").mkdir(parents=True)
     (directory / "image").hardlink_to(image)
@@ -145,15 +156,44 @@ def prepare(image: Path, directory: Path, *, plain: bool) -> None:
         open_target(directory).initialize()
 
 
+@contextmanager
+def loop_device(path: Path, size_bytes: int) -> Iterator[str]:
+    with path.open("wb") as file:
+        file.truncate(size_bytes)
+    command = ["losetup", "--find", "--show", "--direct-io=on", str(path)]
+    with open(subprocess.check_output(command, text=True).strip(), "rb") as device:
+        subprocess.run(["losetup", "--detach", device.name], check=True)  # at the last close
+        yield device.name
+
+
+def check_restored(directory: Path, name: str) -> None:
+    if subprocess.run(["cmp", "image", name], cwd=directory, check=False).returncode:
+        raise SystemExit("the restored image differs")
+    (directory / name).unlink()
+
+
+def run_restore(step: str, directory: Path, *, plain: bool) -> Sample:
+    from tools.bench.distant_target import distant_target  # noqa: PLC0415 - not in measured steps
+
+    shutil.rmtree(directory / "cache")
+    with distant_target(directory / "target", LATENCY_S) as server:
+        url = server.url if step == DISTANT else str(server.folder)
+        if plain:
+            sample = measure(["sh", "-c", PLAIN_RESTORE, url], directory)
+        else:
+            size_bytes = (directory / "image").stat().st_size
+            with loop_device(directory / "out/image", size_bytes) as device:
+                sample = measure([*ENGINE, "--restore-step", url, device], directory)
+    check_restored(directory, "out/image")
+    return sample._replace(requests=len(server.arrivals_s), delays=server.delays())
+
+
 def run_step(step: str, directory: Path, *, plain: bool) -> Sample:
-    ours = [sys.executable, "-m", "tools.bench.backups", "--step", step]
-    sample = measure(["sh", "-c", SCRIPTS[step]] if plain else ours, directory)
-    if step in (RESTORE, UPDATE):
-        filecmp.clear_cache()
-        restored = directory / ("out/image" if step == RESTORE else "out/standby")
-        if not filecmp.cmp(directory / "image", restored, shallow=False):
-            raise SystemExit("the restored image differs")
-        restored.unlink()
+    if step in RESTORES.values():
+        return run_restore(step, directory, plain=plain)
+    sample = measure(["sh", "-c", SCRIPTS[step]] if plain else [*ENGINE, "--step", step], directory)
+    if step == UPDATE:
+        check_restored(directory, "out/standby")
     return sample
 
 
@@ -166,23 +206,23 @@ def run_steps(image: Path, steps: Iterable[str], *, plain: bool) -> Iterator[tup
             yield step, run_step(step, Path(name), plain=plain)
 
 
-def compare_restores(directory: Path, size_bytes: int, rounds: int) -> None:
-    """Restores the same two backups in each round."""
+def compare_restores(directory: Path, size_bytes: int, rounds: int, steps: Sequence[str]) -> None:
+    """Restores the same two backups in each round. Their repositories have the same key, because
+    restic adapts the cost of a new key to the current load."""
     (image := directory / "image").touch()
     write_random(image, 0, size_bytes)
     repositories = {"engine": f"target/{VOLUME_ID}", "restic": "target"}
-    for name in repositories:
+    for name, path in repositories.items():
         prepare(image, directory / name, plain=name == "restic")
-        run_step(FIRST, directory / name, plain=name == "restic")
-    samples: Samples = {step: {name: [] for name in repositories} for step in (OPEN, RESTORE)}
+        shutil.copytree(directory / "engine/target/catalog", directory / name / path)
+    run_step(FIRST, directory / "engine", plain=False)
+    run_step(CHANGED, directory / "restic", plain=True)
+    samples: Samples = {step: {name: [] for name in repositories} for step in steps}
     for number in range(rounds):
         for name in list(repositories)[:: -1 if number % 2 else 1]:
             print(f"round {number + 1}: {name}", flush=True)
-            script = f"{RESTIC} --repo {repositories[name]} --no-lock cat config"
-            samples[OPEN][name].append(measure(["sh", "-c", script], directory / name))
-            samples[RESTORE][name].append(
-                run_step(RESTORE, directory / name, plain=name == "restic")
-            )
+            for step in steps:
+                samples[step][name].append(run_step(step, directory / name, plain=name == "restic"))
     report(samples, size_bytes, rounds)
 
 
@@ -197,7 +237,11 @@ def compare_updates(directory: Path, size_bytes: int, rounds: int) -> None:
 
 
 def compare(directory: Path, size_bytes: int, rounds: int) -> None:
-    sizes = {"engine": size_bytes, "restic": size_bytes, "engine, 1/10 size": size_bytes // 10}
+    sizes = {
+        "engine": size_bytes,
+        "restic": size_bytes,
+        "engine, 1/10 size": size_bytes // 10 // 4096 * 4096,
+    }
     for size in set(sizes.values()):
         (directory / str(size)).touch()
         write_random(directory / str(size), 0, size)
@@ -206,7 +250,7 @@ def compare(directory: Path, size_bytes: int, rounds: int) -> None:
         for name in list(sizes)[:: -1 if number % 2 else 1]:
             print(f"round {number + 1}: {name}", flush=True)
             for step, sample in run_steps(
-                directory / str(sizes[name]), SCRIPTS, plain=name == "restic"
+                directory / str(sizes[name]), (*SCRIPTS, RESTORE, DISTANT), plain=name == "restic"
             ):
                 samples[step][name].append(sample)
     report(samples, size_bytes, rounds)
@@ -218,15 +262,19 @@ def report(samples: Samples, size_bytes: int, rounds: int) -> None:
     print(
         f"\n{format_size(size_bytes)}, {os.cpu_count()} cores: median (range) of {rounds} rounds."
     )
-    for field, title in enumerate(("Seconds", "CPU seconds", "Peak memory, MiB")):
+    titles = ("Seconds", "CPU seconds", "Peak memory, MiB", "Requests", "Delays in sequence")
+    for field, title in enumerate(titles):
         rows = {
             step: {name: [each[field] for each in found] for name, found in row.items()}
             for step, row in samples.items()
+            if row["engine"][0][field]
         }
-        print_table(title, rows, ratio=False)
+        if rows:
+            print_table(title, rows, ratio=False)
     ratios = {
         "first backup, speed relative to restic (>= 0.8)": ((FIRST, "restic"), (FIRST, "engine")),
         "restore, speed relative to restic (>= 0.8)": ((RESTORE, "restic"), (RESTORE, "engine")),
+        "at 50 ms, speed relative to restic (>= 0.75)": ((DISTANT, "restic"), (DISTANT, "engine")),
         "1 % changed, time relative to first (<= 0.1)": ((CHANGED, "engine"), (FIRST, "engine")),
         "standby update, time relative to new (<= 0.15)": ((UPDATE, "engine"), (STANDBY, "engine")),
     }
@@ -248,15 +296,24 @@ def main() -> None:
     add("--rounds", type=int, default=3)
     add("--size", type=parse_size, default=2 * GIB, help="the targets are defined for 10G")
     add("--directory", type=Path, default=Path("build"), help="needs 3.2 times the size")
-    add("--restores", action="store_true", help="repeat only the restores; needs 4 times the size")
+    add(
+        "--restores",
+        nargs="*",
+        choices=RESTORES,
+        help="only these or all restores; needs 4 times the size",
+    )
     add("--standby", action="store_true", help="measure a standby volume's update instead")
     add("--step", choices=(*SCRIPTS, STANDBY, UPDATE), help=argparse.SUPPRESS)
+    add("--restore-step", nargs=2, help=argparse.SUPPRESS)
     options = parser.parse_args()
+    if options.restore_step:
+        restore_step(*options.restore_step)
+        return
     if options.step:
         (engine_step if options.step in SCRIPTS else standby_step)(options.step)
         return
-    if options.rounds < 1 or options.size < MIB or os.geteuid():
-        parser.error("needs root, at least one round and a size of at least 1M")
+    if options.rounds < 1 or options.size < MIB or options.size % MIB or os.geteuid():
+        parser.error("needs root, at least one round and a size in whole MiB")
     from tools import backup_programs  # noqa: PLC0415 - not in measured steps
 
     options.directory.mkdir(parents=True, exist_ok=True)
@@ -264,9 +321,13 @@ def main() -> None:
         (programs := Path(name, "programs")).mkdir()
         os.environ.update(backup_programs.environment(programs))
         os.environ["PYTHONPATH"] += os.pathsep + str(Path(__file__).resolve().parents[2])
-        run = compare_restores if options.restores else compare
-        run = compare_updates if options.standby else run
-        run(Path(name), options.size, options.rounds)
+        if options.restores is None:
+            (compare_updates if options.standby else compare)(
+                Path(name), options.size, options.rounds
+            )
+        else:
+            steps = [RESTORES[each] for each in options.restores or RESTORES]
+            compare_restores(Path(name), options.size, options.rounds, steps)
 
 
 if __name__ == "__main__":

@@ -50,4 +50,11 @@ MUTANTS = (
         ("if view.protected and", "if False and"),
         f"{_TESTS}::test_protected_or_shared_volume_is_not_overwritten",
     ),
+    mutant(
+        "direct-write-error-is-lost",
+        "an import or a restore succeeds although a write has failed",
+        "vastskyd/stream/direct_writer.py",
+        (".result()", ".exception()"),
+        "tests/stream/test_direct_writer.py::test_failed_write_fails_every_sync",
+    ),
 )

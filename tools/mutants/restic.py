@@ -27,4 +27,11 @@ MUTANTS = (
         ("if not self._limits.confined:", "if True:"),
         "tests/backups/test_restic.py::test_confined_restic_has_only_one_capability",
     ),
+    mutant(
+        "restore-trusts-restic",
+        "a piece that a backup lacks is restored as zeros",
+        "vastskyd/backups/sink.py",
+        ("self._received_bytes[index] == self._ends[index]", "length"),
+        "tests/backups/test_sink.py::test_other_contents_are_damage",
+    ),
 )

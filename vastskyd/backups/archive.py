@@ -39,20 +39,20 @@ def read_pieces(read: Read, backup: Backup) -> Iterator[tuple[int, bytes]]:
         found = _PIECE_PATH.fullmatch(member.name)
         begin = int(found[1]) if found else -1
         if not end <= begin < backup.size_bytes or begin % piece_bytes:
-            raise _damaged(f"{member.name!a} is not one of its pieces")
+            raise damaged(f"{member.name!a} is not one of its pieces")
         end = min(begin + piece_bytes, backup.size_bytes)
         if member.size != end - begin:
-            raise _damaged(f"{member.name} has the wrong size")
+            raise damaged(f"{member.name} has the wrong size")
         for offset in range(begin, end, CHUNK_BYTES):
             yield offset, _exactly(read, min(CHUNK_BYTES, end - offset))
         _exactly(read, -member.size % tarfile.BLOCKSIZE)
         indexes.append(begin // piece_bytes)
     if member is None or not 0 <= member.size <= MANIFEST_MAX_BYTES:
-        raise _damaged(f"its {MANIFEST_NAME} is missing or too large")
+        raise damaged(f"its {MANIFEST_NAME} is missing or too large")
     manifest = manifest_of(backup, _exactly(read, member.size))
     _exactly(read, -member.size % tarfile.BLOCKSIZE)
     if indexes != list(manifest.indexes()) or _next_file(read) is not None:
-        raise _damaged(f"its pieces differ from those in {MANIFEST_NAME}")
+        raise damaged(f"its pieces differ from those in {MANIFEST_NAME}")
 
 
 def _next_file(read: Read) -> tarfile.TarInfo | None:
@@ -71,17 +71,17 @@ def _next_file(read: Read) -> tarfile.TarInfo | None:
             _exactly(read, member.size + -member.size % tarfile.BLOCKSIZE)
         elif not member.isdir():
             break
-    raise _damaged("it contains something other than pieces")
+    raise damaged("it contains something other than pieces")
 
 
 def _exactly(read: Read, length: int) -> bytes:
     content = read(length)
     if len(content) < length:
-        raise _damaged("its data ends early")
+        raise damaged("its data ends early")
     return content
 
 
-def _damaged(reason: str) -> DamagedError:
+def damaged(reason: str) -> DamagedError:
     return DamagedError(
         f"the backup is damaged: {reason}",
         hint="restore another backup, and run `vastskyctl backup verify VOLUME`",

@@ -48,8 +48,7 @@ from vastskyd.model.state.backup_state import (
     RunInput,
     RunStatus,
 )
-from vastskyd.stream.device_writer import VolumeWriter, open_exclusive
-from vastskyd.stream.format import Part
+from vastskyd.stream.device_writer import open_exclusive
 
 DEVICES: Final = Path("/dev/vastsky") / BY_ID
 BLOCK_DEVICES: Final = Path("/sys/dev/block")
@@ -247,13 +246,7 @@ class BackupJob:
         with open_exclusive(self._device(volume.id), volume.name) as fd:
             if os.lseek(fd, 0, os.SEEK_END) < backup.size_bytes:
                 raise ConflictError(f"volume {volume.name} is smaller than backup {backup.name}")
-            writer = VolumeWriter(fd, incremental=True, discard=False, show=lambda _: None)
-            self._target.restore(
-                backup,
-                lambda offset, content: writer.write(Part(offset, len(content), content)),
-                self._progress,
-            )
-            writer.end()
+            self._target.restore_to(backup, fd, self._progress)
         self._set(backups=(_found(backup),), message="")
 
     def _delete(self) -> None:

@@ -35,6 +35,8 @@ _ACTIVE_CPU_SHARE: Final = 0.02
 _ATTEMPTS_MIN: Final = 5
 # The reports of internal/backend/retry.
 _RETRY: Final = re.compile(r"(\w+\(.*?\)) (returned error, retrying|operation successful|failed:)")
+# After such an error, `restic restore --json` would fetch all other files before it fails.
+_RESTORE_ERROR: Final = b'"during":"restore"'
 
 
 class _Usage(NamedTuple):
@@ -159,6 +161,8 @@ class Process(io.RawIOBase):
         for raw in lines:
             if line := message_of(raw[:_LINE_MAX_BYTES]):
                 self._note(line.replace(f"{self._location}/", f"{self._access.url.rstrip('/')}/"))
+            if _RESTORE_ERROR in raw:
+                raise self._failure(1)
 
     def _note(self, line: str) -> None:
         self.messages.append(line)

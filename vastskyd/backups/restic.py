@@ -84,7 +84,11 @@ class Repository:
 
     @contextmanager
     def start(
-        self, *arguments: str, cwd: str = "/", waits_for_source: Callable[[], bool] = bool
+        self,
+        *arguments: str,
+        cwd: str = "/",
+        writes_cwd: bool = False,
+        waits_for_source: Callable[[], bool] = bool,
     ) -> Iterator[Process]:
         """Starts a command. It is stopped when the context exits or the calling thread dies."""
         self._limits.check_cancelled()
@@ -102,6 +106,7 @@ class Repository:
             # internal/backend/sftp/sftp.go).
             ssh_log = files.secret("") if uses_ssh else os.devnull
             wrapper = self._ssh_wrapper(files, ssh_log) if uses_ssh else ()
+            confine = self._sandbox(files, program, cwd, folder, writes_cwd)
             try:
                 child = subprocess.Popen(
                     ["setpriv", "--pdeathsig=TERM", "--", *wrapper, program, *options, *arguments],
@@ -111,7 +116,7 @@ class Repository:
                     cwd=cwd,
                     env=environment,
                     pass_fds=files.fds,
-                    preexec_fn=self._sandbox(files, program, cwd, folder),  # noqa: PLW1509
+                    preexec_fn=confine,  # noqa: PLW1509
                     start_new_session=uses_ssh,
                     process_group=None if uses_ssh else 0,
                 )
@@ -191,13 +196,14 @@ class Repository:
         return True
 
     def _sandbox(
-        self, files: _Files, program: str, cwd: str, folder: int | None
+        self, files: _Files, program: str, cwd: str, folder: int | None, writes_cwd: bool
     ) -> Callable[[], None] | None:
         if not self._limits.confined:
             return None
         certificates = ":".join(os.environ.get(f"SSL_CERT_{each}", "") for each in ("FILE", "DIR"))
         readable = (program, cwd.rstrip("/"), *certificates.split(":"))
-        writable = (folder or "", tempfile.gettempdir(), str(self._cache_dir or ""))
+        writable = [folder or "", tempfile.gettempdir(), str(self._cache_dir or "")]
+        writable += [cwd] if writes_cwd else []
         return sandbox.prepare(files, filter(None, readable), filter(None, writable))
 
     def _settings(

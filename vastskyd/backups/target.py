@@ -1,6 +1,5 @@
 """Provides the operations on a backup target."""
 
-import io
 import os
 import re
 import tempfile
@@ -15,8 +14,7 @@ from typing import Final
 import msgspec
 
 from vastskyd.backups import folder
-from vastskyd.backups.archive import CHUNK_BYTES, read_pieces
-from vastskyd.backups.failures import NoRepositoryError, NotWritableError, is_about_locking
+from vastskyd.backups.failures import NoRepositoryError, NotWritableError
 from vastskyd.backups.image_file import new_image
 from vastskyd.backups.listing import (
     CatalogEntry,
@@ -35,6 +33,7 @@ from vastskyd.backups.manifest_cache import (
 from vastskyd.backups.pieces import MANIFEST_MAX_BYTES, MANIFEST_NAME, Manifest, manifest_of, plan
 from vastskyd.backups.process import Limits
 from vastskyd.backups.restic import Repository, read_lines
+from vastskyd.backups.restore import read_in_order, write_device
 from vastskyd.backups.retention import expired
 from vastskyd.backups.selection import select_backup
 from vastskyd.backups.update import Patcher, fetch_pieces
@@ -54,7 +53,6 @@ from vastskyd.model.cluster.backups import NAMESAKES_MAX, UnreadableVolume, ambi
 from vastskyd.model.errors import (
     DECODE_ERRORS,
     TEXT_LENGTH_MAX,
-    BusyError,
     CancelledError,
     ConflictError,
     DamagedError,
@@ -67,8 +65,8 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import is_volume_id, snapshot_name
 from vastskyd.model.record import Record
+from vastskyd.stream.direct_writer import DirectWriter
 
-_ZEROS: Final = bytes(CHUNK_BYTES)
 _IDS_PER_COMMAND: Final = 500
 _FILES_NAMED_MAX: Final = 3
 _INCOMPLETE_STATUS: Final = 3
@@ -293,35 +291,13 @@ class Target:
         """Passes the backup's data to `write` with its offsets, in ascending order. Zeros are
         skipped, so the destination must read as zeros beforehand."""
         repository = self._repository(backup.volume_id)
-        report = progress or _ignore_progress
+        read_in_order(repository, backup, write, progress or _ignore_progress)
 
-        def dump(options: Sequence[str]) -> None:
-            command = ("dump", *options, backup.id, "/")
-            with repository.start(*command) as run:
-                reader = io.BufferedReader(run)
-                done_bytes = 0
-
-                def read(length: int) -> bytes:
-                    content = reader.read(length)
-                    if len(content) < length:
-                        run.finish()  # restic's own error is the more precise one
-                    return content
-
-                for offset, content in read_pieces(read, backup):
-                    if not _ZEROS.startswith(content):
-                        write(offset, content)
-                    done_bytes += len(content)
-                    report(done_bytes, backup.data_bytes)
-                run.finish()
-
-        try:
-            repository.reading(dump)
-        except BusyError as error:
-            if not is_about_locking(error):
-                raise
-            # The lock may be that of a destroyed cluster. If it is a prune in progress, the
-            # restore can fail, but restic verifies all data that it returns.
-            dump(["--no-lock"])
+    def restore_to(self, backup: Backup, fd: int, progress: Progress | None = None) -> None:
+        """Restores to a device or file that reads as zeros, and flushes it. Raises OSError if it
+        cannot be written."""
+        repository = self._repository(backup.volume_id)
+        write_device(repository, backup, fd, self._limits, progress or _ignore_progress)
 
     def update(
         self, name: str, applied_id: str, fd: int, progress: Progress, mapped: Ranges | None = None
@@ -335,11 +311,12 @@ class Target:
         if (size_bytes := os.lseek(fd, 0, os.SEEK_END)) < backup.size_bytes:
             raise ConflictError(f"the volume is smaller than backup {backup.name}")
         applied = next((each for each in listed if each.id == applied_id), None)
-        patcher = Patcher(fd, self._limits, mapped)
-        if not (applied and self._patch(applied, backup, patcher, progress)):
-            self.restore(backup, patcher.append, progress)
-            patcher.clear(patcher.position, size_bytes)
-        os.fsync(fd)
+        with DirectWriter(fd) as writer:
+            patcher = Patcher(fd, writer, self._limits, mapped)
+            if not (applied and self._patch(applied, backup, patcher, progress)):
+                self.restore(backup, patcher.append, progress)
+                patcher.clear(patcher.position, size_bytes)
+            writer.sync()
         return backup
 
     def _patch(self, applied: Backup, backup: Backup, patcher: Patcher, progress: Progress) -> bool:
@@ -368,8 +345,8 @@ class Target:
 
     def extract(self, backup: Backup, path: Path, progress: Progress | None = None) -> None:
         """Restores into a new sparse file, which gets its name only when it is complete."""
-        with new_image(path, backup.size_bytes) as write:
-            self.restore(backup, write, progress)
+        with new_image(path, backup.size_bytes) as fd:
+            self.restore_to(backup, fd, progress)
 
     def _repository(self, volume_id: str, cached: bool = True) -> Repository:
         if not is_volume_id(volume_id):

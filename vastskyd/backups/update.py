@@ -14,7 +14,8 @@ from vastskyd.backups.process import Limits
 from vastskyd.backups.restic import Repository
 from vastskyd.backups.values import Ranges
 from vastskyd.model.errors import DamagedError
-from vastskyd.stream.device_writer import try_discard, write_all
+from vastskyd.stream.device_writer import try_discard
+from vastskyd.stream.direct_writer import DirectWriter
 from vastskyd.stream.format import is_zeros
 
 _PIECES_PER_COMMAND: Final = 64
@@ -50,8 +51,11 @@ class Patcher:
     """Writes only the blocks that differ, so that the others stay shared with their snapshot.
     `mapped` are the ranges that have data at first, in ascending order, if they are known."""
 
-    def __init__(self, fd: int, limits: Limits, mapped: Ranges | None = None) -> None:
+    def __init__(
+        self, fd: int, writer: DirectWriter, limits: Limits, mapped: Ranges | None = None
+    ) -> None:
         self._fd = fd
+        self._writer = writer
         self._limits = limits
         self._mapped = [(0, os.lseek(fd, 0, os.SEEK_END))] if mapped is None else mapped
         self.position = 0
@@ -64,7 +68,7 @@ class Patcher:
         if is_zeros(content):
             self.clear(offset, end)
         else:
-            write_all(self._fd, offset, content)
+            self._writer.write(offset, content)
 
     def append(self, offset: int, content: bytes) -> None:
         """Also zeroes the range since the previous data."""
@@ -85,4 +89,4 @@ class Patcher:
                 if not is_zeros(
                     found := os.pread(self._fd, min(CHUNK_BYTES, stop - offset), offset)
                 ):
-                    write_all(self._fd, offset, bytes(len(found)))
+                    self._writer.write(offset, bytes(len(found)))

@@ -1,4 +1,4 @@
-"""Runs the FUSE view of a snapshot's pieces in a subprocess.
+"""Runs a FUSE view of a device's pieces in a subprocess.
 
 The subprocess has a private mount namespace, so no mount can outlive it and no other program sees
 the data. restic is started in the view, through /proc/PID/root.
@@ -22,34 +22,56 @@ from vastskyd.model.units import KIB
 _MOUNT_POINT: Final = "/dev/shm"  # noqa: S108
 
 
-class View:
-    """A started view. It loads its libraries while the caller prepares the manifest."""
+class Server:
+    """A started FUSE server. It loads its libraries until `mount` is called."""
 
-    def __init__(self, child: "subprocess.Popen[bytes]", device: str, limits: Limits) -> None:
+    def __init__(self, child: "subprocess.Popen[bytes]", limits: Limits) -> None:
         assert child.stdin and child.stdout  # noqa: S101, PT018 - for mypy
         self._pid, self._input, self._output = child.pid, child.stdin, child.stdout.fileno()
-        self._device = device
         self._limits = limits
 
-    def mount(self, encoded_manifest: bytes) -> str:
-        """Returns the path of the view. The manifest is one line."""
-        with suppress(BrokenPipeError):
-            self._input.write(encoded_manifest)
-            self._input.flush()
+    def mount(self, line: bytes) -> str:
+        """Sends the line that describes the file system, and returns its path."""
+        self._send(line)
         said = b""
         while not said.endswith(b"ready\n"):
             self._limits.check_cancelled()
-            if self._has_output(POLL_MS):
-                if not (content := os.read(self._output, 4 * KIB)):
-                    raise _mount_error(said.decode(errors="replace"))
-                said = (said + content)[-16 * KIB :]
+            if (content := self._receive(POLL_MS)) == b"":
+                raise _mount_error(said.decode(errors="replace"))
+            said = (said + (content or b""))[-16 * KIB :]
         return f"/proc/{self._pid}/root{_MOUNT_POINT}"
+
+    def is_blocked(self) -> bool:
+        """Whether it is waiting for the device, for example while the volume's I/O is queued."""
+        with suppress(OSError):  # it is exiting
+            threads = Path(f"/proc/{self._pid}/task").iterdir()
+            return any(process_status(int(each.name))[0] == "D" for each in threads)
+        return False
+
+    def _send(self, line: bytes) -> None:
+        with suppress(BrokenPipeError):
+            self._input.write(line)
+            self._input.flush()
+
+    def _receive(self, timeout_ms: int) -> bytes | None:
+        """Returns None if there is no output yet, and no bytes after the exit."""
+        poll = select.poll()
+        poll.register(self._output, select.POLLIN)
+        return os.read(self._output, 64 * KIB) if poll.poll(timeout_ms) else None
+
+
+class View(Server):
+    """The read-only view of a snapshot, which its manifest describes."""
+
+    def __init__(self, child: "subprocess.Popen[bytes]", device: str, limits: Limits) -> None:
+        super().__init__(child, limits)
+        self._device = device
 
     def check(self) -> None:
         """Raises an error if a read has failed or the view has exited."""
-        if not self._has_output(0):
+        if (content := self._receive(0)) is None:
             return
-        said = os.read(self._output, 4 * KIB).decode(errors="replace").strip()
+        said = content.decode(errors="replace").strip()
         if said.startswith("at byte "):
             raise DeviceError(
                 f"cannot read {self._device} {said.splitlines()[0]}",
@@ -59,15 +81,6 @@ class View:
             f"the process that reads {self._device} for restic has exited",
             hint="check `journalctl -k` for a lack of memory, then try again",
         )
-
-    def is_blocked(self) -> bool:
-        """Whether it is waiting for the device, for example while the volume's I/O is queued."""
-        return process_status(self._pid)[0] == "D"
-
-    def _has_output(self, timeout_ms: int) -> bool:
-        poll = select.poll()
-        poll.register(self._output, select.POLLIN)
-        return bool(poll.poll(timeout_ms))
 
 
 @contextmanager
@@ -83,23 +96,28 @@ def open_view(device: str, size_bytes: int, limits: Limits) -> Iterator[View]:
             raise DeviceError(f"cannot open {device}: {error.strerror}") from None
         if actual_bytes < size_bytes:
             raise InvalidError(f"{device} has {actual_bytes} bytes, not {size_bytes}")
-        server = [sys.executable, "-m", "vastskyd.backups.view_server", str(fd), _MOUNT_POINT]
-        try:
-            child = subprocess.Popen(
-                # As a slave, the namespace follows the unmounts of the host.
-                ["unshare", "--mount", "--propagation=slave", "--", *server],
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                pass_fds=[fd],
-                cwd=Path(vastskyd.__file__).parent.parent,
-                env=os.environ | {"LC_ALL": "C.UTF-8"},
-                process_group=0,
-            )
-        except OSError as error:
-            raise DeviceError(f"cannot start unshare: {error}") from None
-        stack.callback(kill_group, child)
-        yield View(child, device, limits)
+        yield View(start_server(stack, "view_server", fd), device, limits)
+
+
+def start_server(stack: ExitStack, module: str, fd: int) -> "subprocess.Popen[bytes]":
+    """Starts a server for a device. Closing the stack kills it."""
+    server = [sys.executable, "-m", f"vastskyd.backups.{module}", str(fd), _MOUNT_POINT]
+    try:
+        child = subprocess.Popen(
+            # As a slave, the namespace follows the unmounts of the host.
+            ["unshare", "--mount", "--propagation=slave", "--", *server],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            pass_fds=[fd],
+            cwd=Path(vastskyd.__file__).parent.parent,
+            env=os.environ | {"LC_ALL": "C.UTF-8"},
+            process_group=0,
+        )
+    except OSError as error:
+        raise DeviceError(f"cannot start unshare: {error}") from None
+    stack.callback(kill_group, child)
+    return child
 
 
 def _mount_error(said: str) -> VastskyError:

@@ -9,11 +9,12 @@ import fcntl
 import os
 import struct
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
 from vastskyd.model.errors import BusyError, DeniedError, DeviceError
 from vastskyd.model.units import MIB, align_up
+from vastskyd.stream.direct_writer import DirectWriter
 from vastskyd.stream.format import Part, is_zeros
 
 _BLKDISCARD = 0x1277
@@ -59,30 +60,27 @@ def try_discard(fd: int, begin: int, end: int) -> bool:
     return False
 
 
-def write_all(fd: int, offset: int, content: bytes) -> None:
-    done = 0
-    while done < len(content):
-        done += os.pwrite(fd, content[done:], offset + done)
-
-
-class VolumeWriter:
+class VolumeWriter(ExitStack):
     """Applies a stream's parts to a device.
 
     Ranges absent from the stream are preserved if `incremental`, and zeroed otherwise. `discard`
     frees zeroed ranges on a thin volume. `show` receives the current offset. With
     `unwritten_gaps`, absent ranges may have any content, and are only discarded if possible: zeros
-    would fill an encrypted thin volume.
+    would fill an encrypted thin volume. A `blank` device has only zeros, or the same data from an
+    earlier attempt, so blocks of zeros are skipped.
     """
 
     def __init__(
         self,
         fd: int,
         *,
-        incremental: bool,
-        discard: bool,
-        show: Callable[[int], None],
+        incremental: bool = True,
+        discard: bool = False,
+        show: Callable[[int], None] = lambda _: None,
         unwritten_gaps: bool = False,
+        blank: bool = False,
     ) -> None:
+        super().__init__()
         self._fd = fd
         self._incremental = incremental
         self._discard = discard
@@ -91,32 +89,42 @@ class VolumeWriter:
         self._size_bytes = os.lseek(fd, 0, os.SEEK_END)
         self._position = 0
         self._first = bytearray(os.pread(fd, MIB, 0) if incremental else min(MIB, self._size_bytes))
-        write_all(self._fd, 0, bytes(len(self._first)))
-        os.fsync(fd)
+        with ExitStack() as stack:
+            self._writer = stack.enter_context(DirectWriter(fd, blank=blank))
+            self._writer.write(0, bytes(len(self._first)))
+            self.sync()
+            self.push(stack.pop_all())
 
     def write(self, part: Part) -> None:
         """Writes a part. Parts must arrive in ascending order."""
         if not self._incremental:
             self._skip(self._position, part.offset_bytes)
         self._position = part.end_bytes
-        kept_bytes = max(0, min(part.end_bytes, len(self._first)) - part.offset_bytes)
-        if kept_bytes:
-            begin = part.offset_bytes
-            content = part.content[:kept_bytes] or bytes(kept_bytes)
-            self._first[begin : begin + kept_bytes] = content
         if part.content:
-            write_all(self._fd, part.offset_bytes + kept_bytes, part.content[kept_bytes:])
+            self.put(part.offset_bytes, part.content)
         else:
+            kept = slice(part.offset_bytes, part.end_bytes)
+            self._first[kept] = bytes(len(self._first[kept]))
             self._clear(part.offset_bytes, part.end_bytes)
         self._show(self._position)
+
+    def put(self, offset: int, content: bytes | memoryview) -> None:
+        """Writes data in any order, and leaves the gaps as they are."""
+        kept_bytes = max(0, min(len(content), len(self._first) - offset))
+        self._first[offset : offset + kept_bytes] = content[:kept_bytes]
+        self._writer.write(offset + kept_bytes, content[kept_bytes:])
+
+    def sync(self) -> None:
+        """Makes the parts durable, except for the first MiB."""
+        self._writer.sync()
 
     def end(self) -> None:
         """Writes the first MiB and flushes the device."""
         if not self._incremental:
             self._skip(self._position, self._size_bytes)
-        os.fsync(self._fd)
-        write_all(self._fd, 0, bytes(self._first))
-        os.fsync(self._fd)
+        self.sync()
+        self._writer.write(0, bytes(self._first))
+        self.sync()
 
     def _skip(self, begin: int, end: int) -> None:
         """Removes the old contents of a range that a full stream omits."""
@@ -136,6 +144,6 @@ class VolumeWriter:
         for offset in range(begin, end, MIB):
             length = min(MIB, end - offset)
             if not is_zeros(os.pread(self._fd, length, offset)):
-                write_all(self._fd, offset, bytes(length))
+                self._writer.write(offset, bytes(length))
             os.posix_fadvise(self._fd, offset, length, os.POSIX_FADV_DONTNEED)
             self._show(offset)

@@ -15,6 +15,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
 from vastskyd.model.errors import FailedError, InvalidError
 from vastskyd.model.units import GIB, MIB
 from vastskyd.stream.device_writer import VolumeWriter
@@ -27,6 +28,8 @@ MAGICS = {b"QFI\xfb": "qcow2", b"KDMV": "vmdk", b"# Di": "vmdk", b"COWD": "vmdk"
 MEMORY_MAX_BYTES = 2 * GIB  # checking a full qcow2 image of 16 TiB takes a quarter of this
 TIME_MAX_S = 300  # for each run, plus a second for each MiB
 STEP_MIN_BYTES = 128 * MIB
+# Concurrent direct writes of whole pool blocks.
+_DIRECT = ("-t", "none", "-W", "-S", str(POOL_BLOCK_BYTES))
 _QCOW2 = struct.Struct(">4xIQ16xI36xQ")  # version, backing file, encryption, incompatible features
 _VMDK = struct.Struct("<4s8xQ8xQ")  # magic, capacity, the descriptor's sector
 _VMDK_DESCRIPTOR = slice(512, 21 * 512)
@@ -86,7 +89,9 @@ def create(fd: int, format_: str, size_bytes: int, name: str) -> Image:
     return image
 
 
-def copy(source: Image, target: Image, ranges: list[tuple[int, int]], show: Show) -> None:
+def copy(
+    source: Image, target: Image, ranges: list[tuple[int, int]], show: Show, *options: str
+) -> None:
     """Copies the ascending ranges to a target that reads as zeros, and skips zero blocks. `show`
     receives the current offset. Copying in steps bounds the time of each run."""
     first, last = (ranges[0][0], ranges[-1][1]) if ranges else (0, 0)
@@ -94,7 +99,7 @@ def copy(source: Image, target: Image, ranges: list[tuple[int, int]], show: Show
     for at in sorted({at for low, end in ranges for at in range(low - low % step, end, step)}):
         begin, end = max(first, at), min(last, at + step)
         names = [each.name(offset=begin, size=end - begin) for each in (source, target)]
-        _run(["convert", "-n", "--target-is-zero", *names], [source, target], end - begin)
+        _run(["convert", "-n", "--target-is-zero", *options, *names], [source, target], end - begin)
         show(end)
 
 
@@ -108,13 +113,15 @@ def read_start(source: Image, length: int) -> bytes:
 
 def write_device(source: Image, size_bytes: int, fd: int, show: Show, blank: bool = False) -> None:
     """Zeroes a device unless it is `blank`, and copies the image to it, the first MiB last."""
-    writer = VolumeWriter(fd, incremental=True, discard=True, show=show)
-    if not blank:
-        writer.write(Part(0, os.lseek(fd, 0, os.SEEK_END), b""))
-    length = min(MIB, size_bytes)
-    writer.write(Part(0, length, read_start(source, length)))
-    copy(source, Image(fd, "raw"), [(MIB, size_bytes)] * (size_bytes > MIB), show)
-    writer.end()
+    with VolumeWriter(fd, discard=True, show=show) as writer:
+        if not blank:
+            writer.write(Part(0, os.lseek(fd, 0, os.SEEK_END), b""))
+            writer.sync()  # or the zeros could overwrite what qemu-img writes
+        length = min(MIB, size_bytes)
+        writer.write(Part(0, length, read_start(source, length)))
+        options = _DIRECT if stat.S_ISBLK(os.fstat(fd).st_mode) else ()
+        copy(source, Image(fd, "raw"), [(MIB, size_bytes)] * (size_bytes > MIB), show, *options)
+        writer.end()
 
 
 def _run(arguments: list[str], images: list[Image], work_bytes: int = 0, allowed: int = 0) -> str:

@@ -154,9 +154,13 @@ def test_new_cluster_restores_from_the_target_and_its_password(site: Site) -> No
     assert "opened the existing catalog" in site.ctl(ADD_TARGET, JOB_S).stdout
     found = site.hosts.ask(views.VolumeBackupList, "backup list", timeout_s=JOB_S).backups
     assert {each.name for each in found} == set(site.sums)
+    log = "/var/cache/vastsky-backups/commands"
+    wrapper = f'#!/bin/sh\necho "$*" >>{log}\nexec /usr/bin/restic "$@"\n'
+    site[ONE].put("/usr/local/bin/restic", wrapper.encode(), 0o755)
     for number, (backup, expected) in enumerate(site.sums.items()):
         site.ctl(f"backup restore {backup} new{number}", JOB_S)
         site.ctl(f"volume attach new{number} {ONE}", 120)
         assert site.checksum(f"new{number}") == expected, backup
     assert site.volume("new2").thin
+    assert site.sh(f"cat {log}").count(" restore ") == 3, "the unit's sandbox prevents the sink"
     site.nothing_left()

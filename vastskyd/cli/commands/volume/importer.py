@@ -133,9 +133,10 @@ def import_stream(
                 fd, incremental=bool(copy.since), discard=view.thin or bool(view.snapshots),
                 show=show, unwritten_gaps=copy.decrypted and bool(view.key_id),
             )  # fmt: skip
-            for part in reader.parts():
-                writer.write(part)
-            writer.end()
+            with writer:
+                for part in reader.parts():
+                    writer.write(part)
+                writer.end()
         try:
             if create_snapshot:
                 run_quietly(client, snapshot)

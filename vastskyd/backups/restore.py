@@ -1,0 +1,134 @@
+"""Reads a whole backup, either in order with `restic dump`, or faster with `restic restore`."""
+
+import io
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+from typing import Final
+
+import msgspec
+
+from vastskyd.backups.archive import CHUNK_BYTES, read_pieces
+from vastskyd.backups.failures import is_about_locking
+from vastskyd.backups.process import POLL_MS, Limits
+from vastskyd.backups.restic import Repository, read_lines
+from vastskyd.backups.sink import FOLDER
+from vastskyd.backups.values import Backup, Progress
+from vastskyd.backups.view import Server, start_server
+from vastskyd.model.errors import DECODE_ERRORS, BusyError, DamagedError, DeviceError, VastskyError
+from vastskyd.model.units import TIB
+from vastskyd.stream.device_writer import VolumeWriter
+
+# `restic restore` keeps a list of all blobs in memory. Several runs would release the lock between
+# them. Larger backups have larger pieces, whose blobs `restic dump` fetches concurrently.
+SINK_MAX_BYTES: Final = TIB
+_DUMP_OPTIONS: Final = [f"--option={kind}.connections=16" for kind in ("rest", "s3", "sftp")]
+_ZEROS: Final = bytes(CHUNK_BYTES)
+
+
+def read_in_order(
+    repository: Repository, backup: Backup, write: Callable[[int, bytes], None], progress: Progress
+) -> None:
+    """Passes the data to `write`, except for zeros. Each piece takes at least one round trip."""
+
+    def dump(options: Sequence[str]) -> None:
+        with repository.start("dump", *options, *_DUMP_OPTIONS, backup.id, "/") as run:
+            reader = io.BufferedReader(run)
+            done_bytes = 0
+
+            def read(length: int) -> bytes:
+                content = reader.read(length)
+                if len(content) < length:
+                    run.finish()  # restic's own error is the more precise one
+                return content
+
+            for offset, content in read_pieces(read, backup):
+                if not _ZEROS.startswith(content):
+                    write(offset, content)
+                done_bytes += len(content)
+                progress(done_bytes, backup.data_bytes)
+            run.finish()
+
+    _reading(repository, dump)
+
+
+def write_device(
+    repository: Repository, backup: Backup, fd: int, limits: Limits, progress: Progress
+) -> None:
+    """Restores to a device or file that reads as zeros, and flushes it."""
+    with ExitStack() as stack:
+        path = None
+        if backup.data_bytes <= SINK_MAX_BYTES:
+            with suppress(DeviceError):  # it needs root and /dev/fuse
+                sink = _SinkServer(start_server(stack, "sink_server", fd), limits)
+                path = sink.mount(msgspec.json.encode(backup) + b"\n")
+        if path is not None:
+            _fill(repository, backup, sink, path, progress)
+            return
+    with VolumeWriter(fd, blank=True) as writer:
+        read_in_order(repository, backup, writer.put, progress)
+        writer.end()
+
+
+class _SinkServer(Server):
+    def is_complete(self, timeout_ms: int = 0) -> bool:
+        """Raises the server's error if it has failed or exited."""
+        if (said := self._receive(timeout_ms)) is None:
+            return False
+        for line in said.splitlines():  # Python can print warnings
+            match _decoded(line):
+                case ["complete"]:
+                    return True
+                case ["damaged", str(message), str(hint)]:
+                    raise DamagedError(message, hint=hint)
+                case ["failed", int(number), str(message)]:
+                    raise OSError(number, message)
+        if said:
+            return False
+        raise DeviceError(
+            "the process that writes the restored data has exited",
+            hint="check `journalctl -k` for a lack of memory, then try again",
+        )
+
+    def finish(self) -> None:
+        self._send(b"finish\n")
+        while not self.is_complete(POLL_MS):
+            self._limits.check_cancelled()
+
+
+def _fill(
+    repository: Repository, backup: Backup, sink: _SinkServer, path: str, progress: Progress
+) -> None:
+    def restore(options: Sequence[str]) -> None:
+        command = ("restore", "--json", "--exclude-xattr=*", f"--target={FOLDER}", *options)
+        with repository.start(
+            *command, backup.id, cwd=path, writes_cwd=True, waits_for_source=sink.is_blocked
+        ) as run:
+            for line in read_lines(run):
+                match _decoded(line):
+                    case {"bytes_restored": int(done_bytes)}:
+                        progress(min(done_bytes, backup.data_bytes), backup.data_bytes)
+            run.finish()
+
+    try:
+        _reading(repository, restore)
+    except VastskyError:
+        sink.is_complete(POLL_MS)  # restic would blame the target for the sink's failure
+        raise
+    sink.finish()
+
+
+def _reading(repository: Repository, action: Callable[[Sequence[str]], None]) -> None:
+    try:
+        repository.reading(action)
+    except BusyError as error:
+        if not is_about_locking(error):
+            raise
+        # The lock may be that of a destroyed cluster. If it is a prune in progress, the restore
+        # can fail, but restic verifies all data that it returns.
+        action(["--no-lock"])
+
+
+def _decoded(line: bytes) -> object:
+    with suppress(*DECODE_ERRORS):
+        return msgspec.json.decode(line)
+    return None
