@@ -3,11 +3,11 @@
 import itertools
 import sqlite3
 from contextlib import closing
-from functools import partial
 
 import pytest
 
-from tools.bench.objects import load, servers, sizes
+from tests.samples import require_history
+from tools.bench.objects import cluster, load, servers, sizes
 
 pytestmark = pytest.mark.long
 
@@ -41,12 +41,20 @@ def test_copied_rows_are_listed(server, tmp_path, monkeypatch):
     assert "ratio" in sizes.listing(server, tmp_path / "server")
 
 
-@pytest.mark.parametrize("start", [partial(servers.vastsky, tls=True), servers.two_gateways])
-def test_signed_load_with_tls_and_on_two_gateways(start, tmp_path):
+@pytest.mark.parametrize("start", [servers.vastsky, cluster.store])
+def test_signed_load_with_tls(start, tmp_path):
     (tmp_path / "server").mkdir()
-    with start(tmp_path / "server") as server:
+    with start(tmp_path / "server", tls=True) as server:
         signer, size = server.signer, 2**23
         writers = [load.puts(signer, size, key, signed=True) for key in "ab"]
         for requests in (writers, [[load.get(signer, size, key)] for key in "ba"]):
-            assert load.run_load(signer.port, requests, 60, signer.tls, server.more_ports) == [1, 1]
+            assert load.run_load(signer.port, requests, 60, signer.tls) == [1, 1]
         assert server.cpu_s()
+
+
+def test_cost_in_a_cluster_covers_all_its_parts(tmp_path):
+    require_history("0.7.0")
+    rows = cluster.costs(tmp_path, "0.7.0", [load.Workload("large", 2**20, 2)], 1, tls=False)
+    for row in (rows["PUT large"], rows["GET large"]):
+        assert row["Sets"][0] > row["Front"][0] / 10 > 0
+        assert min(row["Index"] + row["0.7.0"]) > 0

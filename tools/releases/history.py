@@ -76,10 +76,15 @@ def run_python(version: str, *arguments: str, stdin: bytes = b"") -> bytes:
 
 
 def run_in_tree(tree: Path, *arguments: str, stdin: bytes = b"") -> bytes:
+    command, environment = python_of(tree)
+    return _run([*command, *arguments], tree, stdin, **environment)
+
+
+def python_of(tree: Path) -> tuple[list[str], dict[str, str]]:
+    """Returns the command and the environment of a Python that imports from the tree."""
     path = (tree, Path(__file__).parent, *site.getsitepackages(), site.getusersitepackages())
     # Without -S, an editable install would supply current modules that the release lacks.
-    command = [sys.executable, "-S", "-P", *arguments]
-    return _run(command, tree, stdin, PYTHONPATH=os.pathsep.join(map(str, path)))
+    return [sys.executable, "-S", "-P"], {"PYTHONPATH": os.pathsep.join(map(str, path))}
 
 
 def _run(command: list[str], directory: Path, stdin: bytes = b"", **environment: str) -> bytes:

@@ -15,3 +15,4 @@ def site(monkeypatch):
     monkeypatch.setattr(objects, "READY_WAIT_S", 2 * HANG_LIMIT_S)
     with tempfile.TemporaryDirectory(prefix="vastsky-") as name, closing(Site(Path(name))) as made:
         yield made
+        made.print_logs()

@@ -3,9 +3,9 @@
 import asyncio
 import os
 import pwd
+import re
 import signal
 import subprocess
-import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from tests.objects.certificates import create_tls
 from tests.objects.postgres import find_programs
 from tests.objects.program.process import ENVIRONMENT
 from tests.waiting import HANG_LIMIT_S, block_until, has_exited
+from tools.releases.history import ROOT, python_of, source_tree
 from vastskyd.model.cluster.object_services import (
     GatewayConfig,
     GatewayKey,
@@ -86,10 +87,14 @@ class Volume:
         self.units.write(settings)
 
     def start(self, step: str, *options: str, fence_wait: bool = False) -> subprocess.Popen:
+        tree = source_tree(self.site.release) if self.site.release else ROOT
+        python, environment = python_of(tree)
+        unit = (tree / f"units/vastsky-{step}@.service").read_text()
+        environment.update(re.findall(r"(?m)^Environment=(\w+)=(.*)", unit))
         with (self.directory / f"{step}.log").open("a") as log:
             self.processes[step] = subprocess.Popen(
-                [sys.executable, "-c", LAUNCHER, f"--cluster-{step}", self.directory, *options],
-                env=ENVIRONMENT | ({} if fence_wait else {"FENCE_WAIT_S": "0"}),
+                [*python, "-c", LAUNCHER, f"--cluster-{step}", self.directory, *options],
+                env=ENVIRONMENT | environment | ({} if fence_wait else {"FENCE_WAIT_S": "0"}),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -146,8 +151,10 @@ class Volume:
 class Site:
     """The manager's part: it gives all gateways the same configuration."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, release: str = "") -> None:
         directory.chmod(0o755)
+        self.release = release
+        """The release whose programs start from now on, instead of this tree's."""
         self.directory = directory
         self.tls = create_tls(directory / "tls")
         self.stack = ExitStack()
@@ -189,5 +196,7 @@ class Site:
         for volume in self.volumes:
             for step in list(volume.processes):
                 volume.kill(step)
-            for log in volume.directory.glob("*.log"):
-                print(f"--- {log}\n{log.read_text()}")
+
+    def print_logs(self) -> None:
+        for log in sorted(self.directory.glob("*/run/*.log")):
+            print(f"--- {log}\n{log.read_text()}")

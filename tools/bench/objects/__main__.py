@@ -1,6 +1,7 @@
 """Measures vastsky-objects beside Garage and SeaweedFS, all with durable writes.
 
-Each round starts one server at a time on an empty directory, and the order rotates.
+Each round starts one server at a time on an empty directory, and the order rotates. The CPU time of
+a store in a cluster is also compared with that of an earlier release.
 """
 
 import argparse
@@ -19,20 +20,20 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from tools.bench.objects import load, servers, sizes
-from tools.bench.objects.load import BUCKET, Request
+from tools.bench.objects import cluster, load, servers, sizes
+from tools.bench.objects.load import BUCKET, Request, Workload
 from tools.bench.objects.servers import Server
+from tools.releases.history import RELEASES, NoHistoryError
 from vastskyd.model.units import KIB, MIB
 
 OURS = "vastsky-objects"
 NOT_DURABLE = "SeaweedFS, no sync"
-POSTGRESQL = "two gateways, PostgreSQL"
-# The name and size of the objects, and the number of connections.
+CLUSTER = "in a cluster"
 WORKLOADS = (
-    ("4 KiB", 4 * KIB, 16),
-    ("64 KiB", 64 * KIB, 16),
-    ("1 MiB", MIB, 8),
-    ("16 MiB", 16 * MIB, 4),
+    Workload("4 KiB", 4 * KIB, 16),
+    Workload("64 KiB", 64 * KIB, 16),
+    Workload("1 MiB", MIB, 8),
+    Workload("16 MiB", 16 * MIB, 4),
 )
 Start = Callable[[Path], AbstractContextManager[Server]]
 
@@ -50,7 +51,7 @@ def measure(
     os.sync()
     cpu_s, own_cpu_s, started_s = server.cpu_s(), time.process_time(), time.monotonic()
     signer = server.signer
-    counts = load.run_load(signer.port, connections, seconds, signer.tls, server.more_ports)
+    counts = load.run_load(signer.port, connections, seconds, signer.tls)
     elapsed_s, own_cpu_s = time.monotonic() - started_s, time.process_time() - own_cpu_s
     cpu_s = max(server.cpu_s() - cpu_s, 0.01)
     return Sample(sum(counts) / elapsed_s, sum(counts) / cpu_s, own_cpu_s / elapsed_s), counts
@@ -100,9 +101,7 @@ def summary(values: Iterable[float]) -> str:
 def print_table(title: str, rows: dict[str, dict[str, list[float]]], *, ratio: bool) -> None:
     """The ratio is that to the faster durable partner in the same round."""
     names = list(next(iter(rows.values())))
-    partners = (
-        [name for name in names if name not in (OURS, NOT_DURABLE, POSTGRESQL)] if ratio else []
-    )
+    partners = [name for name in names if name not in (OURS, NOT_DURABLE, CLUSTER)] if ratio else []
     lines = [[title, *names, *(["Ratio"] if partners else [])]]
     for label, row in rows.items():
         lines.append([label, *(summary(row[name]) for name in names)])
@@ -162,12 +161,22 @@ def compare_speed(options: argparse.Namespace) -> None:
         plain["SeaweedFS"], secure["SeaweedFS"] = weed, partial(weed, tls=True)
         if options.no_sync:
             plain[NOT_DURABLE] = partial(weed, durable=False)
-    if options.postgresql:
-        plain[POSTGRESQL] = servers.two_gateways
+    plain[CLUSTER], secure[CLUSTER] = cluster.store, partial(cluster.store, tls=True)
     if options.only != "tls":
         compare("HTTP", plain, options)
     if options.only != "speed":
         compare("HTTPS, which Garage lacks", secure, options)
+
+
+def compare_releases(options: argparse.Namespace) -> None:
+    for name, tls in (("HTTP", False), ("HTTPS", True)):
+        try:
+            rows = cluster.costs(
+                options.directory, options.release, WORKLOADS[:-1], options.rounds, tls=tls
+            )
+        except NoHistoryError as error:
+            raise SystemExit(str(error)) from error
+        print_table(f"{name} {CLUSTER}, CPU ms per request", rows, ratio=False)
 
 
 def main() -> None:
@@ -179,8 +188,8 @@ def main() -> None:
     add("--weed", default="weed", metavar="PROGRAM", help="SeaweedFS")
     add("--alone", action="store_true", help="measure only vastsky-objects")
     add("--no-sync", action="store_true", help="also show SeaweedFS without durable writes")
-    add("--postgresql", action="store_true", help="also show two gateways with PostgreSQL")
-    add("--only", choices=("speed", "tls", "memory", "listing", "parts"))
+    add("--release", choices=list(RELEASES)[2:], default="0.7.0", help="to compare CPU time with")
+    add("--only", choices=("speed", "tls", "memory", "listing", "parts", "release"))
     add("--directory", type=Path, default=Path("build"), help="needs 8 GiB of free space")
     add("--options", type=shlex.split, default=[], help="for vastsky-objects: ='--workers 2'")
     options = parser.parse_args()
@@ -195,6 +204,8 @@ def main() -> None:
         if options.only in (None, name):
             with scratch(options.directory) as directory, ours(directory) as server:
                 print(f"\n{report(server, directory)}", flush=True)
+    if options.only in (None, "release"):
+        compare_releases(options)
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ import select
 import socket
 import ssl
 import time
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import ExitStack, closing
 from typing import NamedTuple
 
@@ -24,6 +24,12 @@ UNSIGNED = "UNSIGNED-PAYLOAD"
 _HEADER_BYTES = 4096
 _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.I)
 _BUFFER = bytearray(4 * MIB)
+
+
+class Workload(NamedTuple):
+    name: str
+    size: int
+    connections: int
 
 
 def _connect(port: int, tls: ssl.SSLContext | None) -> socket.socket:
@@ -173,17 +179,15 @@ def run_load(
     connections: list[Iterable[Request]],
     seconds: float,
     tls: ssl.SSLContext | None = None,
-    more_ports: Sequence[int] = (),
 ) -> list[int]:
     """Starts requests for `seconds`, waits for all of them, and returns each connection's count."""
     counts = [0] * len(connections)
     poll = select.poll()
-    ports = (port, *more_ports)
     with ExitStack() as stack:
         clients = {}
         end_s = time.monotonic() + seconds
         for number, requests in enumerate(connections):
-            connection = stack.enter_context(_connect(ports[number % len(ports)], tls))
+            connection = stack.enter_context(_connect(port, tls))
             connection.setblocking(False)
             clients[connection.fileno()] = number, _client(connection, requests, end_s)
             poll.register(connection, select.POLLOUT)

@@ -14,12 +14,34 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.objects.certificates import create_tls
-from tests.objects.gateways import write_config
-from tests.objects.postgres import running_postgres
 from tools.bench.objects.load import BUCKET, KEY_ID, LIMIT_S, REGION, SECRET, Signer
 from vastskyd.objects.config import TlsFiles
 
 Command = Sequence[str | Path]
+
+
+def _proc_file(pid: int, name: str) -> str:
+    """PostgreSQL's autovacuum workers can exit at any time."""
+    with suppress(FileNotFoundError, ProcessLookupError):
+        return Path(f"/proc/{pid}/{name}").read_text()
+    return ""
+
+
+def _with_children(pids: Sequence[int]) -> list[int]:
+    children = " ".join(_proc_file(pid, f"task/{pid}/children") for pid in pids)
+    return [*pids, *map(int, children.split())]
+
+
+def cpu_s(pids: Sequence[int]) -> float:
+    """Returns the CPU time of the processes and their children. Ticks would be too coarse for a
+    server with many processes, so they count only for children that have exited."""
+    total_s = 0.0
+    for pid in _with_children(pids):
+        ticks = _proc_file(pid, "stat").rpartition(")")[2].split()[13:15]
+        total_s += sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+        with suppress(OSError):
+            total_s += time.clock_gettime(~pid << 3 | 2)  # as from clock_getcpuclockid(3)
+    return total_s
 
 
 class Server(NamedTuple):
@@ -28,23 +50,14 @@ class Server(NamedTuple):
     start_s: float
     """From the start of the process to the first successful PUT."""
     more_pids: tuple[int, ...] = ()
-    more_ports: tuple[int, ...] = ()
-
-    def processes(self) -> list[Path]:
-        return [
-            Path(f"/proc/{each}")
-            for pid in (self.pid, *self.more_pids)
-            for each in (pid, *Path(f"/proc/{pid}/task/{pid}/children").read_text().split())
-        ]
 
     def cpu_s(self) -> float:
-        stats = [(each / "stat").read_text().rpartition(")")[2] for each in self.processes()]
-        ticks = sum(int(field) for stat in stats for field in stat.split()[11:15])
-        return ticks / os.sysconf("SC_CLK_TCK")
+        return cpu_s((self.pid, *self.more_pids))
 
     def peak_mib(self) -> float:
         """Returns the peak resident memory of the largest process."""
-        texts = "".join((each / "status").read_text() for each in self.processes())
+        pids = _with_children((self.pid, *self.more_pids))
+        texts = "".join(_proc_file(pid, "status") for pid in pids)
         return max(map(int, re.findall(r"VmHWM:\s*(\d+)", texts))) / 1024
 
 
@@ -123,27 +136,6 @@ def vastsky(directory: Path, options: Command = (), *, tls: bool = False) -> Ite
     command = (*program, directory, "--listen", f"127.0.0.1:{port}", *options)
     with _running(command, directory, port, _create_bucket, files) as server:
         yield server
-
-
-@contextmanager
-def two_gateways(directory: Path) -> Iterator[Server]:
-    """Each holds one set, so half of the files cross the mutual TLS between them."""
-    tls, config = create_tls(directory / "tls"), directory / "sets.toml"
-    addresses = {number: f"127.0.0.1:{port}" for number, port in enumerate(_free_ports(2), 1)}
-    write_config(config, *({"id": n, "url": f"https://{each}"} for n, each in addresses.items()))
-    with running_postgres("shared_buffers=128MB") as postgres, ExitStack() as stack:
-        shared: Command = (
-            *("--index", postgres.new_database(), "--config", config),
-            *("--set-ca", tls.ca, "--set-cert", tls.certificate, "--set-key", tls.key),
-        )
-        gateways = []
-        for number, address in addresses.items():
-            (own := directory / str(number)).mkdir()
-            options = (*shared, "--set-id", str(number), "--set-listen", address)
-            gateways.append(stack.enter_context(vastsky(own, options)))
-        first, second = gateways
-        postmaster = int((postgres.data / "postmaster.pid").read_text().split()[0])
-        yield first._replace(more_pids=(second.pid, postmaster), more_ports=(second.signer.port,))
 
 
 @contextmanager
