@@ -4,7 +4,6 @@ from tools.mutants.mutant import mutant
 
 _FORMAT = "vastskyd/objects/sets/file_format.py"
 _FILES = "vastskyd/objects/index/files.py"
-_SET_ROWS = "vastskyd/objects/index/sets.py"
 _POSTGRES = "vastskyd/objects/index/postgres.py"
 
 _SYNCED = "tests/objects/test_crashes.py::test_file_and_directories_are_synced_before_the_commit"
@@ -192,7 +191,7 @@ MUTANTS = (
     mutant(
         "objects-drained-set-accepts-files",
         "a gateway with old settings stores an object on a set that is about to be deleted",
-        _SET_ROWS,
+        _FILES,
         ("    if closed:", "    if False:"),
         f"{_CLAIMS}::test_a_closed_set_gets_no_files_until_it_is_reopened",
     ),

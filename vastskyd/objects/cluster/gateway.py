@@ -80,7 +80,8 @@ class _Gateway:
         self._settings_state: object = None
         self._options = plan.store_options(service, volume, tls := plan.tls_files(directory))
         index_tls = None if service.index_url else create_context(tls, server=False)
-        self._index = PostgresDatabase(plan.index_url(service), self._options.wait_s, index_tls)
+        url = plan.index_url(service, directory)
+        self._index = PostgresDatabase(url, self._options.wait_s, index_tls)
         self._dns_names: frozenset[str] = frozenset()
         self._s3_tls = self._load_s3_identity() if service.s3_identity else None
         self._s3 = sockets.listen_everywhere(settings.address, service.s3_port)
@@ -202,7 +203,7 @@ class _Gateway:
         self._settings_state, self._settings_problem = state, ""
         try:
             old, self._service = self._service, read_settings(self._directory).service
-            self._index.move(plan.index_url(self._service))
+            self._index.move(plan.index_url(self._service, self._directory))
             self._configure()
             if self._s3_tls and self._service.s3_identity not in (None, old.s3_identity):
                 self._s3_tls = self._load_s3_identity()

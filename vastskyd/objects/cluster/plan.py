@@ -2,6 +2,7 @@
 
 from ipaddress import ip_network
 from pathlib import Path
+from urllib.parse import urlencode
 
 from vastskyd.model.cluster.object_services import GatewayConfig, ObjectService, SpreadService
 from vastskyd.model.protocol import object_units
@@ -29,13 +30,14 @@ def store_options(service: ObjectService, volume: Path, tls: TlsFiles) -> StoreO
     )
 
 
-def index_url(service: ObjectService) -> str:
+def index_url(service: ObjectService, directory: Path) -> str:
     """Returns an empty text while the index has no head."""
     if service.index_url:
         return service.index_url
+    if not service.set_id:  # The server's Unix socket saves TCP and TLS.
+        server = {"host": directory / object_units.CONTROL_DIRECTORY, "port": service.port}
+        return f"postgresql:///{DATABASE}?{urlencode(server)}&user={ROLE}"
     address = Address(service.config.index_host, service.config.index_port)
-    if not service.set_id:
-        address = Address("127.0.0.1", service.port)
     return address.host and f"postgresql://{ROLE}@{address}/{DATABASE}"
 
 

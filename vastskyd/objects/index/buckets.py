@@ -12,7 +12,7 @@ from vastskyd.objects.errors import (
     NoSuchBucketError,
 )
 from vastskyd.objects.index import records
-from vastskyd.objects.index.database import Session, now_ms
+from vastskyd.objects.index.database import Row, Session, now_ms
 from vastskyd.objects.values import DEFAULT_SETTINGS, Bucket, BucketSettings
 
 BUCKETS_MAX: Final = 10_000
@@ -34,9 +34,14 @@ async def lock(session: Session, name: str, *key: bytes) -> Bucket:
 
 
 async def get(session: Session, name: str) -> Bucket:
-    sql = "SELECT created_ms, settings FROM buckets WHERE name = $1"
-    for created_ms, settings in await session.run(sql, checked(name)):
-        return Bucket(name, created_ms, records.decode_settings(settings))
+    return (await get_with(session, name, "NULL"))[0]
+
+
+async def get_with(session: Session, name: str, columns: str, *args: object) -> tuple[Bucket, Row]:
+    """Also selects `columns`, to save round trips. In them, $1 is the name, and `args` follow."""
+    sql = f"SELECT created_ms, settings, {columns} FROM buckets WHERE name = $1"
+    for row in await session.run(sql, checked(name), *args):
+        return Bucket(name, row[0], records.decode_settings(row[1])), row[2:]
     raise NoSuchBucketError(_MISSING)
 
 

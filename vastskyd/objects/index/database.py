@@ -27,6 +27,11 @@ class Session(Protocol):
 
     async def run_many(self, sql: str, args: Iterable[Row]) -> None: ...
 
+    async def defer(self, sql: str, args: Sequence[Row]) -> None:
+        """Like `run_many`, but may wait until the next other call or the commit, which then raises
+        its errors. Consecutive calls can become one statement, so none may read or change the rows
+        of another, except through a foreign key."""
+
     async def lock(self, *path: bytes) -> None:
         """Locks the store (), a bucket (name) or a key (bucket, key) until the commit, which also
         excludes the locks above and below it. At most once, at the start of a write."""

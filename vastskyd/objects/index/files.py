@@ -1,6 +1,6 @@
 """Operations on the rows of files, the deletion queue and the sweep horizon."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -44,11 +44,25 @@ async def horizon(session: Session) -> int:
     return int((await session.run("SELECT sweep_horizon_ms FROM store"))[0][0])
 
 
-async def _check_new(session: Session, set_ids: Collection[int], name: str) -> None:
-    """Refuses a file that predates the sweep's horizon. Must precede any new row for a file, under
-    a lock, which keeps the horizon in place and the sets open."""
-    if created_ms(name) < (horizon_ms := await sets.check_open(session, set_ids)):
+def admission(copies: Mapping[int, str], first: int = 1) -> tuple[str, list[str]]:
+    """Returns the columns for `check_admission`, and their parameters from number `first` on."""
+    closed, values = sets.count_closed(copies, first)
+    return f"(SELECT sweep_horizon_ms FROM store), {closed}", values
+
+
+def check_admission(copies: Mapping[int, str], horizon_ms: int, closed: int) -> None:
+    """Refuses a file that is in a closed set or predates the sweep's horizon. Must precede any new
+    row for a file, under a lock, which keeps the horizon in place and the sets open."""
+    if closed:
+        raise UnavailableError("The data was written to a set that has been drained.")
+    if created_ms(min(copies.values())) < horizon_ms:
         raise SweptError(horizon_ms)
+
+
+async def _check_new(session: Session, copies: Mapping[int, str]) -> None:
+    columns, values = admission(copies)
+    (row,) = await session.run(f"SELECT {columns}", *values)
+    check_admission(copies, *row)
 
 
 async def advance_horizon(session: Session, horizon_ms: int) -> None:
@@ -58,9 +72,13 @@ async def advance_horizon(session: Session, horizon_ms: int) -> None:
 
 
 async def add(session: Session, content: str, number: int, data: Data) -> None:
-    await _check_new(session, data.copies, min(data.copies.values()))
+    await _check_new(session, data.copies)
+    await add_admitted(session, content, number, data)
+
+
+async def add_admitted(session: Session, content: str, number: int, data: Data) -> None:
     rows = [File(set_id, name, content, number, data.size) for set_id, name in data.copies.items()]
-    await session.run_many("INSERT INTO files VALUES ($1, $2, $3, $4, $5)", rows)
+    await session.defer("INSERT INTO files VALUES ($1, $2, $3, $4, $5)", rows)
 
 
 async def of_content(
@@ -83,16 +101,16 @@ async def sets_of(session: Session, content: str) -> tuple[int, ...]:
 async def release(session: Session, content: str, first: int = 0, last: int = INTEGER_MAX) -> None:
     """Removes the parts `first` to `last` of a content, and queues their files for deletion."""
     where = "WHERE content = $1 AND number BETWEEN $2 AND $3"
-    await session.run(f"DELETE FROM parts {where}", content, first, last)
     sql = f"DELETE FROM files {where} RETURNING name, set_id, size"
     await _queue(session, await session.run(sql, content, first, last))
+    await session.defer(f"DELETE FROM parts {where}", [(content, first, last)])
 
 
 async def _queue(session: Session, files: Sequence[Row]) -> None:
     if files:
         rows = [(set_id, now_ms(), name) for name, set_id, _ in files]
-        await session.run_many("INSERT INTO deletions VALUES ($1, $2, $3)", rows)
-        await session.run_many("INSERT INTO deletion_sizes VALUES ($1, $2, $3)", files)
+        await session.defer("INSERT INTO deletions VALUES ($1, $2, $3)", rows)
+        await session.defer("INSERT INTO deletion_sizes VALUES ($1, $2, $3)", files)
 
 
 async def queued(session: Session, limit: int = INTEGER_MAX) -> list[SetUsage]:
@@ -117,7 +135,7 @@ async def move(session: Session, old: File, copies: Sequence[File], set_id: int,
     """Replaces `old`, one of `copies`, with a new file. Returns False if any of them has been
     deleted or moved, because the new file's rack was chosen by theirs."""
     await session.lock(b"", old.content.encode())
-    await _check_new(session, [set_id], name)
+    await _check_new(session, {set_id: name})
     sql = "SELECT set_id, name, content, number, size FROM files WHERE content = $1 AND number = $2"
     if {File(*row) for row in await session.run(sql, old.content, old.number)} != set(copies):
         return False

@@ -7,7 +7,9 @@ a heartbeat that the same server process committed.
 
 import asyncio
 import contextlib
+import functools
 import logging
+import re
 import secrets
 import ssl
 import time
@@ -27,6 +29,8 @@ HEARTBEAT_S = 1.0
 _RETRY_S: Final = 0.1
 _CONNECT_S: Final = 5.0
 _CONNECTIONS: Final = 8
+# Each combination of deferred rows is another prepared statement.
+_DEFERRED_MAX: Final = 12
 _HEARTBEAT_ROWS: Final = 64
 # The first key of the advisory locks on the store; those on buckets and keys use the next two.
 _LOCK_CLASS: Final = 0x56534B00
@@ -79,6 +83,23 @@ def _state(error: BaseException | None) -> str:
     return getattr(error, "sqlstate", None) or ""
 
 
+@functools.lru_cache(maxsize=64)
+def _combined(*statements: tuple[str, int]) -> str:
+    """Joins writes, each given with the number of its parameters.
+
+    >>> _combined(("A $1 $2", 2), ("B $1 $1", 1), ("C $1", 1))
+    'WITH w0 AS (A $1 $2), w1 AS (B $3 $3) C $4'
+    """
+    shifted, offset = [], 0
+    for sql, count in statements:
+        pieces = re.split(r"(?<=\$)(\d+)", sql)
+        pieces[1::2] = [str(int(number) + offset) for number in pieces[1::2]]
+        shifted.append("".join(pieces))
+        offset += count
+    others = ", ".join(f"w{number} AS ({sql})" for number, sql in enumerate(shifted[:-1]))
+    return f"WITH {others} {shifted[-1]}" if others else shifted[-1]
+
+
 class _Session:
     def __init__(self, connection: Any) -> None:
         self.connection = connection
@@ -86,8 +107,10 @@ class _Session:
         self.server: object = None
         # Sent with the next statement where possible, to save a round trip.
         self.begin = ""
+        self._deferred: list[tuple[str, Row]] = []
 
     async def _call(self, method: Callable[..., Awaitable[Any]], *args: object) -> Any:
+        await self.flush()
         try:
             if self.begin:
                 begin, self.begin = self.begin, ""
@@ -101,6 +124,7 @@ class _Session:
             raise _RetryError(str(error) or type(error).__name__) from error
 
     async def script(self, sql: str) -> None:
+        await self.flush()
         begin, self.begin = self.begin, ""
         await self._call(self.connection.execute, begin + sql)
 
@@ -111,19 +135,31 @@ class _Session:
     async def run_many(self, sql: str, args: Iterable[Row]) -> None:
         await self._call(self.connection.executemany, sql, args)
 
+    async def defer(self, sql: str, args: Sequence[Row]) -> None:
+        if len(self._deferred) + len(args) > _DEFERRED_MAX:
+            await self.run_many(sql, args)
+        else:
+            self._deferred += [(sql, row) for row in args]
+
+    async def flush(self) -> None:
+        if deferred := self._deferred:
+            self._deferred = []
+            sql = _combined(*[(each, len(row)) for each, row in deferred])
+            await self.run(sql, *[value for _, row in deferred for value in row])
+
     async def lock(self, *path: bytes) -> None:
-        statements = []
+        calls = []
         for depth in range(len(path) + 1):
             mode = "_shared" if depth < len(path) else ""
             key = zlib.crc32(b"/".join(path[:depth])) >> 1
-            statements.append(f"SELECT pg_advisory_xact_lock{mode}({_LOCK_CLASS + depth}, {key});")
-        await self.script("".join(statements))
+            calls.append(f"pg_advisory_xact_lock{mode}({_LOCK_CLASS + depth}, {key})")
+        await self.script(f"SELECT {', '.join(calls)}")
 
     async def snapshot(self) -> None:
         self.begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;"
 
     async def rollback(self) -> None:
-        self.begin = ""
+        self.begin, self._deferred = "", []
         if self.connection.is_in_transaction():
             await self.script("ROLLBACK")
 
@@ -214,6 +250,8 @@ class PostgresDatabase:
                     url, ssl=self._tls, server_settings=_SETTINGS, max_cached_statement_lifetime=0
                 )
         except (*_DRIVER_ERRORS, ValueError, OverflowError) as error:
+            if isinstance(error, FileNotFoundError) and self._tls:  # the only file is the socket
+                raise _RetryError("its server is not running") from error
             raise _RetryError(str(error) or type(error).__name__) from error
         finally:
             self._connecting.discard(attempt)
@@ -387,6 +425,7 @@ class PostgresDatabase:
         session.begin = "BEGIN;" if write else ""
         try:
             result = await operation(session, *args)
+            await session.flush()
         except _RetryError:
             raise
         except Exception:

@@ -3,7 +3,6 @@
 from collections.abc import Collection
 from typing import Final
 
-from vastskyd.objects.errors import UnavailableError
 from vastskyd.objects.index.database import Session, now_ms
 
 INDEX_SPACE: Final = "index space"
@@ -61,15 +60,11 @@ async def reopen(session: Session, set_id: int) -> None:
     await session.run("DELETE FROM timers WHERE name = $1", f"closed {set_id}")
 
 
-async def check_open(session: Session, set_ids: Collection[int]) -> int:
-    """Raises UnavailableError for a closed set. Returns the sweep horizon, to save a round trip."""
-    marks = ", ".join(f"${position + 1}" for position in range(len(set_ids)))
-    sql = f"""SELECT sweep_horizon_ms, (SELECT count(*) FROM timers WHERE name IN ({marks}))
-        FROM store"""
-    ((horizon_ms, closed),) = await session.run(sql, *(f"closed {each}" for each in set_ids))
-    if closed:
-        raise UnavailableError("The data was written to a set that has been drained.")
-    return int(horizon_ms)
+def count_closed(set_ids: Collection[int], first: int) -> tuple[str, list[str]]:
+    """Returns an SQL expression, and its parameters, which are numbered from `first`."""
+    marks = ", ".join([f"${first + position}" for position in range(len(set_ids))])
+    sql = f"(SELECT count(*) FROM timers WHERE name IN ({marks}))"
+    return sql, [f"closed {each}" for each in set_ids]
 
 
 def accepts_inline_data(size_bytes: int, free_bytes: int) -> bool:

@@ -75,6 +75,8 @@ class _Session:
     async def run_many(self, sql: str, args: Iterable[Row]) -> None:
         self.connection.executemany(_translate(sql), args)
 
+    defer = run_many
+
     async def lock(self, *path: bytes) -> None:
         """Does nothing, because SQLite has one writer at a time."""
 

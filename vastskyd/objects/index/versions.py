@@ -42,7 +42,11 @@ COLUMNS: Final = """key, sequence, version_id, marker, size, etag, modified_ms, 
 _OF_KEY: Final = "FROM versions WHERE bucket = $1 AND key = $2"
 _NEWEST: Final = "ORDER BY sequence DESC LIMIT 1"
 _SELECT: Final = f"SELECT {COLUMNS}, attributes {_OF_KEY}"
-_SELECT_WITH_DATA: Final = f"SELECT {COLUMNS}, attributes, data_crc, data {_OF_KEY}"
+# Saves a round trip for a version that has one file, in one copy.
+_ONLY_FILE: Final = """CASE WHEN content <> '' AND part_count = 0 THEN (
+    SELECT CASE count(*) WHEN 1 THEN min(f.set_id || ' ' || f.name) END FROM files f
+    WHERE f.content = versions.content AND f.size = versions.size AND f.number = 0) END"""
+_SELECT_WITH_DATA: Final = f"SELECT {COLUMNS}, attributes, data_crc, data, {_ONLY_FILE} {_OF_KEY}"
 _INSERT: Final = """INSERT INTO versions
     VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16)"""
 _VERSION_ID: Final = re.compile(r"[0-7][0-9a-f]{15}")
@@ -179,6 +183,9 @@ async def get_with_data(session: Session, bucket: str, key: bytes, selector: Sel
             break
         if row[14] and zlib.crc32(row[14]) == row[13]:
             return Stored(info, b"", [], row[14])
+        if row[15]:
+            set_id, _, name = row[15].partition(" ")
+            return Stored(info, b"", [File(int(set_id), name, info.content, 0, info.size)])
         if copies := await files.of_content(session, info.content):
             if sum(files.sizes(copies).values()) == info.size:
                 return Stored(info, b"", copies)
@@ -194,12 +201,20 @@ def check_condition(latest: ObjectInfo | None, condition: Condition | None) -> N
 async def put(
     session: Session, name: str, key: bytes, new: NewVersion, condition: Condition | None
 ) -> ObjectInfo:
-    bucket = await buckets.lock(session, name, key)
-    latest = await find(session, name, key)
+    await session.lock(buckets.checked(name).encode(), key)
+    copies = new.data.copies if new.data else {}
+    columns, values = files.admission(copies, 3) if copies else ("NULL", [])
+    bucket, (exists, *admission) = await buckets.get_with(
+        session, name, f"EXISTS (SELECT 1 {_OF_KEY}), {columns}", key, *values
+    )
+    latest = await find(session, name, key) if exists else None
     check_condition(latest, condition)
-    if new.data and new.content:
-        await files.add(session, new.content, 0, new.data)
-    return await append(session, bucket, key, latest, new)
+    if copies:
+        files.check_admission(copies, *admission)
+    info = await append(session, bucket, key, latest, new)
+    if new.data and copies:
+        await files.add_admitted(session, new.content, 0, new.data)
+    return info
 
 
 async def renew(
@@ -259,7 +274,8 @@ async def append(
         if new.append_only:
             await _check_no_null_version(session, bucket.name, key)
         await _remove(session, bucket.name, key, "version_id", NULL_VERSION)
-    await session.run(_INSERT, bucket.name, *row, encoded, zlib.crc32(data.inline), data.inline)
+    crc = zlib.crc32(data.inline)
+    await session.defer(_INSERT, [(bucket.name, *row, encoded, crc, data.inline)])
     info = to_info(row, True, attributes)
     await _publish(session, bucket.name, key, info)
     return info
@@ -278,7 +294,7 @@ async def _publish(session: Session, bucket: str, key: bytes, latest: ObjectInfo
     else:
         sql = """INSERT INTO objects VALUES ($1, $2, $3, $4, $5)
             ON CONFLICT (bucket, key) DO UPDATE SET size = $3, etag = $4, modified_ms = $5"""
-        await session.run(sql, bucket, key, latest.size, latest.etag, latest.modified_ms)
+        await session.defer(sql, [(bucket, key, latest.size, latest.etag, latest.modified_ms)])
 
 
 async def remove(
