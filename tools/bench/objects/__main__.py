@@ -169,14 +169,11 @@ def compare_speed(options: argparse.Namespace) -> None:
 
 
 def compare_releases(options: argparse.Namespace) -> None:
-    for name, tls in (("HTTP", False), ("HTTPS", True)):
-        try:
-            rows = cluster.costs(
-                options.directory, options.release, WORKLOADS[:-1], options.rounds, tls=tls
-            )
-        except NoHistoryError as error:
-            raise SystemExit(str(error)) from error
-        print_table(f"{name} {CLUSTER}, CPU ms per request", rows, ratio=False)
+    try:
+        rows = cluster.costs(options.directory, options.release, WORKLOADS[:-1], options.rounds)
+    except NoHistoryError as error:
+        raise SystemExit(str(error)) from error
+    print_table(f"HTTPS {CLUSTER}, CPU ms per request", rows, ratio=False)
 
 
 def main() -> None:

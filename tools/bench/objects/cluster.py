@@ -11,20 +11,23 @@ import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
-from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 from tests.objects.cluster.units import Site
 from tools.bench.objects import load
 from tools.bench.objects.load import BUCKET, KEY_ID, LIMIT_S, SECRET, Request, Signer, Workload
 from tools.bench.objects.servers import Server, cpu_s
-from tools.bench.rounds import interleave, ratios
+from tools.bench.rounds import ratios
 from vastskyd.model.cluster.object_services import GatewayKey
 from vastskyd.model.units import MIB
+from vastskyd.transports.served import objects
 
 _REQUESTS_MAX = 160
 _BYTES_MAX = 32 * MIB
+_IDLE_S = 5.0
 
 
 @contextmanager
@@ -36,6 +39,7 @@ def store(directory: Path, release: str = "", *, tls: bool = False) -> Iterator[
     with (
         tempfile.TemporaryDirectory(prefix="vastsky-") as name,
         closing(Site(Path(name), release)) as site,
+        patch.object(objects, "READY_WAIT_S", LIMIT_S),
     ):
         started_s = time.monotonic()
         site.keys = (GatewayKey(id=KEY_ID, secret=SECRET),)
@@ -52,44 +56,59 @@ def store(directory: Path, release: str = "", *, tls: bool = False) -> Iterator[
         yield Server(signer, front, time.monotonic() - started_s, (index, *sets))
 
 
-def _cost_ms(server: Server, connections: list[Iterable[Request]]) -> list[float]:
-    """Returns the CPU time per request of the front, the index and the sets."""
-    parts = ((server.pid,), server.more_pids[:1], server.more_pids[1:])
-    before = list(map(cpu_s, parts))
-    count = sum(load.run_load(server.signer.port, connections, LIMIT_S, server.signer.tls))
-    return [1000 * (cpu_s(part) - old) / count for part, old in zip(parts, before, strict=True)]
+class _Meter:
+    """Measures the front, the index and the sets. It subtracts their periodic tasks, whose share of
+    a request would depend on the machine's other load."""
+
+    def __init__(self, server: Server) -> None:
+        self._signer = server.signer
+        self._parts = ((server.pid,), server.more_pids[:1], server.more_pids[1:])
+        self._idle = [0.0] * len(self._parts)
+        before, started_s = self._read(), time.monotonic()
+        time.sleep(_IDLE_S)
+        self._idle = [each / (time.monotonic() - started_s) for each in self._since(before)]
+
+    def _read(self) -> list[float]:
+        parts = zip(self._parts, self._idle, strict=True)
+        return [cpu_s(pids) - idle * time.monotonic() for pids, idle in parts]
+
+    def _since(self, before: list[float]) -> list[float]:
+        return [new - old for new, old in zip(self._read(), before, strict=True)]
+
+    def ms_per_request(self, connections: list[Iterable[Request]]) -> list[float]:
+        before = self._read()
+        count = sum(load.run_load(self._signer.port, connections, LIMIT_S, self._signer.tls))
+        return [1000 * each / count for each in self._since(before)]
 
 
-def _turns(server: Server, workload: Workload) -> Iterator[dict[str, list[float]]]:
-    """Each turn writes new keys, and reads them twice. A count instead of a duration keeps the
+def _turns(server: Server, workload: Workload) -> Iterator[list[float]]:
+    """Alternately writes new keys, and reads them twice. A count instead of a duration keeps the
     compared stores equally full."""
     _, size, concurrency = workload
     count = min(_REQUESTS_MAX, _BYTES_MAX // size) // concurrency
     names = (f"{size}/{number}" for number in itertools.count())
+    meter = _Meter(server)
     while True:
         signer = Signer(server.signer.port, server.signer.tls)  # signatures expire
         keys = [list(itertools.islice(names, count)) for _ in range(concurrency)]
-        yield {
-            "PUT": _cost_ms(server, [load.puts(signer, size, each) for each in keys]),
-            "GET": _cost_ms(server, [[load.get(signer, size, k) for k in ks * 2] for ks in keys]),
-        }
+        yield meter.ms_per_request([load.puts(signer, size, each) for each in keys])
+        yield meter.ms_per_request([[load.get(signer, size, k) for k in each * 2] for each in keys])
 
 
 def costs(
-    directory: Path, release: str, workloads: Sequence[Workload], rounds: int, *, tls: bool
+    directory: Path, release: str, workloads: Sequence[Workload], rounds: int
 ) -> dict[str, dict[str, list[float]]]:
-    """Both stores keep running and take short turns, so that other load affects them alike."""
+    """Loads both stores at the same time, because a shared core's speed varies within seconds."""
     table: dict[str, dict[str, list[float]]] = defaultdict(dict)
     with ExitStack() as stack:
-        servers = {
-            each: stack.enter_context(store(directory, each, tls=tls)) for each in (release, "")
-        }
+        servers = [stack.enter_context(store(directory, each, tls=True)) for each in (release, "")]
+        threads = stack.enter_context(ThreadPoolExecutor(len(servers)))
         for workload in workloads:
-            turns = {name: partial(next, _turns(each, workload)) for name, each in servers.items()}
-            interleave(turns, 1)  # opens the connections between the servers
-            results = interleave(turns, rounds)
-            for method in ("PUT", "GET"):
-                old, new = ([turn[method] for turn in results[name]] for name in servers)
+            turns = [_turns(each, workload) for each in servers]
+            results = [list(threads.map(next, turns)) for _ in range(2 + 2 * rounds)]
+            # The first round opens the connections between the servers.
+            for method, pairs in (("PUT", results[2::2]), ("GET", results[3::2])):
+                old, new = zip(*pairs, strict=True)
                 row = table[f"{method} {workload.name}"]
                 row[release], row["This tree"] = list(map(sum, old)), list(map(sum, new))
                 row["Ratio"] = ratios(row["This tree"], row[release])

@@ -23,7 +23,8 @@ LIMIT_S = 120
 UNSIGNED = "UNSIGNED-PAYLOAD"
 _HEADER_BYTES = 4096
 _LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.I)
-_BUFFER = bytearray(4 * MIB)
+# All threads read bodies into this, and discard them.
+_BUFFER = memoryview(bytearray(4 * MIB))
 
 
 class Workload(NamedTuple):
@@ -128,11 +129,13 @@ def _send(connection: socket.socket, data: bytes | bytearray, flags: int) -> Ite
             yield select.POLLOUT
 
 
-def _receive(connection: socket.socket, limit: int, flags: int) -> Generator[int, None, int]:
-    """Reads into _BUFFER. TLS can have data that poll does not see."""
+def _receive(
+    connection: socket.socket, buffer: memoryview, flags: int
+) -> Generator[int, None, int]:
+    """Tries before it waits, because TLS can have data that poll does not see."""
     while True:
         try:
-            if count := connection.recv_into(_BUFFER, min(limit, len(_BUFFER)), flags):
+            if count := connection.recv_into(buffer, len(buffer), flags):
                 return count
         except (BlockingIOError, ssl.SSLWantReadError):
             yield select.POLLIN
@@ -146,10 +149,10 @@ def _exchange(connection: socket.socket, request: Request) -> Iterator[int]:
     yield from _send(connection, request.head, socket.MSG_MORE if plain and request.body else 0)
     for block in request.body:
         yield from _send(connection, block, 0)
-    received = b""
+    received, buffer = b"", memoryview(bytearray(2 * _HEADER_BYTES))
     yield select.POLLIN
     while b"\r\n\r\n" not in received:
-        received += _BUFFER[: (yield from _receive(connection, 2 * _HEADER_BYTES, 0))]
+        received += buffer[: (yield from _receive(connection, buffer, 0))]
     head, _, start = received.partition(b"\r\n\r\n")
     length = _LENGTH.search(head)
     if not head.startswith((b"HTTP/1.1 200", b"HTTP/1.1 206")) or not length:
@@ -159,7 +162,7 @@ def _exchange(connection: socket.socket, request: Request) -> Iterator[int]:
     left = 0 if request.head.startswith(b"HEAD") else int(length[1]) - len(start)
     while left:
         # With MSG_TRUNC, TCP discards the data without copying it; see tcp(7).
-        left -= yield from _receive(connection, left, socket.MSG_TRUNC if plain else 0)
+        left -= yield from _receive(connection, _BUFFER[:left], socket.MSG_TRUNC if plain else 0)
 
 
 def _client(
