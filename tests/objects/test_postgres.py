@@ -7,7 +7,7 @@ import pytest
 
 from tests.free_port import free_port
 from tests.objects.certificates import create_tls
-from tests.objects.gateways import SMALL, data_files, get, options_for, payload, write_config
+from tests.objects.gateways import SMALL, data_files, get, options_for, payload, sql, write_config
 from tests.objects.postgres import running_postgres
 from tests.waiting import until
 from vastskyd.objects import errors
@@ -207,3 +207,42 @@ async def test_gateway_of_an_existing_store_leaves_an_empty_database_empty(
         ):
             pass
     assert "vastsky" not in postgres.sql("SELECT nspname FROM pg_namespace", url)
+
+
+async def test_round_trips_of_the_common_requests(tmp_path, postgres, monkeypatch):
+    call, task, calls = driver._Session._call, asyncio.current_task(), []
+
+    def counted(session, *args):
+        calls.append(asyncio.current_task())
+        return call(session, *args)
+
+    async def trips(request):
+        calls.clear()
+        await request
+        return calls.count(task)
+
+    monkeypatch.setattr(driver, "TRUST_S", 3600)  # a late heartbeat would cause a repetition
+    async with open_store(options_for(tmp_path, postgres.new_database())) as store:
+        await store.create_bucket("b")
+        monkeypatch.setattr(driver._Session, "_call", counted)
+        assert [await trips(store.put("b", b"k", payload(SMALL))) for _ in range(2)] == [5, 8]
+        assert await trips(get(store, b"k")) == 1
+
+
+@pytest.mark.parametrize("count", [1, driver._DEFERRED_MAX, driver._DEFERRED_MAX + 1])
+async def test_deferred_rows_belong_to_their_transaction(tmp_path, postgres, count):
+    query = "SELECT count(*) FROM sets WHERE id >= 100"
+
+    async def insert(session, first, refused):
+        await session.defer("INSERT INTO sets VALUES ($1)", [(first + n,) for n in range(count)])
+        ((seen,),) = await session.run(query)
+        await session.defer("INSERT INTO sets VALUES ($1)", [(first + count,)])
+        if refused:
+            raise errors.ProtectedError("refused")
+        return seen
+
+    async with open_store(options_for(tmp_path, postgres.new_database())) as store:
+        with pytest.raises(errors.ProtectedError):
+            await store.index.write(insert, 100, True)
+        assert await store.index.write(insert, 200, False) == count
+        assert await sql(store, query) == [(count + 1,)]

@@ -161,6 +161,20 @@ MUTANTS = (
         "tests/objects/test_store.py::test_one_of_many_conditional_puts_wins",
     ),
     mutant(
+        "objects-refused-rows-written",
+        "the next transaction on a connection commits the rows of a refused request",
+        _POSTGRES,
+        ('self.begin, self._deferred = "", []', 'self.begin = ""'),
+        "tests/objects/test_postgres.py::test_deferred_rows_belong_to_their_transaction",
+    ),
+    mutant(
+        "objects-workers-not-asked",
+        "a key is reported as revoked while a worker process accepts it",
+        "vastskyd/objects/cluster/gateway.py",
+        ("await self._workers.ask()", "[]"),
+        "tests/objects/cluster/test_workers.py::test_all_processes_serve_count_and_revoke_keys",
+    ),
+    mutant(
         "objects-drain-ignores-racks",
         "a drain puts both copies in one rack",
         "vastskyd/objects/maintenance.py",

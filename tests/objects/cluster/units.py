@@ -42,6 +42,7 @@ if sys.argv[1] == "--cluster-index":
         os.chdir("/")
         os.setgid(pwd.getpwnam("nobody").pw_gid)
         os.setuid(pwd.getpwnam("nobody").pw_uid)
+os.sched_getaffinity = lambda _: range(int(os.environ["CORES"]))
 main.main()
 """
 
@@ -89,6 +90,7 @@ class Volume:
     def start(self, step: str, *options: str, fence_wait: bool = False) -> subprocess.Popen:
         tree = source_tree(self.site.release) if self.site.release else ROOT
         python, environment = python_of(tree)
+        environment["CORES"] = str(self.site.cores)
         unit = (tree / f"units/vastsky-{step}@.service").read_text()
         environment.update(re.findall(r"(?m)^Environment=(\w+)=(.*)", unit))
         with (self.directory / f"{step}.log").open("a") as log:
@@ -153,6 +155,7 @@ class Site:
 
     def __init__(self, directory: Path, release: str = "") -> None:
         directory.chmod(0o755)
+        self.cores = len(os.sched_getaffinity(0))
         self.release = release
         """The release whose programs start from now on, instead of this tree's."""
         self.directory = directory

@@ -1,4 +1,4 @@
-"""The gateway on a served volume: a single process, which vastskyd queries through a socket.
+"""The gateway on a served volume, which vastskyd queries through a socket.
 
 It listens before it reaches the index, so that clients wait during a failover. It follows the
 index and the sets from head to head without a restart.
@@ -7,8 +7,6 @@ index and the sets from head to head without a restart.
 import asyncio
 import logging
 import os
-import signal
-import socket
 import ssl
 from collections.abc import Awaitable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, closing, suppress
@@ -17,6 +15,7 @@ from typing import Final
 
 import msgspec
 from cryptography import x509
+from msgspec.structs import replace
 
 # Imported at the start, because a package upgrade replaces the modules under a running gateway.
 import vastskyd.objects.sets.remote
@@ -35,6 +34,7 @@ from vastskyd.objects.cluster.unit import (
     record_index_id,
     reporting,
 )
+from vastskyd.objects.cluster.workers import Listeners, Workers, merged
 from vastskyd.objects.errors import (
     ConfigError,
     InvalidArgumentError,
@@ -68,24 +68,43 @@ def run(directory: Path, *, require_mount: bool) -> None:
     with reporting(directory / object_units.GATEWAY_PROBLEM_FILE):
         settings = read_settings(directory)
         volume = lock_volume(settings, require_mount=require_mount)
-        event_loop.run(_Gateway(directory, settings, volume).serve())
+
+        def run_worker(own: Listeners) -> None:
+            with suppress(ConfigError):  # the main process reads the same files, and reports it
+                event_loop.run(_Gateway(directory, settings, volume, own, None).serve())
+
+        with closing(Workers()) as workers:
+            own = workers.start(directory, settings, run_worker)
+            event_loop.run(_Gateway(directory, settings, volume, own, workers).serve())
 
 
 class _Gateway:
-    def __init__(self, directory: Path, settings: UnitSettings, volume: Path) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        settings: UnitSettings,
+        volume: Path,
+        listeners: Listeners,
+        workers: Workers | None,
+    ) -> None:
+        """`workers` is None in a worker, which serves only S3."""
+        self._is_main = workers is not None
+        self._workers = workers or Workers()
+        self._control, self._s3 = listeners
         self._directory = directory
         self._volume = volume
         self._service = service = settings.service
         self._is_anchor = bool(service.index_url) and not service.set_id
         self._settings_state: object = None
-        self._options = plan.store_options(service, volume, tls := plan.tls_files(directory))
+        options = plan.store_options(service, volume, tls := plan.tls_files(directory))
+        self._options = replace(options, maintenance=self._is_main)
         index_tls = None if service.index_url else create_context(tls, server=False)
         url = plan.index_url(service, directory)
         self._index = PostgresDatabase(url, self._options.wait_s, index_tls)
         self._dns_names: frozenset[str] = frozenset()
         self._s3_tls = self._load_s3_identity() if service.s3_identity else None
-        self._s3 = sockets.listen_everywhere(settings.address, service.s3_port)
-        ports = (service.spread.rpc_port, service.spread.http_port) if service.spread else (0, 0)
+        spread = service.spread if self._is_main else None
+        ports = (spread.rpc_port, spread.http_port) if spread else (0, 0)
         self._rpc, self._http = (sockets.listen_everywhere(settings.address, p) for p in ports)
         self._store: Store | None = None
         self._client_store: Store | None = None
@@ -106,18 +125,14 @@ class _Gateway:
         return context
 
     async def serve(self) -> None:
-        path = self._directory / object_units.GATEWAY_SOCKET
-        path.unlink(missing_ok=True)
-        control = socket.socket(socket.AF_UNIX)
-        control.bind(str(path))
-        path.chmod(0o666)  # vastskyd cannot override permissions
         server = await asyncio.start_unix_server(
-            self._answer, sock=control, limit=_REQUEST_BYTES_MAX
+            self._answer, sock=self._control, limit=_REQUEST_BYTES_MAX
         )
         work = asyncio.create_task(self._work())
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, work.cancel)
-        (self._directory / object_units.GATEWAY_PROBLEM_FILE).unlink(missing_ok=True)
-        notify("READY=1")
+        self._workers.on_stop(work.cancel)
+        if self._is_main:
+            (self._directory / object_units.GATEWAY_PROBLEM_FILE).unlink(missing_ok=True)
+            notify("READY=1")
         with closing(server), suppress(asyncio.CancelledError):
             await work
 
@@ -129,7 +144,8 @@ class _Gateway:
                 while not await self._try(step(stack)):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_S if self._start_problem else 0)
             self._started = True
-            log.info("The gateway is ready.")
+            if self._is_main:
+                log.info("The gateway is ready.")
             await asyncio.Event().wait()
 
     async def _try(self, step: Awaitable[None]) -> bool:
@@ -170,7 +186,8 @@ class _Gateway:
             self._client_store = Store(self._options, index, store.sets)
         self._configure()  # the settings may have changed meanwhile
         self._monitor = monitor = Monitor(store, self._volume, holds_index=holds_index)
-        await stack.enter_async_context(gateway.running(monitor.jobs(_POLL_S)))
+        if self._is_main:
+            await stack.enter_async_context(gateway.running(monitor.jobs(_POLL_S)))
         for listener in self._s3:
             server = create_server(self._client_store, dns_names=lambda: self._dns_names)
             front = serve_http(monitor.count_requests(server), listener, self._s3_tls, _STOP_WAIT_S)
@@ -183,7 +200,7 @@ class _Gateway:
             store.keeps_files = self._service.config.keeps_files
 
     async def _open_spread(self, stack: AsyncExitStack) -> None:
-        if self._service.spread is None or self._store is None or self._client_store is None:
+        if not (self._is_main and self._service.spread and self._store and self._client_store):
             return
         options = plan.spread_options(self._service.spread)
         await prepare_bucket(self._store, options)
@@ -217,7 +234,7 @@ class _Gateway:
                 request = msgspec.json.decode(await reader.readline(), type=ControlRequest)
                 with suppress(ConfigError):  # the reply has it
                     await self._reload()
-                reply = self._status()
+                reply = merged(self._status(), await self._workers.ask())
                 if request.locate and self._store and not reply.waiting:
                     reply = await _locate(self._store, *request.locate)
                 writer.write(msgspec.json.encode(reply) + b"\n")

@@ -55,10 +55,18 @@ def listen_everywhere(floating: str, port: int) -> list[socket.socket]:
     return sockets
 
 
-def _listen_freely(address: Address) -> socket.socket:
+def share(listener: socket.socket) -> socket.socket:
+    """Returns another socket for the connections of one from `listen_everywhere`. That was bound
+    exclusively, so it cannot have joined another gateway's sockets."""
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+    return _listen_freely(address_of(listener), shared=True)
+
+
+def _listen_freely(address: Address, *, shared: bool = False) -> socket.socket:
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, shared)
     listener.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
     if family == socket.AF_INET6:
         listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
