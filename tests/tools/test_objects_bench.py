@@ -57,4 +57,4 @@ def test_cost_in_a_cluster_covers_all_its_parts(tmp_path):
     rows = cluster.costs(tmp_path, "0.7.0", [load.Workload("large", 2**20, 2)], 1)
     for row in (rows["PUT large"], rows["GET large"]):
         assert row["Sets"][0] > row["Front"][0] / 10 > 0
-        assert row["Ratio"][0] > 0
+        assert min(row["Index"] + row["Ratio"]) > 0

@@ -27,7 +27,6 @@ from vastskyd.transports.served import objects
 
 _REQUESTS_MAX = 160
 _BYTES_MAX = 32 * MIB
-_IDLE_S = 5.0
 
 
 @contextmanager
@@ -56,29 +55,12 @@ def store(directory: Path, release: str = "", *, tls: bool = False) -> Iterator[
         yield Server(signer, front, time.monotonic() - started_s, (index, *sets))
 
 
-class _Meter:
-    """Measures the front, the index and the sets. It subtracts their periodic tasks, whose share of
-    a request would depend on the machine's other load."""
-
-    def __init__(self, server: Server) -> None:
-        self._signer = server.signer
-        self._parts = ((server.pid,), server.more_pids[:1], server.more_pids[1:])
-        self._idle = [0.0] * len(self._parts)
-        before, started_s = self._read(), time.monotonic()
-        time.sleep(_IDLE_S)
-        self._idle = [each / (time.monotonic() - started_s) for each in self._since(before)]
-
-    def _read(self) -> list[float]:
-        parts = zip(self._parts, self._idle, strict=True)
-        return [cpu_s(pids) - idle * time.monotonic() for pids, idle in parts]
-
-    def _since(self, before: list[float]) -> list[float]:
-        return [new - old for new, old in zip(self._read(), before, strict=True)]
-
-    def ms_per_request(self, connections: list[Iterable[Request]]) -> list[float]:
-        before = self._read()
-        count = sum(load.run_load(self._signer.port, connections, LIMIT_S, self._signer.tls))
-        return [1000 * each / count for each in self._since(before)]
+def _cost_ms(server: Server, connections: list[Iterable[Request]]) -> list[float]:
+    """Returns the CPU time per request of the front, the index and the sets."""
+    parts = ((server.pid,), server.more_pids[:1], server.more_pids[1:])
+    before = list(map(cpu_s, parts))
+    count = sum(load.run_load(server.signer.port, connections, LIMIT_S, server.signer.tls))
+    return [1000 * (cpu_s(part) - old) / count for part, old in zip(parts, before, strict=True)]
 
 
 def _turns(server: Server, workload: Workload) -> Iterator[list[float]]:
@@ -87,12 +69,11 @@ def _turns(server: Server, workload: Workload) -> Iterator[list[float]]:
     _, size, concurrency = workload
     count = min(_REQUESTS_MAX, _BYTES_MAX // size) // concurrency
     names = (f"{size}/{number}" for number in itertools.count())
-    meter = _Meter(server)
     while True:
         signer = Signer(server.signer.port, server.signer.tls)  # signatures expire
         keys = [list(itertools.islice(names, count)) for _ in range(concurrency)]
-        yield meter.ms_per_request([load.puts(signer, size, each) for each in keys])
-        yield meter.ms_per_request([[load.get(signer, size, k) for k in each * 2] for each in keys])
+        yield _cost_ms(server, [load.puts(signer, size, each) for each in keys])
+        yield _cost_ms(server, [[load.get(signer, size, k) for k in each * 2] for each in keys])
 
 
 def costs(
