@@ -235,10 +235,10 @@ async def test_deferred_rows_belong_to_their_transaction(tmp_path, postgres, cou
 
     async def insert(session, first, refused):
         await session.defer("INSERT INTO sets VALUES ($1)", [(first + n,) for n in range(count)])
-        ((seen,),) = await session.run(query)
-        await session.defer("INSERT INTO sets VALUES ($1)", [(first + count,)])
         if refused:
             raise errors.ProtectedError("refused")
+        ((seen,),) = await session.run(query)
+        await session.defer("INSERT INTO sets VALUES ($1)", [(first + count,)])
         return seen
 
     async with open_store(options_for(tmp_path, postgres.new_database())) as store:
