@@ -4,7 +4,6 @@ from tools.mutants.mutant import mutant
 
 _FORMAT = "vastskyd/objects/sets/file_format.py"
 _FILES = "vastskyd/objects/index/files.py"
-_SET_ROWS = "vastskyd/objects/index/sets.py"
 _POSTGRES = "vastskyd/objects/index/postgres.py"
 
 _SYNCED = "tests/objects/test_crashes.py::test_file_and_directories_are_synced_before_the_commit"
@@ -162,6 +161,20 @@ MUTANTS = (
         "tests/objects/test_store.py::test_one_of_many_conditional_puts_wins",
     ),
     mutant(
+        "objects-refused-rows-written",
+        "the next transaction on a connection commits the rows of a refused request",
+        _POSTGRES,
+        ('self.begin, self._deferred = "", []', 'self.begin = ""'),
+        "tests/objects/test_postgres.py::test_deferred_rows_belong_to_their_transaction",
+    ),
+    mutant(
+        "objects-workers-not-asked",
+        "a key is reported as revoked while a worker process accepts it",
+        "vastskyd/objects/cluster/gateway.py",
+        ("await self._workers.ask()", "[]"),
+        "tests/objects/cluster/test_workers.py::test_all_processes_serve_count_and_revoke_keys",
+    ),
+    mutant(
         "objects-drain-ignores-racks",
         "a drain puts both copies in one rack",
         "vastskyd/objects/maintenance.py",
@@ -192,7 +205,7 @@ MUTANTS = (
     mutant(
         "objects-drained-set-accepts-files",
         "a gateway with old settings stores an object on a set that is about to be deleted",
-        _SET_ROWS,
+        _FILES,
         ("    if closed:", "    if False:"),
         f"{_CLAIMS}::test_a_closed_set_gets_no_files_until_it_is_reopened",
     ),
