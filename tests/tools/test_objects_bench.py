@@ -1,6 +1,7 @@
 """The object benchmark counts only requests that the server has really answered."""
 
 import itertools
+import os
 import sqlite3
 from contextlib import closing
 
@@ -52,9 +53,17 @@ def test_signed_load_with_tls(start, tmp_path):
         assert server.cpu_s()
 
 
-def test_cost_in_a_cluster_covers_all_its_parts(tmp_path):
+def test_cost_in_a_cluster_covers_all_its_parts(tmp_path, monkeypatch):
+    def cpu_s(pids):
+        processes.append(len(list(servers._with_children(pids))))
+        return servers.cpu_s(pids)
+
     require_history("0.7.0")
+    processes = []
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(8))
+    monkeypatch.setattr(cluster, "cpu_s", cpu_s)
     rows = cluster.costs(tmp_path, "0.7.0", [load.Workload("large", 2**20, 2)], 1)
     for row in (rows["PUT large"], rows["GET large"]):
         assert row["Sets"][0] > row["Front"][0] / 10 > 0
         assert min(row["Index"] + row["Ratio"]) > 0
+    assert processes.count(1) == len(processes) / 3, "both fronts must have one process"

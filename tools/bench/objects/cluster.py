@@ -30,7 +30,9 @@ _BYTES_MAX = 32 * MIB
 
 
 @contextmanager
-def store(directory: Path, release: str = "", *, tls: bool = False) -> Iterator[Server]:
+def store(
+    directory: Path, release: str = "", *, tls: bool = False, cores: int = 0
+) -> Iterator[Server]:
     """The index's user may be unable to enter `directory`, whose path may also be too long for a
     socket. So the store is in the temporary directory, which must be on the same file system."""
     if os.stat(tempfile.gettempdir()).st_dev != directory.stat().st_dev:
@@ -41,6 +43,7 @@ def store(directory: Path, release: str = "", *, tls: bool = False) -> Iterator[
         patch.object(objects, "READY_WAIT_S", LIMIT_S),
     ):
         started_s = time.monotonic()
+        site.cores = cores or site.cores
         site.keys = (GatewayKey(id=KEY_ID, secret=SECRET),)
         if not tls:
             site.index.change(s3_identity=None)
@@ -82,7 +85,9 @@ def costs(
     """Loads both stores at the same time, because a shared core's speed varies within seconds."""
     table: dict[str, dict[str, list[float]]] = defaultdict(dict)
     with ExitStack() as stack:
-        servers = [stack.enter_context(store(directory, each, tls=True)) for each in (release, "")]
+        # Workers add CPU time, so the ratio would depend on the machine's cores.
+        stores = (store(directory, each, tls=True, cores=1) for each in (release, ""))
+        servers = [stack.enter_context(each) for each in stores]
         threads = stack.enter_context(ThreadPoolExecutor(len(servers)))
         for workload in workloads:
             turns = [_turns(each, workload) for each in servers]
