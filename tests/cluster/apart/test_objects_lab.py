@@ -35,6 +35,19 @@ try:
 except OSError as error:
     print(getattr(error, "code", "no answer"))
 """
+# A guest has one core.
+FOUR_CORES = """\
+set -e
+mkdir -p /run/systemd/system/{unit}.d
+cat >/run/systemd/system/{unit}.d/cores.conf <<'END'
+[Service]
+ExecStart=
+ExecStart=/usr/bin/python3 -c 'import os; os.sched_getaffinity = lambda _: range(4); \
+from vastskyd.objects.program.main import main; main()' \
+--require-mount --cluster-gateway %t/vastsky/served/%i
+END
+systemctl daemon-reload
+"""
 
 
 class Site(Cluster):
@@ -143,6 +156,23 @@ def test_the_head_of_the_index_loses_power(site: Site) -> None:
     assert site.gateway_runs(MANAGER) == runs
     site.power_on(INDEX_HEAD)
     site.wait_until_healthy()
+
+
+def test_a_worker_starts_and_stops_in_the_units_sandbox(site: Site) -> None:
+    """The next test fences this gateway."""
+    head = site[site.store().index.head]
+    volume = head.run("ls /run/vastsky/served/*/control/pg_hba.conf").stdout.split("/")[4]
+    unit = f"vastsky-gateway@{volume}.service"
+    head.run(FOUR_CORES.format(unit=unit), 120)
+    for _ in range(2):
+        head.run(f"systemctl restart {unit}", JOB_S)
+    worker = f"pgrep -P $(systemctl show -P MainPID {unit})"
+    (pid,) = head.run(worker).stdout.split()
+    site.client.check()
+    eventually("both answer", lambda: site.store().state is views.StoreState.SERVING, 120)
+    assert head.run(worker).stdout.split() == [pid]
+    journal = head.run(f"journalctl -b -o cat -u {unit}", 120).stdout
+    assert "Failed with result" not in journal
 
 
 def test_an_isolated_head_of_the_index_does_not_answer_from_memory(site: Site) -> None:
