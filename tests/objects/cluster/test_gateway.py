@@ -160,7 +160,8 @@ def test_volumes_start_with_another_ca_of_the_manager(site, s3):
     """As in a store that adopts restored volumes."""
     own = site.add_set(1)
     put(s3, "a")
-    context = SimpleNamespace(certify=certify, wall_s=time.time())
+    records = SimpleNamespace(the_cluster=lambda: SimpleNamespace(created_s=time.time()))
+    context = SimpleNamespace(certify=certify, wall_s=time.time(), records=records)
     ca = new_ca(context, "media")
     pairs = internal_pair(context, ca), tls_pair(context, ca, ("127.0.0.1",))
     internal, public = (TlsIdentity(certificate=each.certificate, key=each.key) for each in pairs)
