@@ -4,18 +4,20 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 from contextlib import ExitStack
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from tests.backups.volume import BLOCK_BYTES, children, digest, restic
 from tests.kernel.loops import flushes, loop_device
-from tools.bench.distant_target import distant_target
-from vastskyd.backups import restore
+from tools.bench.distant_target import _Handler, distant_target
+from vastskyd.backups import restore, view
 from vastskyd.backups.restic import Repository
-from vastskyd.model.errors import DamagedError, DeviceError
+from vastskyd.model.errors import DamagedError, DeviceError, UnreachableError
 from vastskyd.model.units import MIB, TIB
 from vastskyd.stream.device_writer import open_exclusive
 
@@ -99,6 +101,42 @@ def test_full_destination_is_not_blamed_on_the_target(volume, backup, small_file
     assert not [*small_file_system.iterdir(), *volume.locks()]
 
 
+def test_target_that_becomes_full_during_a_restore(volume, backup, monkeypatch):
+    """restic is started again with --no-lock if it cannot refresh or remove its lock."""
+    monkeypatch.setattr(_Handler, "do_DELETE", lambda request: request.send_error(507))
+    kill_group, sinks = view.kill_group, []
+
+    def kill_late(child):  # as if it were waiting for the device
+        monkeypatch.setattr(view, "kill_group", kill_group)
+        threading.Timer(3, kill_group, (child,)).start()
+
+    monkeypatch.setattr(view, "kill_group", kill_late)
+    before_restic(monkeypatch, lambda _: sinks.append(str(children()).count("sink_server")))
+    with distant_target(volume.folder, 0.001) as server:
+        volume.use(replace(volume.access, url=server.url))
+        assert digest(volume.restored(backup)) == digest(volume.image(backup.content))
+    assert sinks == [1, 1]
+
+
+def test_missing_index_is_damage(volume):
+    volume.write(0)
+    volume.back_up()
+    (index,) = volume.repository.glob("index/*")
+    volume.write(20)
+    backup = volume.back_up()
+    index.unlink()
+    with pytest.raises(DamagedError):
+        volume.restored(backup)
+
+
+def test_sink_that_cannot_mount_dumps_no_core(volume, backup):
+    with (volume.directory / "out").open("w+b") as file:
+        command = [sys.executable, "-m", "vastskyd.backups.sink_server", "1", f"{file.name}/absent"]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, bufsize=0) as server:
+            server.stdin.write(msgspec.json.encode(backup) + b"\n")
+            assert server.wait(60) == 1
+
+
 def test_death_of_the_sink(volume, backup, monkeypatch):
     read_lines = restore.read_lines
 
@@ -147,3 +185,20 @@ def test_intact_snapshot_with_other_files_is_damage(volume, backup, change):
         with pytest.raises(DamagedError, match="the backup is damaged"):
             volume.target.restore_to(replace(backup, id=other), file.fileno())
         assert not any(os.pread(file.fileno(), MIB, 0))
+
+
+def test_status_lines_do_not_hide_a_target_that_falls_silent(volume, backup, monkeypatch):
+    pack, send, ended = volume.packs()[0].name, _Handler._send_file, threading.Event()
+
+    def send_others(request, path):
+        if path.name == pack:
+            ended.wait(120)
+        send(request, path)
+
+    monkeypatch.setattr(_Handler, "_send_file", send_others)
+    with distant_target(volume.folder, 0.001) as server, ExitStack() as stack:
+        stack.callback(ended.set)
+        volume.use(replace(volume.access, url=server.url), patience_s=3)
+        with pytest.raises(UnreachableError):
+            volume.restored(backup)
+    assert not volume.locks()

@@ -98,7 +98,7 @@ _DAMAGED: Final = _Cause(
     r"ciphertext verification failed|invalid data returned|contains errors|is damaged|too short"
     r"|not found in (the )?(repository|index)|does not exist|no such file|hash does not match"
     r"|data seems to be missing|index is not complete|missing from repo|decrypting"
-    r"|nonce is invalid",
+    r"|nonce is invalid|unknown blob",
     DamagedError,
     "has damaged or missing data",
     _REPAIR,
@@ -146,7 +146,7 @@ def is_permanent(access: BackupAccess, line: str) -> bool:
 
 
 def is_about_locking(error: VastskyError) -> bool:
-    """Whether restic could not lock the repository, and has therefore done nothing."""
+    """Whether restic could not create, refresh or remove its lock."""
     return bool(
         re.search(r"<lock/|unable to create lock|is locked by another|damaged lock", error.message)
     )

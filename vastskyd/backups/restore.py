@@ -1,6 +1,7 @@
 """Reads a whole backup, either in order with `restic dump`, or faster with `restic restore`."""
 
 import io
+import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from typing import Final
@@ -55,18 +56,17 @@ def write_device(
     repository: Repository, backup: Backup, fd: int, limits: Limits, progress: Progress
 ) -> None:
     """Restores to a device or file that reads as zeros, and flushes it."""
-    with ExitStack() as stack:
-        path = None
-        if backup.data_bytes <= SINK_MAX_BYTES:
-            with suppress(DeviceError):  # it needs root and /dev/fuse
-                sink = _SinkServer(start_server(stack, "sink_server", fd), limits)
-                path = sink.mount(msgspec.json.encode(backup) + b"\n")
-        if path is not None:
-            _fill(repository, backup, sink, path, progress)
+    if backup.data_bytes <= SINK_MAX_BYTES:
+        with suppress(_NoSinkError):
+            _restore_to_sink(repository, backup, fd, limits, progress)
             return
     with VolumeWriter(fd, blank=True) as writer:
         read_in_order(repository, backup, writer.put, progress)
         writer.end()
+
+
+class _NoSinkError(Exception):
+    """The sink needs root and /dev/fuse."""
 
 
 class _SinkServer(Server):
@@ -95,10 +95,32 @@ class _SinkServer(Server):
             self._limits.check_cancelled()
 
 
-def _fill(
-    repository: Repository, backup: Backup, sink: _SinkServer, path: str, progress: Progress
+def _restore_to_sink(
+    repository: Repository, backup: Backup, fd: int, limits: Limits, progress: Progress
 ) -> None:
-    def restore(options: Sequence[str]) -> None:
+    servers: list[subprocess.Popen[bytes]] = []
+
+    def attempt(options: Sequence[str]) -> None:
+        """Each attempt needs a new sink, which accepts every byte only once."""
+        # A late write of an incomplete window would put old data back into its gaps.
+        while any(each.poll() is None for each in servers):
+            limits.cancel.wait(POLL_MS / 1000)
+            limits.check_cancelled()
+        with ExitStack() as stack:
+            try:
+                servers.append(start_server(stack, "sink_server", fd))
+                sink = _SinkServer(servers[-1], limits)
+                path = sink.mount(msgspec.json.encode(backup) + b"\n")
+            except DeviceError:
+                raise _NoSinkError from None
+            try:
+                fill(sink, path, options)
+            except VastskyError:
+                sink.is_complete(POLL_MS)  # restic would blame the target for the sink's failure
+                raise
+            sink.finish()
+
+    def fill(sink: _SinkServer, path: str, options: Sequence[str]) -> None:
         command = ("restore", "--json", "--exclude-xattr=*", f"--target={FOLDER}", *options)
         with repository.start(
             *command, backup.id, cwd=path, writes_cwd=True, waits_for_source=sink.is_blocked
@@ -109,12 +131,7 @@ def _fill(
                         progress(min(done_bytes, backup.data_bytes), backup.data_bytes)
             run.finish()
 
-    try:
-        _reading(repository, restore)
-    except VastskyError:
-        sink.is_complete(POLL_MS)  # restic would blame the target for the sink's failure
-        raise
-    sink.finish()
+    _reading(repository, attempt)
 
 
 def _reading(repository: Repository, action: Callable[[Sequence[str]], None]) -> None:

@@ -160,8 +160,9 @@ def _follow_parent(sink: Sink) -> None:
 def main(fd: int, mount_point: str) -> None:
     backup = msgspec.json.decode(sys.stdin.buffer.readline(), type=Backup)
     sink = Sink(backup, VolumeWriter(fd, blank=True))
-    threading.Thread(target=_follow_parent, args=(sink,), daemon=True).start()
     fuse = _mount(mount_point)
+    # Not before the mount, which can fail: Python aborts if it exits while a thread reads stdin.
+    threading.Thread(target=_follow_parent, args=(sink,), daemon=True).start()
     os.write(sys.stdout.fileno(), b"ready\n")
     with _reporting_errors():
         _serve(fuse, sink)

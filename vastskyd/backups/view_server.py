@@ -149,10 +149,11 @@ def main(fd: int, mount_point: str) -> None:
     encoded = sys.stdin.buffer.readline()
     if not encoded:
         return
-    threading.Thread(target=_exit_with_parent, daemon=True).start()
     # The kernel's own readahead would continue into unchanged pieces.
     os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM)
     pyfuse3.init(PieceFileSystem(fd, encoded), mount_point, {"ro", "fsname=vastsky-backup"})
+    # Not before the mount, which can fail: Python aborts if it exits while a thread reads stdin.
+    threading.Thread(target=_exit_with_parent, daemon=True).start()
     _report("ready")
     trio.run(pyfuse3.main)
 
