@@ -143,7 +143,7 @@ class Office(Cluster):
         """Yields an outcome, which is complete once every client has continued after the step. An
         I/O error ends a writer, and so fails the step."""
         self._new_journals()
-        failures = self.s3.check()["failures"]
+        self.s3.check()
         last = max(event.number for event in self._events())
         counts = {protocol: writer.count() for protocol, writer in self.writers.items()}
         outcome = self.outcomes[step] = Outcome()
@@ -159,7 +159,7 @@ class Office(Cluster):
             writes = writer.writes()[counts[protocol] :]
             outcome.pauses_s[protocol] = round(max(end - start for start, end in writes), 1)
         outcome.pauses_s["S3"] = requests["stall_s"]
-        outcome.failed_requests = requests["failures"] - failures
+        outcome.failed_requests = requests["failures"]
         outcome.events = [event for event in self._events() if event.number > last]
         print(f"longest pauses: {outcome.pauses_s}")
 

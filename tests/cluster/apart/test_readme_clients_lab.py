@@ -22,7 +22,7 @@ pytestmark = pytest.mark.lab
 
 PREVIOUS = list(history.RELEASES)[-1]
 # Well below the minute for which a failover waits if only vastskyd has stopped.
-CRASH_FAILOVER_S = 40
+CRASH_LIMITS_S = {"node-unreachable": 15, "volume-attached": 40}
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +47,7 @@ def unnoticed(office, step):
         yield outcome
     assert not outcome.failed_requests
     assert not outcome.logged(TIMED_OUT)
-    assert not outcome.logged("Traceback.*|.*ordering cycle.*|.*stopping anyway")
+    assert not outcome.logged("Traceback.*|.*ordering cycle.*|.*stopping anyway|.* --force.*")
     assert not outcome.floods()
 
 
@@ -89,6 +89,7 @@ def test_upgrades_and_plain_reboots(office, debs):
         with unnoticed(office, f"reboot of {name}") as outcome:
             reboot(office, name)
         assert "node-unreachable" not in kinds(outcome)
+    assert any(each.logged("handed the leadership over") for each in office.outcomes.values())
 
 
 def test_upgrades_and_reboots_in_maintenance(office, debs):
@@ -111,10 +112,10 @@ def test_a_power_cut_still_fails_over_promptly(office):
         office.s3.check()
         office.power_on(name)
         office.await_return(name)
-    for kind in ("node-unreachable", "volume-attached"):
-        after_s = min(each.time_s for each in outcome.events if each.kind == kind) - outcome.began_s
+    for kind, limit_s in CRASH_LIMITS_S.items():
+        after_s = max(each.time_s for each in outcome.events if each.kind == kind) - outcome.began_s
         print(f"{kind} after {after_s:.1f} s")
-        assert after_s < CRASH_FAILOVER_S
+        assert after_s < limit_s
 
 
 def test_no_acknowledged_write_was_lost(office):
