@@ -1,4 +1,4 @@
-"""An export server that starts slowly is waited for, not restarted."""
+"""An export server that starts or stops slowly is waited for, not restarted."""
 
 from contextlib import suppress
 
@@ -44,3 +44,18 @@ async def test_start_that_exceeds_the_timeout_completes():
 
 async def test_start_that_hangs_is_cancelled_eventually():
     assert await start(timeouts=1000, attempts=START_ATTEMPTS + 1) == (False, 1)
+
+
+async def test_a_listing_during_a_stop_does_not_make_the_exit_unexpected():
+    async def run_after_listing(argv, timeout_s):
+        await exports.exports()
+        await world.systemd(argv, timeout_s)
+
+    async with qemu_world() as world:
+        run = world.systemd.run_directory
+        exports = QemuExports(run / "vastsky", run / "credentials", run_after_listing)
+        for head in ("head1", "head2"):
+            await exports.ensure_server(world.server(NodeId(head)))
+        await exports.stop_server(NodeId("head1"))
+        await world.crash(NodeId("head2"))
+        assert await exports.ended() == "head2"

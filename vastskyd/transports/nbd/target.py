@@ -99,6 +99,7 @@ class QemuExports:
         self._heads: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._adding = asyncio.Lock()
         self._deaths = ExitWatcher()
+        self._stopping: set[NodeId] = set()
         # Counts starts of units that have not received a command yet.
         self._start_attempts: Counter[NodeId] = Counter()
         # Of the servers that drain nothing, and have no device open without an export.
@@ -200,7 +201,11 @@ class QemuExports:
         del self._start_attempts[head]
         # In a shutdown, the unit already has a stop job, which waits until vastskyd has exited.
         stop = ("systemctl", "stop", "--job-mode=ignore-dependencies", export_unit(head))
-        await self._run(stop, STOP_TIMEOUT_S)
+        self._stopping.add(head)
+        try:
+            await self._run(stop, STOP_TIMEOUT_S)
+        finally:
+            self._stopping.discard(head)
         if listens(self._socket(head)):
             raise DeviceError(
                 f"the export server for {head} is still running after {export_unit(head)} stopped",
@@ -386,7 +391,8 @@ class QemuExports:
                 if listens(self._socket(head)):
                     raise UnreachableError(f"{error.message}, but its server runs") from error
                 raise
-            self._deaths.watch(head, qmp.pid)
+            if head not in self._stopping:
+                self._deaths.watch(head, qmp.pid)
             yield qmp
 
 
