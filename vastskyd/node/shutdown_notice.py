@@ -32,6 +32,8 @@ REPEAT_S = 10.0
 _RETRY_S = 1.0
 # Before it exits, vastskyd waits this long for any progress, and this long in all.
 STALLED_S, FINISH_MAX_S = 10.0, 45.0
+# A move shows no progress until it ends, and the new head may be starting other services.
+MOVE_S = 30.0
 # The time for the rest of its stop, as TimeoutStopSec of vastskyd.service.
 _STOP_S = 20.0
 # A new leader chooses a standby head only after that head's first report.
@@ -159,7 +161,7 @@ class Departure:
                 while any(least) and not self._client.lacks_majority():
                     if (left := await self._work_left()) < least:
                         least = left
-                        stalled.reschedule(now_s() + STALLED_S)
+                        stalled.reschedule(now_s() + (MOVE_S if left[0] else STALLED_S))
                     # Also at the end: if this host is the only manager, heads have yet to learn it.
                     await self._clock.sleep(_POLL_S)
         except TimeoutError:
