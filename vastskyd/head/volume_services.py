@@ -183,7 +183,8 @@ class VolumeServices:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._pause_s()):
                     await self._wakeup.wait()
-            if not self._wakeup.is_set():
+            # In a shutdown, a poll would only delay systemd, which is stopping a mount's units.
+            if not self._wakeup.is_set() and (self._may_start() or not self.is_mount):
                 await self._poll()
 
     def _pause_s(self) -> float:

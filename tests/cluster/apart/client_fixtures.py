@@ -67,6 +67,7 @@ class Office(Cluster):
 
     def start_clients(self, stack, folder):
         self.hosts.each(lambda guest: guest.run(_KEEP_JOURNAL, LIMIT_S), HOSTS)
+        self.lab.run("systemctl disable --now postgresql", LIMIT_S)  # as the guide suggests
         client = self[CLIENT]
         client.run("systemctl stop vastskyd", LIMIT_S)
         keep_neighbours(client)

@@ -343,7 +343,7 @@ class ServedVolumes:
         directory = self._directory(volume.volume)
         applied = directory.applied()
         if applied is not None and applied.volume.serving.mount is not None:
-            await self._stop_mounted(applied.volume, directory)
+            await self._stop_mounted(applied, directory)
         else:
             if applied is None and volume.serving.address:
                 self._adopt_address(volume, directory)
@@ -363,8 +363,12 @@ class ServedVolumes:
         files = plan.files(volume, str(directory.path)) | {"announced": ""}
         directory.save(Applied(volume, complete=False), files)
 
-    async def _stop_mounted(self, volume: ServedVolume, directory: SettingsDirectory) -> None:
-        await self.withdraw_address(volume.volume)
+    async def _stop_mounted(self, applied: Applied, directory: SettingsDirectory) -> None:
+        volume = applied.volume
+        self._end_announcement(volume.volume)
+        # A shutdown has withdrawn the address already, and clients wait for each call of systemctl.
+        if directory.has("announced") or not applied.complete:
+            await self.withdraw_address(volume.volume)
         directory.clear_problem()
         await self.systemd.job("stop", plan.units(volume))
         if not directory.has("mounted"):
