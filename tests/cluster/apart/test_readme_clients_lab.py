@@ -81,11 +81,16 @@ def test_the_upgrade_from_the_previous_release(office, debs):
     assert "leg-lost" not in kinds(outcome)
 
 
-def test_upgrades_and_plain_reboots(office, debs):
-    for name in office.hosts_by_load():
+def test_upgrades_without_maintenance(office, debs):
+    for name in HOSTS:
         with unnoticed(office, f"upgrade of {name}") as outcome:
             upgrade(office, debs, name)
         assert "leg-lost" not in kinds(outcome)
+
+
+def test_plain_reboots(office):
+    """They do not alternate with the upgrades, after which the leader would be another host."""
+    for name in office.hosts_by_load():
         with unnoticed(office, f"reboot of {name}") as outcome:
             reboot(office, name)
         assert "node-unreachable" not in kinds(outcome)
