@@ -51,7 +51,7 @@ assert TEXT not in seen, "the write was not encrypted"
 """
 _MEMORY = """\
 cat /proc/meminfo
-for cgroup in $(grep -lis '/{name}[^/]*[.]service' /proc/[0-9]*/cgroup); do
+for cgroup in $(grep -lisP '/{name}(?!-lab-)[^/]*[.]service' /proc/[0-9]*/cgroup); do
     grep -s ^Pss: ${{cgroup%/*}}/smaps_rollup || true
 done
 """
