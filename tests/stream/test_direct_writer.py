@@ -4,6 +4,7 @@ import errno
 import os
 import random
 import subprocess
+import threading
 from itertools import pairwise
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import pytest
 
 from tests.kernel.loops import attached, flushes
 from tests.requirements import require_program
+from vastskyd.io_priority import IDLE, io_priority
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
 from vastskyd.model.units import KIB, MIB
 from vastskyd.stream import direct_writer, images
@@ -134,3 +136,17 @@ def test_image_is_imported_directly_and_stays_thin(image, monkeypatch, format_, 
         assert bios(device) - before < 64
     assert not blank or allocated(image) == [0, 1, 2, 3, 4, 6, 7, 15]
     assert hash(image.read_bytes().rstrip(b"\0")) == hash(content.rstrip(b"\0"))
+
+
+def test_writes_do_not_inherit_the_idle_class(image, monkeypatch):
+    def pwritev(*arguments, real=os.pwritev):
+        thread = str(threading.get_native_id())
+        priorities.append(subprocess.check_output(["ionice", "-p", thread], text=True))
+        return real(*arguments)
+
+    require_program("ionice", "util-linux")
+    priorities = []
+    monkeypatch.setattr(os, "pwritev", pwritev)
+    with io_priority(IDLE):
+        write(image, [(0, b"x" * MIB)])
+    assert priorities == ["best-effort: prio 7\n"]

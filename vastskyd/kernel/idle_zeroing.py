@@ -1,22 +1,15 @@
 """Zeroes ranges of a disk at idle I/O priority. Call these functions through `call_client.py`."""
 
-import contextlib
 import ctypes
 import os
-import platform
-from collections.abc import Iterator
 
+from vastskyd.io_priority import IDLE, io_priority
 from vastskyd.kernel import direct_io
 from vastskyd.model.errors import ConflictError
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 # FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE
 _PUNCH_HOLE = 0x01 | 0x02
-# include/uapi/linux/ioprio.h. IOPRIO_WHO_PROCESS with the id 0 means the calling thread.
-_THREAD = (1, 0)
-_IDLE = 3 << 13
-# The C library has no wrapper for ioprio_set(2). The next number is that of ioprio_get(2).
-_IOPRIO_SET = {"x86_64": 251, "aarch64": 30, "riscv64": 30, "ppc64le": 273, "s390x": 282}
 
 # A disk stays open between calls, because udev probes it whenever a writer closes it
 # (the option "watch" in udev(7)). A running call owns its descriptor.
@@ -34,7 +27,7 @@ def zero(device: str, offset_bytes: int, length_bytes: int) -> None:
         if not os.path.samestat(os.fstat(fd), os.stat(device)):
             raise ConflictError(f"{device} has become the name of another disk")
         direct_io.lock_exclusive(fd, offset_bytes, length_bytes)
-        with _idle_priority():
+        with io_priority(IDLE):
             _zero_open(fd, offset_bytes, length_bytes)
         os.fsync(fd)
         direct_io.unlock(fd, offset_bytes, length_bytes)
@@ -57,19 +50,3 @@ def _zero_open(fd: int, offset_bytes: int, length_bytes: int) -> None:
     span = ctypes.c_int64(offset_bytes), ctypes.c_int64(length_bytes)
     if _LIBC.fallocate64(fd, _PUNCH_HOLE, *span) != 0:
         direct_io.zero_open(fd, offset_bytes, length_bytes)
-
-
-@contextlib.contextmanager
-def _idle_priority() -> Iterator[None]:
-    """Puts this thread into the idle class if possible. Its requests inherit that (bio_set_ioprio
-    in the block layer), but only the schedulers bfq and mq-deadline consider it."""
-    is_64_bit = ctypes.sizeof(ctypes.c_void_p) == 8
-    number = _IOPRIO_SET.get(platform.machine()) if is_64_bit else None
-    if number is None or (before := _LIBC.syscall(number + 1, *_THREAD)) < 0:
-        yield
-        return
-    _LIBC.syscall(number, *_THREAD, _IDLE)
-    try:
-        yield
-    finally:
-        _LIBC.syscall(number, *_THREAD, before)  # the thread is reused for other calls

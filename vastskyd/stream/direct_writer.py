@@ -13,6 +13,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Final, Self
 
+from vastskyd.io_priority import LOWEST_BEST_EFFORT, io_priority
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES
 from vastskyd.model.units import KIB, MIB, align_up
 
@@ -118,8 +119,10 @@ class DirectWriter:
         spans = _joined(window.spans)
         if self._blank:
             spans = _joined([each for span in spans for each in _with_data(window.buffer, *span)])
-        for run in _runs(spans):
-            self._store_run(window, run)
+        # Backup jobs are in the idle class, whose requests mq-deadline delays by up to 10 s.
+        with io_priority(LOWEST_BEST_EFFORT):
+            for run in _runs(spans):
+                self._store_run(window, run)
 
     def _store_run(self, window: _Window, run: _Spans) -> None:
         """Writes the spans in one request, together with the old data between and around them."""
