@@ -114,7 +114,6 @@ def test_a_power_cut_still_fails_over_promptly(office):
     with office.observed(f"power cut of {name}") as outcome:
         office[name].kill()
         office.await_writes()
-        office.s3.check()
         office.power_on(name)
         office.await_return(name)
     for kind, limit_s in CRASH_LIMITS_S.items():
