@@ -101,6 +101,24 @@ def test_a_service_moves_while_another_volumes_user_is_stopping(
     on_three(body, ["two"], host)
 
 
+def test_a_move_to_a_former_head_logs_no_error(caplog: pytest.LogCaptureFixture) -> None:
+    """The departing host has stopped its export server for that head, and cannot start it again."""
+
+    async def body(writers: Writers, cluster: SimCluster) -> None:
+        await set_standby(writers, "n3", "n2")
+        await cluster.ask(requests.MaintainNode(node="n2"))
+        await cluster.until("it moves", 30, lambda: is_on(cluster, "three-0", "n3"))
+        await cluster.ask(requests.ResumeNode(node="n2"))
+        await asyncio.sleep(30)
+        caplog.clear()
+        begin_shutdown(cluster, "n3")
+        await cluster.until("it returns", PAUSE_S, lambda: is_on(cluster, "three-0", "n2"))
+        assert "no export server" not in caplog.text
+        assert not [each.message for each in caplog.records if each.levelno >= logging.ERROR]
+
+    on_three(body, ["three"], "n2")
+
+
 @pytest.mark.parametrize("count", long_except([4, 2 * len(UNSHARED)], 4))
 def test_idle_volumes_have_moved_when_the_daemon_exits(count: int) -> None:
     async def body(writers: Writers, cluster: SimCluster) -> None:

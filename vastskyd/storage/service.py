@@ -467,9 +467,10 @@ class StorageRole:
         unchanged settings are skipped.
         """
         asked = False
+        self._servers = {head: each for head, each in self._servers.items() if head in running}
         for spec in (s for s in desired.servers if self.may_start_servers or s.head in running):
             server = ExportServer(spec.head, spec.port, spec.addresses, spec.encryption)
-            if spec.head in running and self._servers.get(spec.head) == server:
+            if self._servers.get(spec.head) == server:
                 continue
             asked = True
             # After a failure the server may be running, but not configured.
