@@ -43,12 +43,14 @@ def test_a_share_moves_while_another_volumes_user_is_stopping(site):
     assert "unreachable" not in site.ctl("events").stdout
 
 
-def test_an_isolated_head_shuts_down_within_two_minutes(site):
+@pytest.mark.parametrize("unmount", ["blocks", "fails"])
+def test_an_isolated_head_shuts_down_within_two_minutes(site, unmount):
     head = site[SECOND]
     head.run(f"echo flushed >{FILES}/file && sync")
     for network in ("A", "B"):
         head.cut_silently(network)
-    head.run(f"systemd-run dd if=/dev/zero of={FILES}/held bs=4096 count=1 conv=fsync")
+    if unmount == "fails":  # a held writer keeps the mount busy
+        head.run(f"systemd-run dd if=/dev/zero of={FILES}/held bs=4096 count=1 conv=fsync")
     began_s = time.monotonic()
     head.shutdown(120)
     print(f"the shutdown took {time.monotonic() - began_s:.0f} s")
