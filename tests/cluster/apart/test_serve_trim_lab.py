@@ -15,6 +15,14 @@ CONFIG = "/sys/kernel/config/target"
 UNMAP = f"{CONFIG}/core/fileio_*/volume-*/attrib/emulate_tpu"
 ACLS = f"{CONFIG}/iscsi/*volume*/tpgt_1/acls"
 OTHER = "iqn.1991-05.com.example:other"
+# For heads whose Block Limits page is too short; see docs/reference/upstream-faults.md.
+SELECT_UNMAP = """\
+udevadm settle; cd /sys/block/sda
+[ $(cat device/vpd_pgb0 | wc -c) -ge 64 ] || {
+    echo unmap | tee device/scsi_disk/*/provisioning_mode
+    echo 4194304 >queue/discard_max_bytes
+}
+""".strip()
 
 
 @pytest.fixture
@@ -29,6 +37,9 @@ def test_trims_and_changed_initiators_lose_no_session_and_no_write(cluster):
 
     def on_head(condition):
         eventually(condition, lambda: head.run(condition, check=False).exit == 0, 90)
+
+    def trim(options=""):
+        client.run(f"{SELECT_UNMAP}; blkdiscard -f {options} {disk}", 60)
 
     def mapped_bytes():
         return 512 * int(head.run("dmsetup status --noflush --target thin").stdout.split()[4])
@@ -52,19 +63,20 @@ def test_trims_and_changed_initiators_lose_no_session_and_no_write(cluster):
     client.run("dd if=/dev/urandom of=/root/data bs=1M count=8")
     client.run(f"dd if=/root/data of={disk} bs=1M oflag=direct", 60)
     before = mapped_bytes()
-    client.run(f"blkdiscard -f -o 4M -l 4M {disk}", 60)
+    trim("-o 4M -l 4M")
     assert before - mapped_bytes() == 4 * MIB
     assert head.run(session).stdout == first
 
     # The head still caches the trimmed pages. This write ends inside one of them.
-    client.run(f"blkdiscard -f -z -o 7M -l 1M {disk} && blkdiscard -f -o 3M -l 1M {disk}", 60)
+    client.run(f"blkdiscard -f -z -o 7M -l 1M {disk}", 60)
+    trim("-o 3M -l 1M")
     client.run(f"dd if=/root/data of={disk} bs=512 count=9 seek=6144 oflag=direct", 60)
     head.kill()
     cluster.ctl("volume failover data head1 --yes", 120)
     client.run(f"dd if={disk} of=/root/found bs=1M count=8 iflag=direct", 150)
     client.run("cmp -n 3M /root/found /root/data && cmp -n 4608 -i 3M:0 /root/found /root/data")
     client.run("cmp -n 1M -i 7M:0 /root/found /dev/zero")
-    client.run(f"blkdiscard -f {disk}", 60)
+    trim()
 
     cluster.ctl(f"volume serve data --initiator {OTHER}")
     listed = f"ls {ACLS}"
