@@ -200,7 +200,7 @@ def maintain(name: str, require_idle: bool, options: RequestOptions, **plan: Any
 
     \b
     Examples:
-      vastskyctl node maintain store3 --until-online --require-idle && ssh store3 reboot
+      vastskyctl node maintain store3 --until-online --require-idle
       vastskyctl node maintain store3 --duration 4h --evacuate
 
     With --json: Job.
