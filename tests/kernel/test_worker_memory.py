@@ -1,4 +1,4 @@
-"""The worker's memory is locked, so it must return the buffers of calls that carry data."""
+"""The memory of the worker is locked, so it must stay small."""
 
 import subprocess
 import sys
@@ -29,3 +29,19 @@ asyncio.run(main(call_worker.start()))
 def test_large_buffers_are_returned() -> None:
     before, after = map(int, subprocess.check_output([sys.executable, "-c", PROGRAM]).split())
     assert after - before < 8
+
+
+COLLECTING = """
+import gc
+import vastskyd.program
+from vastskyd.kernel import call_worker
+
+worker = call_worker.start()
+gc.collect()
+with open("/proc/self/smaps_rollup") as memory:
+    print(int(memory.read().split("Private_Dirty:")[1].split()[0]) >> 10)
+"""
+
+
+def test_garbage_collection_does_not_copy_the_shared_modules() -> None:
+    assert int(subprocess.check_output([sys.executable, "-c", COLLECTING])) < 6

@@ -7,6 +7,7 @@ be restarted at any time. The kernel kills the worker together with vastskyd, so
 after the next vastskyd has started.
 """
 
+import gc
 import os
 import pickle
 import queue
@@ -48,6 +49,7 @@ def start() -> CallWorker:
     """Forks the worker process. Must be called before threads or an event loop are started."""
     ours, theirs = socket.socketpair()
     parent = os.getpid()
+    gc.freeze()  # otherwise the collectors would copy the pages that both processes share
     pid = os.fork()
     if pid == 0:
         try:
