@@ -43,5 +43,7 @@ def test_cpu_time_is_reported_for_each_host():
 
 
 def test_memory_adds_up_the_processes():
-    text = "MemTotal: 10240 kB\nMemFree: 1 kB\nMemAvailable: 4096 kB\nPss:  1024 kB\nPss: 2048 kB\n"
+    text = "MemTotal: 10240 kB\nMemFree: 1 kB\nMemAvailable: 4096 kB\n"
+    text += "Pss: 1024 kB ceph-mon\n\nPss: 2048 kB ceph-osd\n"
+    assert ceph.describe_processes(text) == "ceph-mon 1, ceph-osd 2"
     assert ceph.parse_memory(text) == {"daemons (PSS)": 3, "whole host": 6}

@@ -31,6 +31,7 @@ T = TypeVar("T")
 RUN_S = 3
 CEPH, VASTSKY = "Ceph", "Vastsky"
 _HOSTS = (HEAD, STORE)
+_ONE_REPLICA = "warning: some runs may have had only one replica"
 # fio completes a stalled write even if that takes longer.
 _POWER_CUT_S = 20
 _PREPARE = "modprobe aesni-intel && systemctl stop ceph-crash postgresql 'postgresql@*'"
@@ -52,7 +53,8 @@ assert TEXT not in seen, "the write was not encrypted"
 _MEMORY = """\
 cat /proc/meminfo
 for cgroup in $(grep -lisP '/{name}(?!-lab-)[^/]*[.]service' /proc/[0-9]*/cgroup); do
-    grep -s ^Pss: ${{cgroup%/*}}/smaps_rollup || true
+    process=${{cgroup%/*}}
+    echo $(grep -s ^Pss: $process/smaps_rollup) $(cat $process/comm)
 done
 """
 
@@ -127,14 +129,21 @@ def _start_vastsky(lab: Lab, debs: Sequence[Path]) -> Candidate:
 def _await_redundancy(cluster: Cluster) -> None:
     cluster.healthy("bench")
     for line in load.dropped_legs(cluster):
-        print(f"warning: some runs may have had only one replica: {line}", flush=True)
+        print(f"{_ONE_REPLICA}: {line}", flush=True)
 
 
 def _start_ceph(lab: Lab) -> Candidate:
     _boot(lab, (), 8 * GIB)
     device = ceph_cluster.start(lab, OURS)
     print(ceph_cluster.describe(lab), flush=True)
-    return Candidate(CEPH, lab, device, partial(ceph_cluster.await_health, lab))
+    ceph_cluster.await_health(lab)
+    return Candidate(CEPH, lab, device, partial(_await_osds, lab, ceph_cluster.start_epochs(lab)))
+
+
+def _await_osds(lab: Lab, epochs: Sequence[int]) -> None:
+    ceph_cluster.await_health(lab)
+    if ceph_cluster.start_epochs(lab) != epochs:
+        print(f"{_ONE_REPLICA}: an OSD was marked down", flush=True)
 
 
 def _fill(head: Guest, device: str) -> Speed:
@@ -194,12 +203,19 @@ def parse_memory(text: str) -> dict[str, float]:
     return {"daemons (PSS)": mib("Pss"), "whole host": mib("MemTotal") - mib("MemAvailable")}
 
 
+def describe_processes(text: str) -> str:
+    found = re.findall(r"^Pss: +(\d+) kB (.+)", text, re.M)
+    return ", ".join(f"{name} {int(kib) / 1024:.0f}" for kib, name in found)
+
+
 def _compare_memory(both: Sequence[Candidate]) -> None:
     found = {each.name: each.lab.run(_MEMORY.format(name=each.name), 120) for each in both}
     for host in _HOSTS:
         ours, theirs = (parse_memory(found[name][host].stdout) for name in (VASTSKY, CEPH))
         for what in ours:
             _print_pair(f"memory of {host} in MiB, {what}", ours[what], theirs[what])
+        for name, results in found.items():
+            print(f"    {name}: {describe_processes(results[host].stdout)}", flush=True)
 
 
 def _print_pair(what: str, ours: float, theirs: float) -> None:

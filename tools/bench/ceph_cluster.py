@@ -152,6 +152,12 @@ def await_health(lab: Lab) -> None:
     eventually("Ceph is healthy", is_healthy, 90)
 
 
+def start_epochs(lab: Lab) -> list[int]:
+    """Returns the epoch since which each OSD is up. It changes if the OSD drops out and returns."""
+    (osd_map,) = _ask(lab, _command("osd dump"))
+    return [each["up_from"] for each in osd_map["osds"]]
+
+
 def describe(lab: Lab) -> str:
     """Returns the version, and the kind of disk, which selects many of BlueStore's defaults."""
     (osds,) = _ask(lab, _command("osd metadata"))
