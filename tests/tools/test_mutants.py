@@ -8,7 +8,9 @@ import sys
 
 import pytest
 
-from tools.mutants.mutant import Mutant
+from tools.mutants import __main__ as program
+from tools.mutants import runner
+from tools.mutants.mutant import Mutant, mutant
 from tools.mutants.runner import ROOT
 from tools.mutants.table import MUTANTS
 
@@ -21,6 +23,45 @@ def test_a_mutant_can_be_applied(mutant: Mutant) -> None:
 def test_names_are_of_one_mutant_each() -> None:
     names = [mutant.name for mutant in MUTANTS]
     assert len(set(names)) == len(names)
+
+
+# This replaces pytest too, and reports as the plugin does.
+GUARD_TESTS = """
+import json, os, sys, guards
+if guards.FIRST != 1 or "broken.py" in sys.argv:
+    seen = dict.fromkeys(("test", "where", "kind", "message", "assertion"), sys.argv[-1])
+    with open(os.environ["VASTSKY_WITNESS"], "w") as report:
+        json.dump(seen, report)
+    sys.exit(1)
+sys.exit(guards.THIRD != 3)
+"""
+GUARDS = [
+    mutant("first", "", "guards.py", ("1", "0"), "pytest.py"),
+    mutant("first-untested", "", "guards.py", ("2", "0"), "pytest.py"),
+    mutant("first-crashing", "", "guards.py", ("3", "0"), "pytest.py"),
+    mutant("broken-test", "", "guards.py", ("2", "0"), "broken.py"),
+]
+
+
+@pytest.mark.parametrize(
+    ("only", "status", "last_line"),
+    [
+        ("first", 0, "1 of 1 killed"),
+        ("fir", 1, "1 of 3 killed first-untested first-crashing"),
+        ("broken-test", 2, "the tests fail on the unmodified tree; fix them first"),
+    ],
+    ids=["name", "prefix", "broken-test"],
+)
+def test_a_kill_is_due_to_its_mutant_alone(only, status, last_line, tmp_path, monkeypatch, capsys):
+    (tmp_path / "pytest.py").write_text(GUARD_TESTS)
+    (tmp_path / "guards.py").write_text("FIRST, SECOND, THIRD = 1, 2, 3")
+    (tmp_path / "broken.py").touch()
+    monkeypatch.setattr(runner, "ROOT", tmp_path)
+    monkeypatch.setattr(program, "MUTANTS", GUARDS)
+    monkeypatch.setattr(signal, "signal", lambda *_: None)
+    monkeypatch.setattr(sys, "argv", ["mutants", "--only", only])
+    assert program.main() == status
+    assert capsys.readouterr().out.splitlines()[-1] == last_line
 
 
 # In the tree, this file replaces pytest. With the mutant, it runs until its connection is closed.

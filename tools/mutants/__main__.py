@@ -7,10 +7,13 @@ stale one no longer matches the source.
 import argparse
 import signal
 import sys
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
 
 from tools.mutants.mutant import Mutant
-from tools.mutants.runner import STOPPING, Outcome, Verdict, tried, unmutated
+from tools.mutants.runner import STOPPING, Copies, Outcome, Verdict, tried, unmutated
 from tools.mutants.table import MUTANTS
 
 
@@ -24,7 +27,7 @@ def main() -> int:
     parser.add_argument("--lab", action="store_true", help="include mutants that need guests")
     parser.add_argument("--jobs", type=int, default=1, help="number of parallel runs")
     options = parser.parse_args()
-    chosen = [m for m in MUTANTS if _is_chosen(m, options.only)]
+    chosen = _named(options.only or [""])
     if options.list:
         for mutant in chosen:
             print(f"{mutant.name:40} {'lab ' if mutant.lab else ''}{mutant.off}")
@@ -36,30 +39,34 @@ def main() -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: STOPPING.set())
     try:
-        return _run(chosen, options.jobs)
+        with tempfile.TemporaryDirectory(prefix="vastsky-mutants-") as directory:
+            return _run(Copies(Path(directory)), chosen, options.jobs)
     except KeyboardInterrupt:
         print("interrupted")
         return 130
 
 
-def _is_chosen(mutant: Mutant, names: list[str]) -> bool:
-    return not names or any(mutant.name.startswith(name) for name in names)
+def _named(names: list[str]) -> list[Mutant]:
+    """Returns the mutants with these names. A name that no mutant has is a prefix."""
+    prefixes = tuple(set(names) - {mutant.name for mutant in MUTANTS})
+    return [m for m in MUTANTS if m.name in names or m.name.startswith(prefixes)]
 
 
-def _run(chosen: list[Mutant], jobs: int) -> int:
-    print(f"{len(chosen)} mutants; testing the unmodified tree first", flush=True)
-    if wrong := unmutated(chosen):
-        print(wrong)
-        print("the tests fail on the unmodified tree; fix them first")
-        return 2
-    by_lab = sorted(chosen, key=lambda mutant: mutant.lab)
+def _run(copies: Copies, chosen: list[Mutant], jobs: int) -> int:
+    print(f"{len(chosen)} mutants", flush=True)
+    attempt = partial(tried, copies)
     with ThreadPoolExecutor(max_workers=jobs) as pool:
-        outcomes = []
-        for outcome in pool.map(tried, (m for m in by_lab if not m.lab)):
-            outcomes.append(_told(outcome))
-    outcomes += [_told(tried(mutant)) for mutant in by_lab if mutant.lab]  # one lab at a time
-    left = [o.mutant.name for o in outcomes if o.verdict is not Verdict.KILLED]
-    print(f"{len(outcomes) - len(left)} of {len(outcomes)} killed", *left)
+        outcomes = [_told(each) for each in pool.map(attempt, (m for m in chosen if not m.lab))]
+        # One lab at a time. The pool's threads own the copies.
+        outcomes += [_told(pool.submit(attempt, m).result()) for m in chosen if m.lab]
+        killed = [each for each in outcomes if each.verdict is Verdict.KILLED]
+        print("repeating the failed tests on the unmodified tree", flush=True)
+        if wrong := pool.submit(unmutated, copies, killed).result():
+            print(wrong)
+            print("the tests fail on the unmodified tree; fix them first")
+            return 2
+    left = [each.mutant.name for each in outcomes if each.verdict is not Verdict.KILLED]
+    print(f"{len(killed)} of {len(outcomes)} killed", *left)
     return 1 if left else 0
 
 

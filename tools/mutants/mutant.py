@@ -2,6 +2,8 @@
 
 import ast
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -35,14 +37,27 @@ class Mutant:
                 return missing
         return ""
 
-    def apply(self, root: Path) -> None:
+    @contextmanager
+    def applied(self, root: Path) -> Iterator[None]:
         path = root / self.file
-        path.write_text(self._changed(path.read_text()))
+        original = path.read_text()
+        _rewrite(path, self._changed(original))
+        try:
+            yield
+        finally:
+            _rewrite(path, original)
 
     def _changed(self, text: str) -> str:
         for old, new in self.changes:
             text = text.replace(old, new)
         return text
+
+
+def _rewrite(path: Path, text: str) -> None:
+    path.write_text(text)
+    # Python would not notice a change that keeps the size and is made within the same second.
+    for bytecode in path.parent.glob(f"__pycache__/{path.stem}.*.pyc"):
+        bytecode.unlink()
 
 
 def _missing(root: Path, test: str) -> str:

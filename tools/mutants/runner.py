@@ -1,4 +1,4 @@
-"""Applies one mutant to a copy of the tree, and runs its tests."""
+"""Applies one mutant at a time to a copy of the tree, and runs its tests."""
 
 import json
 import os
@@ -9,10 +9,11 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import cached_property
 from pathlib import Path
 
 from tools.mutants.mutant import Mutant
@@ -45,6 +46,7 @@ class Outcome:
     verdict: Verdict
     said: str
     took_s: float = 0.0
+    failed_test: str = ""
 
 
 @dataclass(frozen=True)
@@ -55,24 +57,39 @@ class _Run:
     witness: dict[str, str]
 
 
-def unmutated(mutants: Iterable[Mutant]) -> str:
-    """Runs the tests on the unmodified tree. Returns their output if they fail."""
-    mutants = list(mutants)
-    narrow = {each.narrow for each in mutants if each.lab}
-    for lab in (False, True):
-        tests = tuple(dict.fromkeys(t for each in mutants if each.lab == lab for t in each.tests))
-        if not tests:
-            continue
-        done = _in_copy(None, tests, " ".join(sorted(narrow)) if lab else "", lab=lab)
-        if done.status != _PASSED:
-            return done.output
+class Copies(threading.local):
+    """Gives each thread one copy of the tree for all its mutants, because compiling the modules
+    takes longer than most tests."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    @cached_property
+    def tree(self) -> Path:
+        tree = Path(tempfile.mkdtemp(dir=self._directory)) / "tree"
+        shutil.copytree(ROOT, tree, ignore=_LEFT_OUT, symlinks=True)
+        return tree
+
+
+def unmutated(copies: Copies, killed: Sequence[Outcome]) -> str:
+    """Runs the tests that killed mutants on the unmodified tree. Returns their output if they
+    fail, in which case the kills prove nothing."""
+    for lab, limit_s in ((False, LIMIT_S), (True, LAB_LIMIT_S)):
+        group = [each for each in killed if each.mutant.lab == lab]
+        if tests := sorted({each.failed_test for each in group}):
+            narrow = " ".join(sorted({each.mutant.narrow for each in group} - {""}))
+            done = _pytest(copies.tree, tests, narrow, limit_s * len(tests))
+            if done.status != _PASSED:
+                return done.output or "the tests ended without output"
     return ""
 
 
-def tried(mutant: Mutant) -> Outcome:
-    if why := mutant.stale(ROOT):
+def tried(copies: Copies, mutant: Mutant) -> Outcome:
+    if why := mutant.stale(copies.tree):
         return Outcome(mutant, Verdict.STALE, why)
-    done = _in_copy(mutant, mutant.tests, mutant.narrow, lab=mutant.lab)
+    limit_s = LAB_LIMIT_S if mutant.lab else LIMIT_S
+    with mutant.applied(copies.tree):
+        done = _pytest(copies.tree, ["-x", *mutant.tests], mutant.narrow, limit_s)
     seen = done.witness
     if done.status is None:
         return Outcome(mutant, Verdict.LATE, "the tests timed out", done.took_s)
@@ -82,34 +99,26 @@ def tried(mutant: Mutant) -> Outcome:
         return Outcome(mutant, Verdict.CRASHED, done.output[-2000:], done.took_s)
     where = f"{seen['test']} ({seen['where']}: {seen['kind']}: {seen['message']})"
     verdict = Verdict.KILLED if seen["assertion"] else Verdict.CRASHED
-    return Outcome(mutant, verdict, where, done.took_s)
+    return Outcome(mutant, verdict, where, done.took_s, seen["test"])
 
 
-def _in_copy(mutant: Mutant | None, tests: tuple[str, ...], narrow: str, *, lab: bool) -> _Run:
+def _pytest(tree: Path, arguments: Sequence[str], narrow: str, limit_s: float) -> _Run:
     if STOPPING.is_set():
         raise KeyboardInterrupt
-    with tempfile.TemporaryDirectory(prefix="vastsky-mutant-") as name:
-        tree = Path(name) / "tree"
-        shutil.copytree(ROOT, tree, ignore=_LEFT_OUT, symlinks=True)
-        if mutant is not None:
-            mutant.apply(tree)
-        return _pytest(tree, tests, narrow, LAB_LIMIT_S if lab else LIMIT_S)
-
-
-def _pytest(tree: Path, tests: tuple[str, ...], narrow: str, limit_s: float) -> _Run:
     witness = tree.parent / "witness.json"
+    witness.unlink(missing_ok=True)
     environment = os.environ | {
         "CI": "1",  # hypothesis tries the same examples each time
         "VASTSKY_FAIL_ON_SKIP": "1",
         "PYTHONPATH": str(tree),
-        "PYTHONDONTWRITEBYTECODE": "1",
+        "PYTHONDONTWRITEBYTECODE": "",
         "VASTSKY_CONTRACT_ONLY": narrow,
         REPORT: str(witness),
     }
-    command = (sys.executable, "-m", "pytest", "-x", "-q", "--tb=short", "-p", "no:cacheprovider")
+    command = (sys.executable, "-m", "pytest", "-q", "--tb=short", "-p", "no:cacheprovider")
     began_s = time.monotonic()
     with subprocess.Popen(
-        [*command, "-m", "", "-p", "tools.mutants.witness", *tests],
+        [*command, "-m", "", "-p", "tools.mutants.witness", *arguments],
         cwd=tree,
         env=environment,
         stdin=subprocess.DEVNULL,

@@ -22,6 +22,11 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError(f"vastskyd is imported from {home}, not from the copy")
 
 
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Runs the `long` cases last, because a default case usually detects the mutant."""
+    items.sort(key=lambda item: item.get_closest_marker("long") is not None)
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
