@@ -22,6 +22,11 @@ def long_except(values: Iterable[Any], *defaults: Any) -> list[Any]:
     ]
 
 
+def regression_seeds(*seeds: int) -> list[Any]:
+    """Returns `long` values for `parametrize` that have found faults. Every release runs them."""
+    return [pytest.param(seed, marks=[pytest.mark.long, pytest.mark.regression]) for seed in seeds]
+
+
 def mark_further_cases(cases: list[pytest.Function]) -> None:
     """Applies `@pytest.mark.default_cases(ID, ...)` to the cases of one test: all others become
     `long`. Unlike `long_except`, it can select combinations of several parameters."""

@@ -121,6 +121,7 @@ def test_cell(cell: Cell) -> None:
     run(cell)
 
 
+@pytest.mark.regression
 def test_head_repeats_a_late_query_of_a_pool_that_has_filled_up() -> None:
     run(Cell("two-hosts-mirror", "cloning", "snapshot"), seed=61)
 

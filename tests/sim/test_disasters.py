@@ -11,6 +11,7 @@ from tests.sim.disaster import storm as storms
 from tests.sim.disaster.storm import DisasterStorm
 from tests.sim.disaster.virtual_storm import VirtualStorm
 from tests.sim.fixtures.managers import have
+from tests.tiers import long_except, regression_seeds
 from vastskyd.manager.commands import nodes
 from vastskyd.model.errors import ConflictError
 from vastskyd.simulator import loop
@@ -18,6 +19,7 @@ from vastskyd.simulator import loop
 THREE_HOSTS = 7
 
 
+@pytest.mark.regression
 @pytest.mark.parametrize("seed", [202, 1107, 1158])
 def test_following_the_advice_repairs_a_disaster(seed: int) -> None:
     DisasterStorm.run_seed(seed)
@@ -96,14 +98,11 @@ def test_confirmed_loss_passes() -> None:
     run_with(partial(lose_write, when="before the loss", warning="writes to triple are lost"))
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [920, 1059, 1347, 2014, 2110, 2497])
+@pytest.mark.parametrize("seed", regression_seeds(920, 1059, 1347, 2014, 2110, 2497))
 def test_seeds_that_have_found_faults(seed: int) -> None:
     DisasterStorm.run_seed(seed)
 
 
-@pytest.mark.parametrize(
-    "seed", [1, *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 9))]
-)
+@pytest.mark.parametrize("seed", long_except(range(1, 9), 1))
 def test_following_the_advice_repairs_virtual_machines(seed: int) -> None:
     VirtualStorm.run_seed(seed)

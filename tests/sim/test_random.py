@@ -4,10 +4,10 @@ import pytest
 
 from tests.sim import clone_storm, lossy_storm, served_storm, storm
 from tests.sim.__main__ import STORMS
-from tests.tiers import long_except
+from tests.tiers import long_except, regression_seeds
 
 
-@pytest.mark.parametrize("seed", long_except(range(1, 21), 1, 2))
+@pytest.mark.parametrize("seed", long_except(range(1, 21), 1, 2) + regression_seeds(59))
 def test_random_faults_converge_without_data_loss(seed: int) -> None:
     try:
         storm.run(seed)
@@ -24,7 +24,7 @@ def test_losing_the_managers_records_loses_no_data(seed: int) -> None:
         raise AssertionError(said) from error
 
 
-@pytest.mark.parametrize("seed", long_except([*range(1, 9), 119], 1))
+@pytest.mark.parametrize("seed", long_except(range(1, 9), 1) + regression_seeds(119))
 def test_clones_match_their_sources(seed: int) -> None:
     try:
         clone_storm.run(seed)
@@ -56,7 +56,7 @@ def test_random_faults_with_parity(mode: str, seed: int) -> None:
 @pytest.mark.parametrize(
     "mode", long_except([mode for mode in STORMS if mode.startswith("crypt-")], "crypt-storm")
 )
-@pytest.mark.parametrize("seed", long_except([1, 2, 3, 27], 1))
+@pytest.mark.parametrize("seed", long_except(range(1, 4), 1) + regression_seeds(27))
 def test_random_faults_with_encryption(mode: str, seed: int) -> None:
     try:
         STORMS[mode](seed, None)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim import liveness, runs
 from tests.sim.transient_storm import HEAD, NAME, POLICY, Fault, Setup, TransientStorm
-from tests.tiers import long_except
+from tests.tiers import long_except, regression_seeds
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
@@ -17,8 +17,7 @@ from vastskyd.simulator.kernel.devicemapper.mirrors import FakeMirrorDm
 from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import Raid1Array
 
-# These seeds have found faults.
-FOUND = (
+FOUND = regression_seeds(
     100314,
     100419,
     100869,
@@ -34,7 +33,7 @@ FOUND = (
 )
 
 
-@pytest.mark.parametrize("seed", long_except((*range(1, 12), *FOUND), 1))
+@pytest.mark.parametrize("seed", long_except(range(1, 12), 1) + FOUND)
 def test_storm(seed: int) -> None:
     TransientStorm.run_seed(seed)
 
@@ -227,8 +226,7 @@ def test_a_mirror_leg_fails_as_its_rebuild_ends(monkeypatch: pytest.MonkeyPatch)
     runs.run(main())
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [233, 357])
+@pytest.mark.parametrize("seed", regression_seeds(233, 357))
 def test_a_volume_whose_journal_has_failed_can_be_attached_again(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

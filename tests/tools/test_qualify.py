@@ -1,19 +1,25 @@
 """The release run covers what it claims to cover, and reports every failure."""
 
 import re
+import subprocess
 from collections import Counter
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from tests.contract.suite_fixtures import SUITES
+from tests.requirements import require_program
+from tests.tiers import regression_seeds
 from tools.lab import template
 from tools.lab.host import LabError
-from tools.qualify import plan
-from tools.qualify.__main__ import matching
+from tools.mutants.table import MUTANTS
+from tools.qualify import host_plan, plan
+from tools.qualify.__main__ import changed_since_release, matching, print_selection
 from tools.qualify.scenarios import FEATURES
 from tools.qualify.scheduler import Job, run_jobs
-from tools.qualify.shares import SHARES, file_of, in_share, uses_shared_cluster
+from tools.qualify.shares import SHARES, file_of, needs_of, uses_shared_cluster
+from tools.releases import history
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -35,9 +41,84 @@ def test_every_feature_of_the_readme_has_scenarios(inventory):
         assert [plan.select(inventory, each) for each in scenarios]
 
 
-def test_successive_seeds_select_each_host_test_once():
-    for name in map(str, range(50)):
-        assert sum(in_share(name, seed) for seed in range(1000, 1000 + SHARES)) == 1
+def cases(function, count, *markers):
+    return {f"tests/{function}[{number}]": markers for number in range(count)}
+
+
+def test_each_seed_selects_a_case_of_each_function_in_turn():
+    first, second = cases("sim/a.py::test", 3, "long"), cases("sim/b.py::test", 1, "long")
+    runs = [host_plan.long_tests(first | second, seed).keys() for seed in (7, 8, 9)]
+    assert all(run & first.keys() and run & second.keys() for run in runs)
+    assert set().union(*runs) == (first | second).keys()
+
+
+def test_variants_of_a_default_case_rotate_and_regression_seeds_do_not():
+    tests = cases("sim/a.py::test", 50, "long")
+    default, found, *variants = tests
+    tests |= {default: [], found: [mark.name for mark in regression_seeds(1)[0].marks]}
+    runs = Counter(t for seed in range(7, 7 + SHARES) for t in host_plan.long_tests(tests, seed))
+    assert runs == {found: SHARES, **dict.fromkeys(variants, 1)}
+
+
+def test_guest_tests_and_cells_are_left_to_their_own_jobs():
+    tests = cases("a.py::test", 1, "long", "lab") | cases("sim/test_cross.py::test_cell", 1, "long")
+    assert not host_plan.long_tests(tests, 7)
+
+
+def test_fixtures_do_not_count_as_markers():
+    test = "tests/peers/test_a.py::test"
+    needs = needs_of(Mock(iter_markers=lambda: [pytest.mark.long], fixturenames=["lab", "rows"]))
+    assert test in host_plan.long_tests({test: needs}, 7)
+    assert plan.guest_jobs({test: needs}, [test], has_uml=True)[0].name == "fault-matrix@uml"
+
+
+def test_mutants_of_changed_files_always_run_and_the_others_rotate():
+    changed = {MUTANTS[0].file}
+    runs = Counter(m for seed in range(SHARES) for m in host_plan.mutants(MUTANTS, changed, seed))
+    assert runs == {mutant: SHARES if mutant.file in changed else 1 for mutant in MUTANTS}
+
+
+def test_changes_are_counted_from_the_last_release(tmp_path, monkeypatch):
+    require_program("git", "git")
+    script = """
+        git init -q && git config user.name a && git config user.email a@example.org
+        touch same committed edited && git add . && git commit -qm release && git rev-parse HEAD
+        echo >committed && git commit -qam later && echo >edited
+    """
+    monkeypatch.setenv("GIT_CONFIG_GLOBAL", "/dev/null")
+    commit = subprocess.check_output(["sh", "-ec", script], cwd=tmp_path, text=True).strip()
+    monkeypatch.setattr(history, "ROOT", tmp_path)
+    assert changed_since_release() is None  # as in a shallow clone
+    monkeypatch.setitem(history.RELEASES, list(history.RELEASES)[-1], history.Release(commit, 0))
+    assert changed_since_release() == {"committed", "edited"}
+
+
+def test_without_history_each_mutant_runs_in_one_job(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(history, "ROOT", tmp_path)
+    jobs = host_plan.mutant_jobs(host_plan.mutants(MUTANTS, changed_since_release(), 7))
+    assert "all files count as changed" in capsys.readouterr().out
+    runs = [(w, "--lab" in job.command) for job in jobs for w in job.command if "--only=" in w]
+    assert sorted(runs) == sorted((f"--only={mutant.name}", mutant.lab) for mutant in MUTANTS)
+
+
+def test_a_share_is_spread_over_jobs_that_do_not_depend_on_other_tests():
+    tests = cases("sim/a.py::test", 100 * SHARES, "long") | cases("a.py::test", 1, "long")
+    chosen = host_plan.long_tests(tests, 7)
+    jobs = host_plan.long_jobs(chosen)
+    assert len(jobs) == host_plan.SIMULATION_PARTS + 1
+    for test, reason in chosen.items():
+        (alone,) = host_plan.long_jobs({test: reason})
+        assert [job.name for job in jobs if test in job.command] == [alone.name]
+
+
+def test_list_gives_the_reason_for_each_test(capsys):
+    tests = cases("a.py::test", 1, "long") | cases("b.py::test", 1, "long", "regression")
+    print_selection(host_plan.long_jobs(host_plan.long_tests(tests, 7)), in_full=True)
+    assert capsys.readouterr().out.splitlines() == [
+        "job long-others: one case of its function (1), regression seed (1)",
+        "    tests/a.py::test[0] (one case of its function)",
+        "    tests/b.py::test[0] (regression seed)",
+    ]
 
 
 def test_successive_seeds_cover_all_guest_tests(inventory):

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Sequence
 from fnmatch import fnmatch
 from pathlib import Path
@@ -15,10 +16,11 @@ from tools.lab.image import ensure_image
 from tools.lab.kernels import BACKPORTS, STABLE, UML
 from tools.lab.template import ensure_template, uml_is_usable
 from tools.mutants.table import MUTANTS
-from tools.qualify import plan
+from tools.qualify import host_plan, plan
 from tools.qualify.scenarios import FEATURES
 from tools.qualify.scheduler import Job, run_jobs
-from tools.qualify.shares import SHARES, in_share
+from tools.qualify.shares import SHARES
+from tools.releases.history import NoHistoryError, changed_files
 
 LOGS = Path("build/release")
 CORES = len(os.sched_getaffinity(0))
@@ -28,7 +30,8 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./run test --release", description=__doc__)
     parser.add_argument(
         "--seed", type=int, default=int(time.time() // 86400),
-        help=f"selects one of {SHARES} shares of the remaining tests (default: the day's number)",
+        help=f"selects the case of each long test, and one of {SHARES} shares of the remaining"
+        " tests (default: the day's number)",
     )  # fmt: skip
     parser.add_argument("--list", action="store_true", help="print the plan, and run no test")
     parser.add_argument(
@@ -42,27 +45,32 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def collect_guest_tests() -> plan.Inventory:
+def collect_tests() -> plan.Inventory:
     path = LOGS / "inventory.json"
-    command = [*plan.PYTEST, "--collect-only", "-qq", "-m", "lab", f"--inventory={path}"]
+    command = [*plan.PYTEST, "--collect-only", "-qq", "-m", ""]
+    command += ["-p", "tools.qualify.shares", f"--inventory={path}"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         sys.exit(f"{done.stdout}{done.stderr}the tests cannot be collected")
     return json.loads(path.read_text())
 
 
-def rotating_host_jobs(seed: int) -> list[Job]:
-    long = ["-m", "long and not lab", "-v", "--tb=short", "--durations=10", f"--share={seed}"]
-    long.append("--deselect=tests/sim/test_cross.py::test_cell")  # the job `cross` selects those
+def changed_since_release() -> set[str] | None:
+    version = plan.UPGRADED_RELEASES[-1]
+    try:
+        return changed_files(version)
+    except NoHistoryError:
+        print(f"release {version} is not in git history, so all files count as changed")
+        return None
+
+
+def rotating_host_jobs(inventory: plan.Inventory, seed: int) -> list[Job]:
     cross = [sys.executable, "-m", "tests.sim.cross", "--pairs=release", f"--seed={seed}"]
-    jobs = [
+    return [
         Job("cross", cross, plan.HOST_CORES),
-        Job("long", [*plan.PYTEST, *long], plan.HOST_CORES),
+        *host_plan.long_jobs(host_plan.long_tests(inventory, seed)),
+        *host_plan.mutant_jobs(host_plan.mutants(MUTANTS, changed_since_release(), seed)),
     ]
-    if only := [f"--only={mutant.name}" for mutant in MUTANTS if in_share(mutant.name, seed)]:
-        command = [sys.executable, "-m", "tools.mutants", "--lab", *only]
-        jobs.append(Job("mutants", command, plan.HOST_CORES))
-    return jobs
 
 
 def print_coverage(inventory: plan.Inventory, seed: int, has_uml: bool) -> None:
@@ -71,12 +79,18 @@ def print_coverage(inventory: plan.Inventory, seed: int, has_uml: bool) -> None:
     print(f"upgrades from: {', '.join(plan.UPGRADED_RELEASES)}")
     for feature, scenarios in FEATURES.items():
         print(f"feature: {feature}", *scenarios, sep="\n    ")
-    print(f"seed {seed} selects share {seed % SHARES} of {SHARES}: the job `long`, and")
+    print(f"seed {seed} selects share {seed % SHARES} of {SHARES}, with these guest tests:")
     for test in plan.rotating_tests(inventory, seed):
         print(f"    {test}")
-    for mutant in MUTANTS:
-        if in_share(mutant.name, seed):
-            print(f"    mutant {mutant.name}")
+
+
+def print_selection(jobs: Sequence[Job], *, in_full: bool) -> None:
+    for job in jobs:
+        if counts := sorted(Counter(job.reasons.values()).items()):
+            print(f"job {job.name}:", ", ".join(f"{reason} ({count})" for reason, count in counts))
+        if in_full:
+            for name, reason in job.reasons.items():
+                print(f"    {name} ({reason})")
 
 
 def run(jobs: Sequence[Job]) -> list[str]:
@@ -105,21 +119,23 @@ def matching(jobs: Sequence[Job], patterns: Sequence[str]) -> list[Job]:
 
 def describe_tree() -> str:
     command = ["git", "describe", "--always", "--dirty"]
-    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    return done.stdout.strip() or "this tree"
 
 
 def main() -> int:
     options, started_s, tree = parse_arguments(), time.monotonic(), describe_tree()
     os.environ.update(CI="true", VASTSKY_FAIL_ON_SKIP="1")
     LOGS.mkdir(parents=True, exist_ok=True)
-    inventory = collect_guest_tests()
+    all_tests = collect_tests()
+    inventory = {test: needs for test, needs in all_tests.items() if "lab" in needs}
     has_uml = ensure_template(kernel=STABLE).accel != "kvm" and uml_is_usable()
     tests = [*plan.fixed_tests(inventory), *plan.rotating_tests(inventory, options.seed)]
     compare = [sys.executable, "-m", "tools.releases", "compare", plan.UPGRADED_RELEASES[-1]]
     both_stages = [*plan.PYTEST, "-m", "not lab and not long and not packages"]
     jobs = [
         Job("default", [*both_stages, "-n", str(min(CORES + 1, 8)), "--dist", "loadfile"], CORES),
-        *rotating_host_jobs(options.seed),
+        *rotating_host_jobs(all_tests, options.seed),
         *plan.guest_jobs(inventory, tests, has_uml),
         Job("commands", compare, plan.HOST_CORES),
         Job("packages", [*plan.PYTEST, "-m", "packages and not lab and not long"], plan.HOST_CORES),
@@ -132,6 +148,7 @@ def main() -> int:
     if chosen == jobs:
         print_coverage(inventory, options.seed, has_uml)
         print("left to the next seed:", *postponed or ["nothing"])
+    print_selection(chosen, in_full=options.list)
     if options.list:
         print("jobs:", *(job.name for job in chosen))
         return 0

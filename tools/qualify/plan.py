@@ -14,9 +14,9 @@ from tools.qualify.shares import SHARED_CLUSTER, file_of, guest_share, uses_shar
 from tools.releases.history import RELEASES
 
 Inventory = Mapping[str, Sequence[str]]
-"""The markers and fixtures of each guest test, in the order of collection."""
+"""The markers and fixtures of each test, in the order of collection."""
 
-PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "tools.qualify.shares")
+PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider")
 CONTRACTS = "tests/contract/"
 UPGRADES = "tests/cluster/releases/"
 UPGRADED_RELEASES = list(RELEASES)[-2:]
@@ -70,7 +70,7 @@ def _cores(name: str, kernel: str) -> float:
 
 
 def _job_name(test: str, needs: Sequence[str]) -> str:
-    if "rows" in needs:
+    if "fixture rows" in needs:
         return FAULT_MATRIX
     if test.startswith(CONTRACTS):
         return "contract-" + test.partition("[")[2].rstrip("]")

@@ -15,12 +15,14 @@ POLL_S = 0.2
 
 @dataclass(frozen=True)
 class Job:
-    """`cores` is its average load. A job that needs more than the machine has runs alone."""
+    """`cores` is its average load. A job that needs more than the machine has runs alone.
+    `reasons` says why each of its tests or mutants was selected."""
 
     name: str
     command: Sequence[str]
     cores: float
     environment: Mapping[str, str] = field(default_factory=dict)
+    reasons: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

@@ -1,5 +1,5 @@
 """Divides the tests that a release run cannot always contain into shares, of which a seed selects
-one. As a pytest plugin, it selects a share of the collected tests, or lists them."""
+one. As a pytest plugin, it lists the collected tests."""
 
 import hashlib
 import json
@@ -15,9 +15,14 @@ OWN_LAB_WEIGHT = 3
 """The duration of a file with its own guests, relative to a test on the shared cluster."""
 
 
+def number_of(name: str) -> int:
+    """Returns a hash that is the same in every run."""
+    return int.from_bytes(hashlib.sha256(name.encode()).digest())
+
+
 def in_share(name: str, seed: int) -> bool:
     """Returns whether the seed selects a test or mutant. Adding others does not change that."""
-    return int.from_bytes(hashlib.sha256(name.encode()).digest()) % SHARES == seed % SHARES
+    return number_of(name) % SHARES == seed % SHARES
 
 
 def file_of(test: str) -> str:
@@ -49,20 +54,15 @@ def guest_share(tests: Iterable[str], covered: set[str], seed: int) -> list[str]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--share", type=int, metavar="SEED", help="run the share of this seed")
     parser.addoption("--inventory", type=Path, help="write the tests and their needs as JSON")
 
 
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if (seed := config.getoption("share")) is not None:
-        config.hook.pytest_deselected(items=[i for i in items if not in_share(i.nodeid, seed)])
-        items[:] = [item for item in items if in_share(item.nodeid, seed)]
+def needs_of(item: pytest.Function) -> list[str]:
+    """Returns the markers and the fixtures of a test. `lab` is the name of both."""
+    markers = (mark.name for mark in item.iter_markers())
+    return [*markers, *(f"fixture {name}" for name in item.fixturenames)]
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
     if path := session.config.getoption("inventory"):
-        found = {
-            item.nodeid: [*(mark.name for mark in item.iter_markers()), *item.fixturenames]
-            for item in session.items
-        }
-        path.write_text(json.dumps(found))
+        path.write_text(json.dumps({item.nodeid: needs_of(item) for item in session.items}))

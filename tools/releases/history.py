@@ -41,7 +41,7 @@ def source_tree(version: str) -> Path:
     tree = CACHE / f"{version}-{RELEASES[version].commit[:7]}"
     if tree.exists():
         return tree
-    archive = _archive(version)
+    archive = _git(version, "archive", "--prefix=tree/")
     CACHE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=CACHE) as scratch:
         _run(["tar", "-x"], Path(scratch), archive)
@@ -53,10 +53,15 @@ def source_tree(version: str) -> Path:
     return tree
 
 
-def _archive(version: str) -> bytes:
+def changed_files(version: str) -> set[str]:
+    """Returns the tracked files that differ from a release, including uncommitted changes."""
+    return set(_git(version, "diff", "--name-only", "--no-renames").decode().splitlines())
+
+
+def _git(version: str, *arguments: str) -> bytes:
     commit = RELEASES[version].commit
     try:
-        return _run(["git", "archive", "--prefix=tree/", commit], ROOT)
+        return _run(["git", *arguments, commit], ROOT)
     except (ReleaseError, FileNotFoundError) as error:
         raise NoHistoryError(
             f"release {version} needs commit {commit[:7]} from git history: run `git fetch"
