@@ -60,7 +60,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def needs_of(item: pytest.Function) -> list[str]:
     """Returns the markers and the fixtures of a test. `lab` is the name of both."""
     markers = (mark.name for mark in item.iter_markers())
-    return [*markers, *(f"fixture {name}" for name in item.fixturenames)]
+    return [*markers, *(f"fixture {name}" for name in sorted(set(item.fixturenames)))]
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
