@@ -10,7 +10,7 @@ from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.replicas import GRAINS, Replica, replicas, unreadable
 from tests.sim.fixtures.saturation import keep_busy
 from tests.sim.shapes import simulate
-from tests.tiers import long_except
+from tests.tiers import long_except, regression_seeds
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.ids import NodeId
@@ -61,7 +61,7 @@ async def late_write(cluster: SimCluster, number: int, delay_s: float) -> bool:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [*range(12), *regression_seeds(23)])
 def test_a_bad_sector_costs_at_most_its_block(seed: int) -> None:
     simulate(storm, lambda: SimCluster(seed, APART))
 
