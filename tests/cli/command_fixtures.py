@@ -10,7 +10,7 @@ import click
 
 from vastskyd.cli.main import main
 
-PROGRAM = "from vastskyd.cli.main import main; main(prog_name='vastskyctl')"
+PROGRAM = "from vastskyd.cli.start import main; main()"
 # Example values for placeholders that are not plain words, and for files that must exist.
 FILLED_IN = {"SIZE": "1G", "TIME": "1h", "/etc/vastsky/notify": "/bin/true"}
 TYPED_VALUES = {

@@ -1,6 +1,8 @@
 """The entry point of vastskyctl. Ctrl-C exits without a traceback even during imports, which take
 most of a short command's run time."""
 
+import atexit
+import gc
 import os
 import signal
 
@@ -19,6 +21,7 @@ def main() -> None:
     if handles_sigint:
         signal.signal(signal.SIGINT, _exit_interrupted)
     omit_memory()
+    atexit.register(gc.freeze)  # spares the exit from collecting all classes and functions
     from vastskyd.cli.main import main as vastskyctl  # noqa: PLC0415 - slow to load
 
     try:

@@ -4,6 +4,8 @@
 """
 
 import asyncio
+import atexit
+import gc
 import json
 import sys
 from contextlib import suppress
@@ -77,6 +79,7 @@ def _list(client: Client, label: str) -> None:
 
 
 def main() -> int:
+    atexit.register(gc.freeze)  # spares the exit from collecting all classes and functions
     try:
         with Client() as client:
             if sys.argv[1] == "list":
