@@ -30,9 +30,12 @@ _OPTIONS = (
     "--disable-background-networking", "--disable-component-update", "--disable-sync",
     "--disable-extensions", "--disable-dev-shm-usage", "--hide-scrollbars",
     "--no-sandbox",  # unavailable to root and in containers; only our own pages are loaded
+    "--kiosk",  # even a headless browser otherwise draws and animates its tabs and toolbar
     # One renderer process serves all tests.
     "--disable-features=BackForwardCache,RenderDocument,SpareRendererForSitePerProcess",
 )  # fmt: skip
+# The first page would otherwise be the New Tab page, which is slow to load.
+_PREFERENCES = {"session.restore_on_startup": 4, "session.startup_urls": ["about:blank"]}
 
 
 class PageError(Exception):
@@ -308,7 +311,7 @@ def browser(folder: Path) -> Iterator[Browser]:
             port = int(found[1])
             wanted = {
                 "acceptInsecureCerts": True,  # Cockpit generates a self-signed one
-                "goog:chromeOptions": {"args": options},
+                "goog:chromeOptions": {"args": options, "prefs": _PREFERENCES},
                 "goog:loggingPrefs": {"browser": "ALL"},
             }  # fmt: skip
             made = _request(port, "POST", "/session", {"capabilities": {"alwaysMatch": wanted}})
