@@ -16,6 +16,7 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
+from tests import collection_locks
 from tests.rewriting import fixture_modules
 from tests.stages import running_in, stage_of
 from tests.tiers import mark_further_cases
@@ -26,6 +27,7 @@ VAGRANT = ROOT / "tests/vagrant"
 SHARED_CLUSTER = "tests/cluster"
 SLOW_PATHS = ("tests/cockpit/", "tests/sim/", "tests/test_house.py")
 PACKAGE_LIMIT_S = 900
+SHARED_PROCESSES = ("shared_bus", "window")  # fixtures whose processes outlive a test
 
 pytest.register_assert_rewrite(*fixture_modules())
 
@@ -43,7 +45,9 @@ settings.register_profile(
 settings.load_profile("house")
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
+    if hasattr(config, "workerinput"):
+        config.pluginmanager.register(collection_locks)
     # A shell starts background jobs with SIGINT ignored, and the programs that tests interrupt
     # would inherit that. A handler is not inherited.
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
@@ -173,6 +177,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.packages)
         if not isinstance(item, pytest.Function) or item.get_closest_marker("lab"):
             continue  # a lab's hosts outlive the test that started them again
+        if "no_child_left" in item.fixturenames:
+            continue  # the cases of a test share this list
         # First in, so that it looks after all other fixtures have cleaned up.
         item.fixturenames.insert(0, "no_child_left")
         if inspect.iscoroutinefunction(item.obj):
@@ -203,7 +209,10 @@ def _children() -> set[int]:
 
 
 @pytest.fixture
-def no_child_left() -> Iterator[None]:
+def no_child_left(request: pytest.FixtureRequest) -> Iterator[None]:
+    for name in SHARED_PROCESSES:
+        if name in request.fixturenames:
+            request.getfixturevalue(name)
     before = _children()
     yield
     left = _children() - before

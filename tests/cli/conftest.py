@@ -5,7 +5,6 @@ import inspect
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -29,11 +28,17 @@ def runner() -> CliRunner:
     return CliRunner(**{name: value for name, value in options.items() if name in known})
 
 
-@pytest.fixture
-def bus_address(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    with private_bus(tmp_path) as address:
-        monkeypatch.setenv("DBUS_SYSTEM_BUS_ADDRESS", address)
+@pytest.fixture(scope="module")
+def shared_bus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """A bus keeps nothing of closed connections, and each test starts its own service."""
+    with private_bus(tmp_path_factory.mktemp("bus")) as address:
         yield address
+
+
+@pytest.fixture
+def bus_address(shared_bus: str, monkeypatch: pytest.MonkeyPatch) -> str:
+    monkeypatch.setenv("DBUS_SYSTEM_BUS_ADDRESS", shared_bus)
+    return shared_bus
 
 
 @contextmanager

@@ -58,14 +58,6 @@ def window(cockpit_installed: None, tmp_path_factory: pytest.TempPathFactory) ->
 
 
 @pytest.fixture
-def no_child_left(request: pytest.FixtureRequest) -> None:
-    """Starts the shared browser before the check that this overrides, as it outlives the test."""
-    if "window" in request.fixturenames:
-        request.getfixturevalue("window")
-    request.getfixturevalue("no_child_left")
-
-
-@pytest.fixture
 def show(window: Browser) -> Iterator[Show]:
     """Returns a function that serves the page of a cluster. The page must log no errors."""
     with contextlib.ExitStack() as stack:

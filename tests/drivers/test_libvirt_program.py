@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tests.cli.conftest import bus_address, cluster
+from tests.cli.conftest import bus_address, cluster, shared_bus
 from tests.dbus.fake_cluster import VIEW, VOLUMES, FakeCluster
 from tests.sim.hypervisors import disk, domain_xml
 from tests.waiting import HANG_LIMIT_S
@@ -19,7 +19,7 @@ from vastskyd.drivers.libvirt.domain import parse_domain
 from vastskyd.model.api import requests
 from vastskyd.model.errors import InvalidError
 
-__all__ = ["bus_address", "cluster"]
+__all__ = ["bus_address", "cluster", "shared_bus"]
 
 TOP = Path(__file__).parents[2]
 WITH_DATA_FILE = "<source file='/a'><dataStore><source dev='/dev/vastsky/b'/></dataStore></source>"
