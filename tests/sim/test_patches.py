@@ -77,8 +77,8 @@ def test_patches_match_under_random_faults(monkeypatch: pytest.MonkeyPatch, seed
         whole[new.life, new.sequence] = new
         return patch_of(old, new)
 
-    def checked(manager: Manager, node: Any, request: Any) -> None:
-        take(manager, node, request)
+    def checked(manager: Manager, node: Any, request: Any, at_s: float) -> None:
+        take(manager, node, request, at_s)
         if report := whole.pop(manager._last_reports.get(node), None):
             status = manager._node_status[node]
             matches.add(status == status.with_report(report, manager._shared))

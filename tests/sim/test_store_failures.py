@@ -210,9 +210,9 @@ def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
     reports: list[object] = []
     take = Manager._take_report
 
-    def counted(manager, node, request):
-        reports.append(msgspec.structs.replace(request.report, sequence=0))
-        take(manager, node, request)
+    def counted(manager, node, request, at_s):
+        reports.append(msgspec.structs.replace(request.report, sequence=0, time_s=0))
+        take(manager, node, request, at_s)
 
     async def body(cluster: SimCluster) -> None:
         await cluster.do(new_store(head="n2"))
