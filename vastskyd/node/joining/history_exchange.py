@@ -14,7 +14,7 @@ import msgspec
 
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.cluster.identity import Identity
-from vastskyd.model.cluster.records import Role, with_manager_role
+from vastskyd.model.cluster.records import Node, Role, with_manager_role
 from vastskyd.model.errors import SupersededError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import CompareHistory
@@ -82,12 +82,12 @@ class HistoryExchange:
         connected = self._peers.connected()
         nodes = [node for node in records.nodes.values() if node.port and node.id not in connected]
         nodes.sort(key=lambda n: (Role.MANAGER not in n.roles, self._asked_s.get(n.id, 0.0), n.id))
-        calls = []
-        for node in nodes[:_ASKED_AT_ONCE]:
-            self._asked_s[node.id] = self._clock.monotonic_s()
-            call = self._peers.reach(node.id, node.addresses, node.port, self._own(), _TIMEOUT_S)
-            calls.append(self._compare(node.id, _answer_of(call), records))
-        await asyncio.gather(*calls)
+        await asyncio.gather(*(self._ask(node, records) for node in nodes[:_ASKED_AT_ONCE]))
+
+    async def _ask(self, node: Node, records: ClusterState) -> None:
+        self._asked_s[node.id] = self._clock.monotonic_s()
+        call = self._peers.reach(node.id, node.addresses, node.port, self._own(), _TIMEOUT_S)
+        await self._compare(node.id, _answer_of(call), records)
 
     async def _compare(
         self, node: NodeId, call: Awaitable[Record], records: ClusterState | None = None
