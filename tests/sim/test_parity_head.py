@@ -61,6 +61,15 @@ def test_a_detach_stops_the_journal_and_keeps_all_legs(layout: Layout) -> None:
 CUTS = [(layout, seed) for layout in _HOSTS for seed in range(8)]
 
 
+async def until_a_window_is_open(cluster: SimCluster, head: str) -> None:
+    """A rebuild's window lasts for milliseconds, so `cluster.until` can miss all of them."""
+    for _ in range(60_000):
+        if array_of(cluster, head).window:
+            return
+        await asyncio.sleep(0.001)
+    pytest.fail("no rebuild has started")
+
+
 @pytest.mark.parametrize(("layout", "seed"), long_except(CUTS, (Layout.RAID5, 1)))
 def test_power_cut_of_a_head_with_a_leg_and_a_journal_copy(layout: Layout, seed: int) -> None:
     async def body(cluster: SimCluster) -> None:
@@ -158,7 +167,7 @@ async def test_a_rebuilt_leg_counts_although_the_manager_has_not_recorded_it(
     head, _, other = by_role(cluster)
     await without(cluster, other)
     cluster.power_on(other)
-    await cluster.until("rebuilding", 60, lambda: array_of(cluster, head).window)
+    await until_a_window_is_open(cluster, head)
     cluster.world.network.cut_control("m1", head)
     await cluster.until("rebuilt", 60, lambda: not array_of(cluster, head).degraded())
     refuse_data(cluster, head)
@@ -335,7 +344,7 @@ def test_a_rebuild_survives_the_death_of_vastskyd(point: str) -> None:
         faults.script[head, point, 1] = Fault(FaultKind.CRASH)
         cluster.power_on(other)
         if point == "window":
-            await cluster.until("rebuilding", 60, lambda: array_of(cluster, head).window)
+            await until_a_window_is_open(cluster, head)
             cluster.world.kill_daemon(head, down_s=20)
             await writers.progress(within_s=10)
         await cluster.until("redundant", 120, cluster.redundant)

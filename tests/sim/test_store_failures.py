@@ -211,7 +211,7 @@ def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
     take = Manager._take_report
 
     def counted(manager, node, request, at_s):
-        reports.append(msgspec.structs.replace(request.report, sequence=0, time_s=0))
+        reports.append(msgspec.structs.replace(request.report, sequence=0, time_s=0, revision=0))
         take(manager, node, request, at_s)
 
     async def body(cluster: SimCluster) -> None:
@@ -222,6 +222,8 @@ def test_counters_cause_no_reports(monkeypatch: pytest.MonkeyPatch) -> None:
             put(cluster, str(number))
             await asyncio.sleep(1)
         assert len(set(reports)) <= len(cluster.world.hosts)
+        # Once a minute, a host reports its disk's generation, and confirms the next desired state.
+        assert len(reports) <= 2 * len(cluster.world.hosts)
 
     monkeypatch.setattr(Manager, "_take_report", counted)
     simulate(body)
