@@ -20,7 +20,7 @@ CTL = [sys.executable, "-c", "from vastskyd.cli.start import main; main()"]
 LIMIT_S = HANG_LIMIT_S
 # Imports its modules first, also the commands, because the other user may not be able to read them.
 PERSON = """
-import ctypes, importlib, os, pkgutil, sys
+import ctypes, gc, importlib, os, pkgutil, sys
 from vastskyd.cli import client, commands
 from vastskyd.cli import polkit_agent
 from vastskyd.cli.output import progress_bar
@@ -29,6 +29,7 @@ for module in pkgutil.walk_packages(commands.__path__, commands.__name__ + "."):
     importlib.import_module(module.name)
 polkit_agent.PROGRAM = {agent!r}
 polkit_agent.REGISTER_S, polkit_agent.END_S = {register_s}, {end_s}
+gc.freeze()  # for a fast exit, as in cli/start.py
 os.setgid({uid}); os.setuid({uid})
 main(prog_name="vastskyctl")
 """

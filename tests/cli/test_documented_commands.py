@@ -43,9 +43,9 @@ def in_block(block: str) -> Iterator[str]:
 
 
 def in_module(source: str) -> Iterator[str]:
-    tree = ast.parse(source)
-    skipped = {part for node in ast.walk(tree) for part in _parts(node)}
-    for node in ast.walk(tree):
+    nodes = list(ast.walk(ast.parse(source)))
+    skipped = {part for node in nodes for part in _parts(node)}
+    for node in nodes:
         if node in skipped:
             continue
         if isinstance(node, ast.Constant) and isinstance(node.value, str):

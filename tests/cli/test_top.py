@@ -141,8 +141,12 @@ def test_layout_fits_the_screen(
 
 
 # No name contains another one, or occurs in other texts of the page.
-NAMES = st.from_regex(r"v[0-9-]{10,60}e", fullmatch=True)
-PATHS = st.from_regex(r"/dev/disk/by-id/v[0-9-]{0,60}[a-f]{6}", fullmatch=True)
+NAMES = st.text("0123456789-", min_size=10, max_size=60).map("v{}e".format)
+PATHS = st.builds(
+    "/dev/disk/by-id/v{}{}".format,
+    st.text("0123456789-", max_size=60),
+    st.text("abcdef", min_size=6, max_size=6),
+)
 TEXTS = st.text("AB C/:\u540d\u0301\t\x1b", max_size=120)  # wide, combining and control characters
 HEALTHS = ("redundant", "rebuilding", "degraded", "stalled", "unavailable", "unknown")
 

@@ -26,7 +26,10 @@ def told(title: str) -> Iterator[tuple[str, str]]:
 
 def raised() -> Iterator[tuple[str, str]]:
     for module in (TOP / "vastskyd").rglob("*.py"):
-        tree = ast.parse(module.read_text())
+        source = module.read_text()
+        if not any(call in source for call in (".event(", "_set(", "set_cluster(", "add_leg(")):
+            continue  # parsing all modules takes seconds
+        tree = ast.parse(source)
         for node in ast.walk(tree):
             match node:
                 case ast.Call(func=ast.Attribute(attr="event"), args=[severity, kind, *_]):
@@ -44,6 +47,8 @@ def raised() -> Iterator[tuple[str, str]]:
 def severities(tree: ast.Module, value: ast.expr) -> list[str]:
     """Returns the possible values of an expression, or of a variable that the module assigns."""
     source = ast.unparse(value)
+    if constant := re.fullmatch(r"Severity\.(\w+)", source):
+        return [constant[1].lower()]
     assigned = [
         ast.unparse(node.value)
         for node in ast.walk(tree)
