@@ -14,6 +14,8 @@ from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any, NoReturn, TypeVar, TypeVarTuple, Unpack
 
+import msgspec
+
 from vastskyd.simulator.faults import DaemonCrash, OddError
 
 T = TypeVar("T")
@@ -54,58 +56,26 @@ class UnseenError(RuntimeError):
     """A task or callback failed, and its error was never retrieved."""
 
 
-class _Handle(asyncio.Handle):
-    """A callback to run next. It omits what asyncio keeps for debugging."""
+class _Handle(msgspec.Struct, eq=False):
+    """A callback. It stands in for asyncio's handles, which take much longer to create.
 
-    __slots__ = ()
+    `waits_in` is the loop that has it among its timers.
+    """
 
-    def __init__(
-        self,
-        callback: Callable[..., object],
-        args: tuple[Any, ...],
-        context: contextvars.Context | None,
-    ) -> None:
-        self._callback = callback
-        self._args = args
-        self._context = contextvars.copy_context() if context is None else context
-        self._cancelled = False
+    callback: Callable[..., object]
+    args: tuple[Any, ...]
+    context: contextvars.Context
+    waits_in: "SimLoop | None" = None
+    is_cancelled: bool = False
 
     def cancel(self) -> None:
-        self._cancelled = True
+        if not self.is_cancelled:
+            self.is_cancelled = True
+            if self.waits_in is not None:
+                self.waits_in.timer_cancelled()
 
     def cancelled(self) -> bool:
-        return self._cancelled
-
-    def __repr__(self) -> str:
-        return f"<{self._callback!r}>"
-
-
-class _Timer(_Handle, asyncio.TimerHandle):
-    """A callback to run at a later time. `_scheduled` is true until then."""
-
-    __slots__ = ()
-
-    def __init__(
-        self,
-        loop: "SimLoop",
-        when_s: float,
-        callback: Callable[..., object],
-        args: tuple[Any, ...],
-        context: contextvars.Context | None,
-    ) -> None:
-        self._callback = callback
-        self._args = args
-        self._context = contextvars.copy_context() if context is None else context
-        self._cancelled = False
-        self._loop = loop
-        self._when = when_s
-        self._scheduled = True
-
-    def cancel(self) -> None:
-        if not self._cancelled:
-            self._cancelled = True
-            if self._scheduled:
-                self._loop.timer_cancelled()
+        return self.is_cancelled
 
 
 class SimLoop(asyncio.BaseEventLoop):
@@ -121,7 +91,7 @@ class SimLoop(asyncio.BaseEventLoop):
         self._window_ends_s = 0.0
         self._window_iterations = 0
         self._next: deque[_Handle] = deque()
-        self._timers: list[tuple[float, int, _Timer]] = []
+        self._timers: list[tuple[float, int, _Handle]] = []
         self._timer_number = 0
         self._timers_cancelled = 0
         # The deferred callbacks of each frozen host.
@@ -146,8 +116,8 @@ class SimLoop(asyncio.BaseEventLoop):
         callback: Callable[[Unpack[Ts]], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
-    ) -> asyncio.Handle:
-        handle = _Handle(callback, args, context)
+    ) -> Any:
+        handle = _Handle(callback, args, contextvars.copy_context() if context is None else context)
         if self._frozen and (host := _host_of(handle)) in self._frozen:
             self._frozen[host].append(handle)
         else:
@@ -160,8 +130,8 @@ class SimLoop(asyncio.BaseEventLoop):
         callback: Callable[[Unpack[Ts]], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
-    ) -> asyncio.TimerHandle:
-        return self._schedule(_Timer(self, self._now_s + delay, callback, args, context))
+    ) -> Any:
+        return self._schedule(self._now_s + delay, callback, args, context)
 
     def call_at(
         self,
@@ -169,12 +139,20 @@ class SimLoop(asyncio.BaseEventLoop):
         callback: Callable[[Unpack[Ts]], object],
         *args: *Ts,
         context: contextvars.Context | None = None,
-    ) -> asyncio.TimerHandle:
-        return self._schedule(_Timer(self, when, callback, args, context))
+    ) -> Any:
+        return self._schedule(when, callback, args, context)
 
-    def _schedule(self, timer: _Timer) -> _Timer:
+    def _schedule(
+        self,
+        when_s: float,
+        callback: Callable[..., object],
+        args: tuple[Any, ...],
+        context: contextvars.Context | None,
+    ) -> _Handle:
+        context = contextvars.copy_context() if context is None else context
+        timer = _Handle(callback, args, context, self)
         self._timer_number += 1
-        heapq.heappush(self._timers, (timer._when, self._timer_number, timer))
+        heapq.heappush(self._timers, (when_s, self._timer_number, timer))
         return timer
 
     def timer_cancelled(self) -> None:
@@ -183,7 +161,7 @@ class SimLoop(asyncio.BaseEventLoop):
         if self._timers_cancelled > CANCELLED_MAX and self._timers_cancelled * 2 > len(
             self._timers
         ):
-            self._timers[:] = [entry for entry in self._timers if not entry[2]._cancelled]
+            self._timers[:] = [entry for entry in self._timers if not entry[2].is_cancelled]
             heapq.heapify(self._timers)
             self._timers_cancelled = 0
 
@@ -202,21 +180,21 @@ class SimLoop(asyncio.BaseEventLoop):
                 self._advance()
             while timers and timers[0][0] <= self._now_s:
                 timer = heapq.heappop(timers)[2]
-                timer._scheduled = False
-                if timer._cancelled:
+                timer.waits_in = None
+                if timer.is_cancelled:
                     self._timers_cancelled -= 1
                 else:
                     ready.append(timer)
             for _ in range(len(ready)):
                 handle = ready.popleft()
-                if handle._cancelled:
+                if handle.is_cancelled:
                     continue
                 try:
-                    handle._context.run(handle._callback, *handle._args)
+                    handle.context.run(handle.callback, *handle.args)
                 except (SystemExit, KeyboardInterrupt):
                     raise
                 except BaseException as error:  # noqa: BLE001 - as asyncio has it
-                    message = f"exception in {handle!r}"
+                    message = f"exception in <{handle.callback!r}>"
                     self.call_exception_handler({"message": message, "exception": error})
             if self._stopping:
                 return
@@ -224,10 +202,10 @@ class SimLoop(asyncio.BaseEventLoop):
     def _advance(self) -> None:
         while self._timers:
             when_s, _, timer = self._timers[0]
-            if not timer._cancelled:
+            if not timer.is_cancelled:
                 break
             heapq.heappop(self._timers)
-            timer._scheduled = False
+            timer.waits_in = None
             self._timers_cancelled -= 1
         else:
             raise DeadlockError(f"at {self._now_s:.3f} s nothing is scheduled: {_task_names(self)}")
@@ -270,7 +248,7 @@ class SimLoop(asyncio.BaseEventLoop):
 
 
 def _host_of(handle: _Handle) -> str:
-    return handle._context.get(HOST, "")
+    return handle.context.get(HOST, "")
 
 
 def run(coro: Coroutine[Any, Any, T], limit_s: float = VIRTUAL_TIME_MAX_S) -> T:

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any
 
 import msgspec
@@ -44,7 +45,6 @@ FAST_ZERO_BYTES_S = 1000.0 * GRAIN_BYTES
 WIPE_GRAINS_AT_ONCE = 64
 _LARGE_WIPE_STEPS = 4
 _COUNTED_ACCESS_S = 0.0001  # for the I/O counters of a disk whose accesses take no time
-_BLANK_SLOT = bytes(SLOT_BYTES)
 _READS = (Op.READ, Op.READ_META, Op.HOLE)
 
 
@@ -368,8 +368,9 @@ def store_slot(media: FakeMedia, slot: int, content: bytes) -> None:
     media.written_bytes += len(content)
 
 
+@lru_cache(maxsize=32)
 def _padded(content: bytes) -> bytes:
-    return content.ljust(SLOT_BYTES, b"\0") if content else _BLANK_SLOT
+    return content.ljust(SLOT_BYTES, b"\0")
 
 
 def _look(block: DiskBlock) -> tuple[bool, bool, str]:

@@ -6,7 +6,6 @@ Tests can use its volumes like a program on the host.
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping
-from copy import copy
 
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.device_names import snapshot_dm_name, volume_dm_name
@@ -34,7 +33,6 @@ from vastskyd.simulator.kernel.use_servers import FakeUseServers
 from vastskyd.simulator.kernel.volume_target import FakeVolumeTarget
 
 UDEV_S = 0.7
-_TARGET_EVENTS = ("failed", "mode", "_was_low")
 
 
 class FakeHost:
@@ -284,7 +282,7 @@ class FakeKernel:
         events: dict[str, object] = {}
         for each in self._state.blocks.values():
             if isinstance(each, DmBlock):
-                target = [copy(getattr(each.table, name, None)) for name in _TARGET_EVENTS]
+                target = each.target_events()
                 events[each.uuid] = (each.name, each.uevents, each.dm_name, each.named, target)
             elif isinstance(each, FakeArray):
                 events[each.path] = (

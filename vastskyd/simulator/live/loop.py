@@ -34,7 +34,7 @@ class PacedLoop(SimLoop):
     def call_soon_threadsafe(
         self, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None
     ) -> asyncio.Handle:
-        handle = self.call_soon(callback, *args, context=context)
+        handle: asyncio.Handle = self.call_soon(callback, *args, context=context)
         self._woken.set()
         return handle
 

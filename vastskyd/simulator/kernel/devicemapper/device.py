@@ -71,7 +71,7 @@ class DmBlock(Block):
         """Returns the devices of its table, each once."""
         if isinstance(self.table, LinearTable):
             return tuple(dict.fromkeys(block for block, _, _ in self.table.ranges))
-        if isinstance(self.table, FakeMirror | FakePool | ThinTable):
+        if isinstance(self.table, (FakeMirror, FakePool, ThinTable)):
             return self.table.blocks()
         return self.table.paths if isinstance(self.table, MultipathTable) else ()
 
@@ -97,6 +97,13 @@ class DmBlock(Block):
                 named=self.named,
             )
         return seen
+
+    def target_events(self) -> object:
+        """Returns the state of its target whose changes raise an event."""
+        table = self.table
+        if isinstance(table, (MultipathTable, FakeMirror)):
+            return set(table.failed)
+        return (table.mode, table.was_low) if isinstance(table, FakePool) else None
 
     def in_flight(self) -> "set[asyncio.Task[object]]":
         return set[asyncio.Task[object]]().union(*(block.in_flight() for block in self.below()))

@@ -82,7 +82,7 @@ class FakePool:
         self._kernel = kernel
         self._kept = found.used()  # freed blocks are reused only after a commit
         self._promised: set[int] = set()
-        self._was_low = False
+        self.was_low = False
         self._dirty = False
         self._closed = False
         self._committing = asyncio.Lock()
@@ -176,8 +176,8 @@ class FakePool:
             if self.mode >= Mode.OUT_OF_METADATA:
                 continue
             if free and self.mode is Mode.WRITE:
-                if not self._was_low and self._is_low():
-                    self._was_low = True
+                if not self.was_low and self._is_low():
+                    self.was_low = True
                     self._kernel.notify()
                 if self._lacks_metadata():
                     await self.commit()
@@ -212,7 +212,7 @@ class FakePool:
     async def reload(self, low: int) -> None:
         """Loads a new table, which makes the pool writable unless it needs a check
         (bind_control_target), and extends it to the sizes of its devices (pool_preresume)."""
-        self.low, self._was_low = low, False
+        self.low, self.was_low = low, False
         if self.mode >= Mode.READ_ONLY:
             return
         self.mode = Mode.WRITE
