@@ -6,6 +6,7 @@ older than that copy.
 """
 
 import hmac
+from functools import lru_cache
 
 from vastskyd.model.ids import DiskId
 from vastskyd.model.record import SparseRecord
@@ -44,6 +45,7 @@ class Lineage(SparseRecord):
     witnessed: Generations = ()
 
 
+@lru_cache(maxsize=1)  # each host's desired state has the same stamp
 def signed(number: int, sealing_key: str) -> Stamp:
     digest = hmac.digest(sealing_key.encode(), f"stamp {number}".encode(), "sha256")
     return Stamp(number=number, proof=digest[:16].hex())

@@ -135,13 +135,15 @@ class _WatchedPort:
     def __init__(self, port: object, alive: Callable[[], None]) -> None:
         self._port = port
         self._alive = alive
+        self._synchronous: set[str] = set()
 
     def __getattr__(self, name: str) -> Any:
         member = getattr(self._port, name)
         if not callable(member):  # a nested port, such as Kernel.dm
             watched = self.__dict__[name] = _WatchedPort(member, self._alive)
             return watched
-        if not inspect.iscoroutinefunction(member):
+        if name in self._synchronous or not inspect.iscoroutinefunction(member):
+            self._synchronous.add(name)
             return member
 
         async def call(*args: object, **options: object) -> object:

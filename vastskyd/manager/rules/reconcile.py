@@ -4,7 +4,7 @@ Every rule can run at any time and any number of times; one that has nothing to 
 The changes of a pass are committed together before any node is sent its new desired state.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import chain
 
 from vastskyd.manager.rules.attachment.attach import fail_over
@@ -41,12 +41,15 @@ from vastskyd.manager.rules.pools.thin_pools import follow_pools
 from vastskyd.manager.rules.pools.unreadable_clones import follow_unreadable_clones
 from vastskyd.manager.rules.stalls import watch_work
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
-from vastskyd.manager.state.extension import Phase
+from vastskyd.manager.state.extension import JobType, Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
 from vastskyd.manager.state.kept_legs import release_kept_legs
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
+from vastskyd.model.memo import Memo
 
 _Rule = Callable[[PlanningContext], None]
+_Table = Mapping[Phase, tuple[_Rule, ...]]
+_JobTypes = Mapping[JobKind, JobType[PlanningContext]]
 
 _ROUNDS_MAX = 50
 # How often conditions with a timer are checked.
@@ -64,32 +67,35 @@ class BrokenRuleError(Exception):
 def reconcile(context: PlanningContext, skipped: Collection[str] = ()) -> None:
     """Applies the rules, except those in `skipped`, until none changes anything more. Raises
     BrokenRuleError if a rule fails; the caller then starts again without it."""
-    once, *repeated = _phases(context, skipped)
+    tables = [dict(_RULES), *(dict(each.rules) for each in context.extensions)]
+    deferred = _AFTER_FIRST_REPORTS if awaited_hosts(context) else ()
+    once, *repeated = _phases(tables, dict(context.job_types), {*deferred, *skipped})
     # Only once, because a report may move a leg by a single state. The next change follows when the
     # head reports that it has received this one.
-    for rule in once:
-        _apply(rule, context)
+    _apply(once, context)
     for _ in range(_ROUNDS_MAX):
         before = (context.records.puts(), context.records.deletes())
-        for rule in chain(*repeated):
-            _apply(rule, context)
+        _apply(chain(*repeated), context)
         if (context.records.puts(), context.records.deletes()) == before:
             return
 
 
-def _phases(context: PlanningContext, skipped: Collection[str]) -> Iterator[list[_Rule]]:
-    """Yields the rules of each phase that may run now."""
-    tables = (_RULES, _job_rules(context), *(each.rules for each in context.extensions))
-    deferred = _AFTER_FIRST_REPORTS if awaited_hosts(context) else ()
+@Memo
+def _phases(tables: list[_Table], job_types: _JobTypes, omitted: set[object]) -> list[list[_Rule]]:
+    """Returns the rules of each phase. `omitted` holds phases, rules and names of rules."""
+    block_layer, *features = tables
+    in_order = (block_layer, _job_rules(job_types), *features)
+    phases = []
     for phase in Phase:
-        rules = (rule for each in tables for rule in each.get(phase, ()) if phase not in deferred)
-        yield [rule for rule in rules if rule not in deferred and rule.__name__ not in skipped]
+        rules = (rule for each in in_order for rule in each.get(phase, ()))
+        phases.append([rule for rule in rules if omitted.isdisjoint((phase, rule, rule.__name__))])
+    return phases
 
 
-def _job_rules(context: PlanningContext) -> Mapping[Phase, tuple[_Rule, ...]]:
+def _job_rules(job_types: _JobTypes) -> _Table:
     """Returns one rule for each job kind, so that a broken one does not stop other kinds."""
     rules: dict[Phase, tuple[_Rule, ...]] = {}
-    for kind, each in context.job_types.items():
+    for kind, each in job_types.items():
         if each.follow is not None:
             rules[each.phase] = (*rules.get(each.phase, ()), _job_rule(kind, each.follow))
     return rules
@@ -103,11 +109,12 @@ def _job_rule(kind: JobKind, follow: Callable[[PlanningContext, Job], None]) -> 
     return rule
 
 
-def _apply(rule: _Rule, context: PlanningContext) -> None:
-    try:
-        rule(context)
-    except Exception as error:
-        raise BrokenRuleError(rule.__name__, error) from error
+def _apply(rules: Iterable[_Rule], context: PlanningContext) -> None:
+    for rule in rules:
+        try:
+            rule(context)
+        except Exception as error:
+            raise BrokenRuleError(rule.__name__, error) from error
 
 
 def next_timeout_s(context: PlanningContext) -> float:
@@ -152,7 +159,7 @@ def next_timeout_s(context: PlanningContext) -> float:
 # These start work that can wait, and whose result depends on which hosts are available.
 _AFTER_FIRST_REPORTS = (Phase.SCHEDULES, widen_volumes, balance, start_due_scrubs, add_managers)
 
-_RULES: Mapping[Phase, tuple[_Rule, ...]] = {
+_RULES: _Table = {
     Phase.REPORTS: (follow_bad_sectors, follow_head, follow_layout_changes),
     Phase.HARDWARE: (
         clear_returned_nodes,

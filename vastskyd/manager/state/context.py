@@ -304,7 +304,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
 
     def all_running_jobs(self, *kinds: JobKind) -> list[Job]:
         jobs = self.records.jobs.values()
-        return [job for job in jobs if job.state is JobState.RUNNING and job.kind in kinds]
+        return [job for job in jobs if job.kind in kinds and job.state is JobState.RUNNING]
 
     def follow_jobs(
         self, follow: "Callable[[PlanningContext, Job], None]", *kinds: JobKind
@@ -328,7 +328,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         return [
             job
             for job in self.records.jobs.values()
-            if job.state is JobState.RUNNING and job.kind in kinds and job.subject == subject
+            if job.subject == subject and job.kind in kinds and job.state is JobState.RUNNING
             if job.node == node
         ]
 

@@ -251,7 +251,7 @@ class PendingVolumes:
         if self.news.everything:
             return list(records.volumes.values())
         pending = self._not_at_rest | self.news.volumes | others
-        return [volume for volume in map(records.volumes.get, pending) if volume is not None]
+        return list(filter(None, map(records.volumes.get, pending)))
 
     def follow(self, records: Transaction) -> None:
         """Adds the volumes whose records, or disks, the transaction has changed."""

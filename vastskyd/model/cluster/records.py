@@ -329,7 +329,7 @@ class Segment(SparseRecord):
         return self.legs if self.change is None else (*self.legs, *self.change.legs)
 
     def in_state(self, *states: LegState) -> tuple[ExtentId, ...]:
-        return tuple(leg.extent for leg in self.legs if leg.state in states)
+        return tuple([leg.extent for leg in self.legs if leg.state in states])
 
     def in_sync(self) -> tuple[ExtentId, ...]:
         """Returns the committed in-sync set."""

@@ -461,6 +461,8 @@ def admitted_rebuilds(context: PlanningContext) -> dict[ExtentId, set[DiskId]]:
         and not segment.unreadable
         and not mirror_obstacle(context, volume, segment)
     }
+    if not waiting:
+        return {}
     left_to_do = Counter(disk for _, _, _, disks in waiting.values() for disk in disks)
 
     def order(extent: ExtentId) -> tuple[bool, tuple[int, bool], list[int], ExtentId]:
