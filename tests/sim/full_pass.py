@@ -18,8 +18,11 @@ from vastskyd.manager.state.indexes import Indexes
 from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.manager.state.space.balancing import Balancing
 from vastskyd.model.ids import NodeId
+from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.patches import desired_after
 from vastskyd.model.state.desired_state import NodeDesiredState
+
+_fresh_indexes = Memo(Indexes)
 
 
 @contextmanager
@@ -91,7 +94,8 @@ def _overlooked(manager: Manager, passed_s: float, wall_s: float) -> list[str]:
 
 def _indexed_wrongly(records: ClusterState) -> list[str]:
     """Returns the indexes that would be others if they were made anew."""
-    made = Indexes(records.disks.values(), records.extents.values(), records.volumes.values())
+    tables = (records.disks, records.extents, records.volumes)
+    made = _fresh_indexes(*(list(table.values()) for table in tables))
     numbers = records.indexes._numbers  # a superset, or empty until it is first used
     if numbers and not numbers >= made.volume_numbers():
         return [f"the index _numbers lacks {made.volume_numbers() - numbers}"]
@@ -99,7 +103,8 @@ def _indexed_wrongly(records: ClusterState) -> list[str]:
     return [
         f"the index {name} is\n{kept}\nand not\n{getattr(made, name)}"
         for name, kept in vars(records.indexes).items()
-        if name not in lazy and _filled(kept) != _filled(getattr(made, name))
+        if name not in lazy and kept != getattr(made, name)
+        if _filled(kept) != _filled(getattr(made, name))
     ]
 
 
@@ -114,14 +119,18 @@ def _told_wrongly(manager: Manager, told: Mapping[NodeId, NodeDesiredState]) -> 
     """Returns the nodes whose desired state would be another if it were computed anew."""
     if not manager._state.cluster or manager.is_behind:
         return []
-    states = desired_states(_fresh_context(manager))
-    return [
-        difference
-        for node, state in told.items()
+    nodes = [
+        node
+        for node in told
         if node in manager._state.nodes
         and manager._node_status[node].online
         and node not in manager._sender._unaccepted
-        for difference in _differences(_contents(state), _contents(states.get(node)), node)
+    ]
+    states = desired_states(_fresh_context(manager), nodes) if nodes else {}
+    return [
+        difference
+        for node in nodes
+        for difference in _differences(_contents(told[node]), _contents(states.get(node)), node)
     ]
 
 
