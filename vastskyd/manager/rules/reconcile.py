@@ -67,7 +67,7 @@ class BrokenRuleError(Exception):
 def reconcile(context: PlanningContext, skipped: Collection[str] = ()) -> None:
     """Applies the rules, except those in `skipped`, until none changes anything more. Raises
     BrokenRuleError if a rule fails; the caller then starts again without it."""
-    tables = [dict(_RULES), *(dict(each.rules) for each in context.extensions)]
+    tables: list[_Table] = [dict(_RULES), *(dict(each.rules) for each in context.extensions)]
     deferred = _AFTER_FIRST_REPORTS if awaited_hosts(context) else ()
     once, *repeated = _phases(tables, dict(context.job_types), {*deferred, *skipped})
     # Only once, because a report may move a leg by a single state. The next change follows when the
