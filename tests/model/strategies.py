@@ -44,6 +44,25 @@ _POOLS = st.builds(
     steps=st.lists(_STEPS, max_size=3).map(tuple),
     snapshots=st.lists(_SNAPSHOTS, max_size=3).map(tuple),
 )
+_EXTENT_MEMBERS = st.builds(
+    dict,
+    volume=hexes(24).map(VolumeId),
+    segment=st.integers(0, 9999),
+    state=st.sampled_from(ExtentRecordState),
+    epoch=st.integers(0, 1 << 40),
+    segment_length_bytes=st.integers(0, 1 << 50),
+    initialised=st.booleans(),
+    leg_state=st.none() | st.sampled_from(LegState),
+    volume_name=st.text("abc.-_", max_size=64),
+    volume_size_bytes=st.integers(0, 1 << 60),
+    copies=st.integers(0, 3),
+    layout=st.sampled_from(Layout),
+    set_revision=st.integers(0, 1 << 60),
+    legs=st.lists(_LEGS, max_size=5).map(tuple),
+    deleted=st.booleans(),
+    map_bytes=st.integers(0, 1 << 40),
+    pool=st.none() | _POOLS,
+)
 
 
 @st.composite
@@ -65,7 +84,10 @@ def descriptions(draw: st.DrawFn) -> DiskDescription:
         if kind == "c":
             clean.append((start, position))
         else:
-            extents.append(draw(_extent(f"{number:016x}", start, length)))
+            identity, rest = ExtentId(f"{number:016x}"), draw(_EXTENT_MEMBERS)
+            extents.append(
+                ExtentRecord(id=identity, offset_bytes=start, length_bytes=length, **rest)
+            )
     return DiskDescription(
         cluster=ClusterId(draw(hexes(16))),
         cluster_name=draw(st.text(max_size=20)),
@@ -74,29 +96,4 @@ def descriptions(draw: st.DrawFn) -> DiskDescription:
         area_end_bytes=position + draw(st.integers(0, 1 << 30)),
         extents=tuple(extents),
         clean=tuple(clean),
-    )
-
-
-@st.composite
-def _extent(draw: st.DrawFn, identity: str, offset: int, length: int) -> ExtentRecord:
-    return ExtentRecord(
-        id=ExtentId(identity),
-        offset_bytes=offset,
-        length_bytes=length,
-        volume=VolumeId(draw(hexes(24))),
-        segment=draw(st.integers(0, 9999)),
-        state=draw(st.sampled_from(ExtentRecordState)),
-        epoch=draw(st.integers(0, 1 << 40)),
-        segment_length_bytes=draw(st.integers(0, 1 << 50)),
-        initialised=draw(st.booleans()),
-        leg_state=draw(st.none() | st.sampled_from(LegState)),
-        volume_name=draw(st.text("abc.-_", max_size=64)),
-        volume_size_bytes=draw(st.integers(0, 1 << 60)),
-        copies=draw(st.integers(0, 3)),
-        layout=draw(st.sampled_from(Layout)),
-        set_revision=draw(st.integers(0, 1 << 60)),
-        legs=tuple(draw(st.lists(_LEGS, max_size=5))),
-        deleted=draw(st.booleans()),
-        map_bytes=draw(st.integers(0, 1 << 40)),
-        pool=draw(st.none() | _POOLS),
     )

@@ -25,7 +25,7 @@ __all__ = ["ca", "lab", "nothing_leaks", "pytest_asyncio_loop_factories"]
 def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     root = complete_host(tmp_path / "root")
     monkeypatch.setattr(preflight, "find_missing", partial(find_missing, root=root))
-    monkeypatch.setattr(preflight, "_INTERVAL_S", 0.05)
+    monkeypatch.setattr(preflight, "_INTERVAL_S", 0.25)
     return root
 
 

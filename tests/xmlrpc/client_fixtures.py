@@ -4,8 +4,9 @@ from typing import Any
 from xmlrpc.client import Fault, dumps, loads
 
 import pytest
+from msgspec.structs import replace
 
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import POLICY, SimCluster
 from vastskyd.model.units import GIB
 from vastskyd.xmlrpc.methods import answer_call
 
@@ -32,7 +33,8 @@ class Client:
 
 
 def large() -> SimCluster:
-    return SimCluster(71, disk_bytes=8 * GIB)
+    policy = replace(POLICY, segment_max_bytes=GIB // 4)
+    return SimCluster(71, policy=policy, disk_bytes=8 * GIB)
 
 
 def small() -> SimCluster:
