@@ -268,8 +268,12 @@ async def test_manager_is_replaced_while_another_is_down(cluster: SimCluster) ->
     async with without(cluster, "n3", "n4"):
         await written(cluster, "v", "n2")
     cluster.world.power_cut("n3")
-    await cluster.do(replace("n2", "n4"), LIMIT_S)
+    job = await cluster.start_job(replace("n2", "n4"))
+    await asyncio.sleep(200)  # etcd adds no member while a voter is down
+    assert "waiting for n3, which is unreachable" in await still_running(cluster, job)
+    assert cluster.attached_on("v") == "n4"
     cluster.power_on("n3")
+    assert (await cluster.job(job)).state is JobState.DONE
     await is_gone(cluster, "n2")
     assert await managers(cluster) == {"n1", "n3", "n4"}
 

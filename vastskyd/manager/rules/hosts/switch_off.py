@@ -174,6 +174,8 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     involved = (*managers_of(cluster), *cluster.new_managers, *cluster.abandoned_managers)
     if cluster.new_managers and node.id in involved:
         yield Waiting("waiting for the change of managers to end")
+        if unreachable := waiting_for_nodes(context, cluster.new_managers):
+            yield Lack(f"that change is {unreachable}")
     elif missing := _missing_managers(context, node):
         down = [other for other in missing if context.node_status[other].is_member_down]
         why = "whose etcd member is down" if down else "which is unreachable or in maintenance"
