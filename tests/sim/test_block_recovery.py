@@ -422,3 +422,20 @@ async def test_a_write_that_a_full_log_hides_is_not_undone(
     source.media.worn.clear()
     await asyncio.sleep(60)
     assert 4 in await unreadable(cluster)
+
+
+@simulated(apart)
+async def test_attempts_do_not_keep_a_new_error_out_of_the_kernels_log(cluster: SimCluster) -> None:
+    legs = await replicas(cluster)
+    for leg in legs:
+        leg.damage(BAD)
+    assert await unreadable(cluster) == {BAD}
+    await asyncio.sleep(3)  # the first attempt has used up the log's messages
+    for leg in legs:
+        leg.damage(0)
+    reads = cluster.spawn(unreadable(cluster, limit_s=60))
+    await cluster.until("the reads end", 15, reads.done)
+    assert reads.result() == {0, BAD}
+    for leg in legs:
+        leg.media.unreadable.clear()
+    await returns(cluster)

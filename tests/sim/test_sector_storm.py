@@ -61,7 +61,7 @@ async def late_write(cluster: SimCluster, number: int, delay_s: float) -> bool:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [*range(12), *regression_seeds(23)])
+@pytest.mark.parametrize("seed", [*range(11), *regression_seeds(11, 23)])
 def test_a_bad_sector_costs_at_most_its_block(seed: int) -> None:
     simulate(storm, lambda: SimCluster(seed, APART))
 

@@ -10,6 +10,13 @@ _HOLDERS = "tests/head/test_holders.py::test_each_holding_has_a_leg_with_the_cur
 
 MUTANTS = (
     mutant(
+        "sectors-recovery-floods-the-log",
+        "reads of lost blocks hide a new bad sector, whose request then hangs",
+        "vastskyd/head/block_recovery.py",
+        ("await self.masks.spare_log()", "pass"),
+        f"{_RECOVERY}attempts_do_not_keep_a_new_error_out_of_the_kernels_log",
+    ),
+    mutant(
         "sectors-stale-holder",
         "a leg that has missed a write supplies a lost block",
         "vastskyd/head/planning/holders.py",

@@ -15,6 +15,7 @@ from functools import partial
 import msgspec
 
 from vastskyd.head.extent_reader import ExtentReader
+from vastskyd.head.legs.masks import Masks
 from vastskyd.head.planning.actions import DeviceAction
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.holders import VolumeHolders, advance, logs_of
@@ -119,7 +120,7 @@ class _Attempt:
             found = await self._read(extent, start, end)
             end = found.end
             if found.parts:
-                self._owner.lift_mask(MaskName(extent, self._segment.blocks.volume.epoch))
+                self._owner.masks.lift(MaskName(extent, self._segment.blocks.volume.epoch))
         wanted: tuple[Range, ...] = ((start, end),)
         for extent in piece.lacking:  # a sector that stays bad would be logged again
             found = await self._read(extent, start, end)
@@ -228,14 +229,14 @@ class BlockRecovery:
         md: Md,
         reader: ExtentReader,
         clock: Clock,
-        lift_mask: Callable[[MaskName], None],
+        masks: Masks,
         start: Callable[[str, Callable[[], Awaitable[None]]], None],
         changed: Callable[[str], None],
     ) -> None:
         self.md = md
         self.reader = reader
         self.clock = clock
-        self.lift_mask = lift_mask
+        self.masks = masks
         self._start = start
         self._changed = changed
         self._holders: dict[VolumeId, VolumeHolders] = {}
@@ -369,6 +370,7 @@ class BlockRecovery:
 
     async def _retry(self, segment: _Segment) -> None:
         async with self._attempts:
+            await self.masks.spare_log()
             await self._try(segment, segment.cursor, _EFFORT_S)
 
     async def retry_all(self, volume: VolumeId, index: int) -> None:

@@ -138,7 +138,7 @@ class HeadRole:
         self._connections, self._masks = self._legs.connections, self._legs.masks
         self._reader = ExtentReader(peers, clock)
         self._recovery = recovery = BlockRecovery(
-            kernel.md, self._reader, clock, self._masks.lift, self._start, self._wake
+            kernel.md, self._reader, clock, self._masks, self._start, self._wake
         )
         self._salvages = Salvages(self._reader, recovery.salvage, clock, self._wake)
         self._scrubber = Scrubber(kernel.md, kernel.pools, clock, recovery.retry_all, changed)

@@ -39,6 +39,8 @@ log = logging.getLogger(__name__)
 _DRAIN_POLL_S = 0.05
 # A search uses up the kernel's ten messages in five seconds (DEFAULT_RATELIMIT_BURST).
 _UNLOGGED_S = 5.5
+# The time for repeating the failed request after that, and the longest wait for such repetitions.
+_REPEAT_S, _SPARE_MAX_S = 2.0, 30.0
 # How long a leg that has stayed failed is not searched again, and a mask may take to appear.
 _AGAIN_S = 20.0
 # Masks do not help a leg that gets the same one this often, or this many, within _RECENT_S.
@@ -112,6 +114,7 @@ class Masks:
         self._clock = clock
         self._changed = changed
         self._has_met = False
+        self._log_needed_until_s = 0.0
         self._possible: dict[ExtentId, tuple[_Search, LegSpec, LegName | None, LegPath]] = {}
         self._searches: dict[MaskName, _Search] = {}
         self._removals: dict[MaskName, asyncio.Task[None]] = {}
@@ -156,6 +159,12 @@ class Masks:
         search.stop_reading()
         search.task = asyncio.create_task(self._search(search, leg, held, path, quiet_s))
         search.task.add_done_callback(lambda _: self._changed(extent))
+
+    async def spare_log(self) -> None:
+        """Waits while a search needs the kernel's log, which other failing reads would use up."""
+        end_s = self._clock.monotonic_s() + _SPARE_MAX_S
+        while self._clock.monotonic_s() < min(end_s, self._log_needed_until_s):
+            await self._clock.sleep(_REPEAT_S)
 
     def lift(self, name: MaskName) -> None:
         """Removes a mask with a block that is readable again."""
@@ -308,6 +317,8 @@ class Masks:
             return ()
         is_stale = sum(ranges == found for _, ranges in recent) >= _REPEATS_MAX // 2
         if (is_stale or not found) and quiet_s > 0:
+            end_s = self._clock.monotonic_s() + quiet_s + _REPEAT_S
+            self._log_needed_until_s = max(self._log_needed_until_s, end_s)
             await self._clock.sleep(quiet_s)
             return None
         if found := difference((0, leg.length_bytes), found[:MASK_RANGES_MAX], ()):
