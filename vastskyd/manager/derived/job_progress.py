@@ -178,8 +178,7 @@ def head_obstacle(context: PlanningContext, volume: Volume) -> str:
     """Returns why no head can work on the volume now; empty if its head can."""
     attachment = volume.attachment
     if attachment is None:
-        in_sync = (extent for segment in required_segments(volume) for extent in segment.in_sync())
-        return waiting_for_disks(context, in_sync) or Obstacle(
+        return _missing_legs(context, volume) or Obstacle(
             f"waiting for a head that can assemble the detached volume {volume.name}"
         )
     head, status = attachment.head, volume_status(context, volume)
@@ -198,6 +197,8 @@ def head_obstacle(context: PlanningContext, volume: Volume) -> str:
         case AttachmentState.DETACHING | AttachmentState.UNFENCED:
             return kind(f"waiting for {head} to remove the devices of volume {volume.name}{detail}")
     if attachment.state is AttachmentState.ATTACHING or is_interrupted(context, volume):
+        if detail and (missing := _missing_legs(context, volume)):
+            kind, detail = Obstacle, f"{detail}; {missing}"
         return kind(f"waiting for {head} to assemble volume {volume.name}{detail}")
     statuses = leg_statuses(context, volume).values()
     if held := [each.extent for each in statuses if each.condition is LegCondition.HELD]:
@@ -205,6 +206,11 @@ def head_obstacle(context: PlanningContext, volume: Volume) -> str:
             f"waiting for the legs on {_hosts(context, held)}, which {head} cannot reach"
         )
     return ""
+
+
+def _missing_legs(context: PlanningContext, volume: Volume) -> str:
+    in_sync = (extent for segment in required_segments(volume) for extent in segment.in_sync())
+    return waiting_for_disks(context, in_sync)
 
 
 def _fencing(context: PlanningContext, volume: Volume, epoch: int) -> str:
