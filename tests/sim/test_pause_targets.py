@@ -9,12 +9,13 @@ from msgspec.structs import replace
 
 from tests.sim.cluster import TUNING
 from tests.sim.fixtures.hosts import maintain
-from tests.sim.fixtures.pauses import KINDS, Writers, measure
+from tests.sim.fixtures.pauses import KINDS, SHAPE, Writers, measure
 from tests.sim.shapes import all_roles
 from tests.tiers import long_except
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB
+from vastskyd.simulator.cluster import with_default_managers
 from vastskyd.simulator.loop import EPOCH_S
 
 NO_PAUSE_S = 0.1
@@ -25,6 +26,7 @@ sizes = pytest.mark.parametrize("volumes", long_except([len(FEW), len(KINDS), 50
 
 def on_volumes(volumes: int, body: Callable[[Writers], Awaitable[None]], **options: object) -> None:
     kinds = list(islice(cycle(dict.fromkeys((*FEW, *KINDS))), volumes))
+    options.setdefault("shape", with_default_managers(SHAPE))
     measure(body, kinds, disk_bytes=16 * GIB, **options)  # type: ignore[arg-type]
 
 
@@ -50,9 +52,11 @@ def test_restart_of_any_daemon(volumes: int) -> None:
 
 
 @sizes
-@pytest.mark.parametrize("host", long_except(["n1", "n3"], "n1"))
-def test_planned_reboot(volumes: int, host: str) -> None:
-    """n1 is the only manager."""
+@pytest.mark.parametrize(
+    ("host", "managers"), long_except([("n1", 1), ("n3", 1), ("n1", 3), ("n3", 3)], ("n1", 1))
+)
+def test_planned_reboot(volumes: int, host: str, managers: int) -> None:
+    """n1 is the leader."""
 
     async def body(writers: Writers) -> None:
         await writers.start(pause_s=0.1 if volumes < 50 else 0.5)
@@ -63,7 +67,7 @@ def test_planned_reboot(volumes: int, host: str) -> None:
             writers.cluster.power_on(host)
             await writers.verify()
 
-    on_volumes(volumes, body, shape=all_roles(3, disks=1), head="n2")
+    on_volumes(volumes, body, shape=all_roles(3, disks=1, managers=managers), head="n2")
 
 
 @sizes
