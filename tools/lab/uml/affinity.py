@@ -16,13 +16,18 @@ from pathlib import Path
 from tools.lab.progress import thread_usage, with_groups
 
 INTERVAL_S = 0.3
+_NICE, _IDLE, _IOWAIT = 2, 4, 5  # proc_stat(5)
 
 
 def idle_s() -> dict[int, float]:
-    """Returns the total idle time of each CPU that this process may use."""
+    """Returns the total idle time of each CPU that this process may use. Work with a low
+    priority, such as CI's simulations, counts as idle time, because it yields to a guest."""
     rows = {line.split()[0]: line.split() for line in Path("/proc/stat").read_text().splitlines()}
     ticks = os.sysconf("SC_CLK_TCK")
-    return {cpu: sum(map(int, rows[f"cpu{cpu}"][4:6])) / ticks for cpu in os.sched_getaffinity(0)}
+    return {
+        cpu: sum(int(rows[f"cpu{cpu}"][column]) for column in (_NICE, _IDLE, _IOWAIT)) / ticks
+        for cpu in os.sched_getaffinity(0)
+    }
 
 
 def _waited_s(pid: int) -> float:
