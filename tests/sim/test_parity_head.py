@@ -31,7 +31,7 @@ from vastskyd.model.cluster.records import Layout
 from vastskyd.model.state.reported_state import VolumeCondition
 from vastskyd.simulator.faults import Fault, FaultKind
 
-PARITY_TIMEOUT_S = 6 * LEG_TIMEOUT_S
+BEYOND_TIMEOUTS_S = 6 * LEG_TIMEOUT_S
 
 
 async def cut_in_a_write(cluster: SimCluster, head: str) -> None:
@@ -149,7 +149,7 @@ def test_a_leg_fails_during_the_replay(seed: int, returns: bool) -> None:
         cluster.world.power_cut(slow)
         cluster.world.hosts[slow].media[0].slow_s = 0
         if returns:
-            await asyncio.sleep(PARITY_TIMEOUT_S + 20)
+            await asyncio.sleep(BEYOND_TIMEOUTS_S + 20)
             cluster.power_on(slow)
         await cluster.until("attached", 55, lambda: cluster.attached_on("v"))
         await cluster.checker.read_all("m1", "v")
@@ -182,9 +182,12 @@ async def test_a_rebuilt_leg_counts_although_the_manager_has_not_recorded_it(
 @simulated()
 async def test_a_leg_that_returns_within_the_longer_timeout_is_kept(cluster: SimCluster) -> None:
     writers, segment = Writers(cluster), cluster.state_of("v").segments[0]
-    cluster.world.partition(by_role(cluster)[-1])
-    await asyncio.sleep(PARITY_TIMEOUT_S - 4)
-    cluster.world.heal()
+    head, *_, host = by_role(cluster)
+    began_s = cluster.world.now_s()
+    cluster.world.kill_daemon(host, down_s=LEG_TIMEOUT_S + 1)  # a silent host gets no more time
+    cluster.world.hosts[host].kill_export_server(head)
+    await fill(cluster)
+    assert cluster.world.now_s() - began_s > LEG_TIMEOUT_S
     await writers.progress()
     await writers.stop()
     assert cluster.state_of("v").segments[0] == segment
@@ -212,7 +215,7 @@ def test_io_waits_while_too_many_hosts_are_down(
             await asyncio.sleep(apart_s)
         await asyncio.sleep(1)
         acknowledged = cluster.checker.acknowledged
-        await asyncio.sleep(2 * PARITY_TIMEOUT_S)
+        await asyncio.sleep(2 * BEYOND_TIMEOUTS_S)
         assert cluster.checker.acknowledged == acknowledged
         cluster.power_on(hosts[first_back])
         if first_back == 0 and apart_s:  # its leg was dropped, and is stale
@@ -429,7 +432,7 @@ async def test_writes_continue_when_the_target_of_a_copy_loses_hosts(
     for host in hosts:
         cluster.world.power_cut(host)
     await asyncio.sleep(1)
-    await writers.progress(within_s=PARITY_TIMEOUT_S + 15)
+    await writers.progress(within_s=BEYOND_TIMEOUTS_S + 15)
     cluster.power_on(*hosts)
     assert not (await cluster.job(job)).error_code
     await writers.stop()

@@ -185,7 +185,7 @@ async def test_any_includes_a_later_head(cluster: SimCluster) -> None:
 
 @pytest.mark.long
 @stores.simulated()
-async def test_any_spreads_volumes_and_raises_no_false_alarm(cluster: SimCluster) -> None:
+async def test_any_keeps_volumes_together_and_raises_no_false_alarm(cluster: SimCluster) -> None:
     for name in "dacb":
         await cluster.do(volume(name, copies=3, standby=("any",)))
         await cluster.attach(name, "n2")
@@ -199,7 +199,7 @@ async def test_any_spreads_volumes_and_raises_no_false_alarm(cluster: SimCluster
     def heads() -> list[str]:
         return sorted(map(cluster.attached_on, "abcd"))
 
-    await cluster.until("they fail over", 120, lambda: heads() == ["n1", "n1", "n3", "n3"])
+    await cluster.until("they fail over", 120, lambda: heads() in (["n1"] * 4, ["n3"] * 4))
 
 
 @pytest.mark.long
