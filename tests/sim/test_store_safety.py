@@ -191,7 +191,7 @@ async def test_scheduled_backups_of_a_store_take_their_snapshots_on_time(
     for _ in range(2):
         await cluster.do(new_set(head="n2"))
     target = await add_target(cluster)
-    target.grain_s = 600.0
+    target.grain_s = 60.0
     names = list(gateways(cluster))
     for name in names:
         assert await cluster.checker.write("n2", name, 0)
