@@ -45,3 +45,9 @@ with open("/proc/self/smaps_rollup") as memory:
 
 def test_garbage_collection_does_not_copy_the_shared_modules() -> None:
     assert int(subprocess.check_output([sys.executable, "-c", COLLECTING])) < 6
+
+
+def test_locked_memory_has_no_huge_pages() -> None:
+    program = "from vastskyd.kernel.memory import hold_memory; hold_memory()\n"
+    program += "print(open('/proc/self/status').read())"
+    assert "THP_enabled:\t0" in subprocess.check_output([sys.executable, "-c", program], text=True)

@@ -7,8 +7,9 @@ forever.
 
 import ctypes
 import os
+from contextlib import suppress
 
-from vastskyd.kernel.prctl import PR_SET_IO_FLUSHER, prctl
+from vastskyd.kernel.prctl import PR_SET_IO_FLUSHER, PR_SET_THP_DISABLE, prctl
 
 # include/uapi/asm-generic/mman.h
 _MCL_CURRENT = 1
@@ -21,10 +22,13 @@ _LARGE_BYTES = 512 * 1024
 def hold_memory() -> tuple[str, ...]:
     """Locks the memory of this process, and returns a message for each step that was refused.
 
-    Child programs inherit the prctl setting, but not the lock.
+    Child programs inherit the prctl settings, but not the lock.
     """
     libc = ctypes.CDLL(None, use_errno=True)
     refused = []
+    # Huge pages would lock unused memory, and khugepaged copies pages that the worker shares.
+    with suppress(OSError):
+        prctl(PR_SET_THP_DISABLE, 1)
     # MCL_ONFAULT locks pages at their first use. Without it, each thread's stack would take 8 MiB.
     if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE | _MCL_ONFAULT) != 0:
         reason = os.strerror(ctypes.get_errno())

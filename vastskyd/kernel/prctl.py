@@ -5,6 +5,7 @@ import os
 
 # include/uapi/linux/prctl.h
 PR_SET_PDEATHSIG = 1
+PR_SET_THP_DISABLE = 41
 PR_SET_IO_FLUSHER = 57
 
 
