@@ -223,8 +223,13 @@ async def test_the_first_host_is_restored_from_a_backup(cluster: SimCluster) -> 
     cluster.power_on(N1)
     await asyncio.sleep(30)
     await cluster.ask(requests.FinishRecovery(), by=N1)
-    await asyncio.sleep(30)
-    assert [n for n in THREE if Role.MANAGER in cluster.members[n].identity.roles] == [N1]
+
+    def managers() -> list[str]:
+        return [n for n in THREE if Role.MANAGER in cluster.members[n].identity.roles]
+
+    await cluster.until("the others give up their role", 30, lambda: managers() == [N1])
+    await cluster.until("they are chosen again", 30, lambda: managers() == list(THREE))
+    await settle_on(cluster, *THREE)
     await cluster.checker.write("n2", "v", 1)
     await cluster.checker.read_all("n2", "v")
 
