@@ -24,8 +24,10 @@ def idle_s() -> dict[int, float]:
     priority, such as CI's simulations, counts as idle time, because it yields to a guest."""
     rows = {line.split()[0]: line.split() for line in Path("/proc/stat").read_text().splitlines()}
     ticks = os.sysconf("SC_CLK_TCK")
+    # The guests inherit this process's priority, and their own work must not count as idle time.
+    columns = (_IDLE, _IOWAIT) if os.nice(0) > 0 else (_NICE, _IDLE, _IOWAIT)
     return {
-        cpu: sum(int(rows[f"cpu{cpu}"][column]) for column in (_NICE, _IDLE, _IOWAIT)) / ticks
+        cpu: sum(int(rows[f"cpu{cpu}"][column]) for column in columns) / ticks
         for cpu in os.sched_getaffinity(0)
     }
 
