@@ -34,8 +34,7 @@ VOLUMES = {
 # Enough writes to need every leg of the parity volume.
 WRITES = 8
 RECOVERY_LIMIT_S = 240
-# An emulated head with six volumes is CPU-bound, and misses the fault matrix's limits in these
-# cases (docs/internals/benchmarks.md).
+# An emulated head with six volumes is CPU-bound, and misses the fault matrix's limits for these.
 CRASH_S, WRITE_BACK_REBOOT_S = 15.0, 8.0
 
 
