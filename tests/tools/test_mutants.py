@@ -25,13 +25,20 @@ def test_names_are_of_one_mutant_each() -> None:
     assert len(set(names)) == len(names)
 
 
-# This replaces pytest too, and reports as the plugin does.
+def test_a_name_without_a_mutant_is_refused(monkeypatch, capsys):
+    monkeypatch.setattr(sys, "argv", ["mutants", "--list", "--only=age-", "--only=typo"])
+    with pytest.raises(SystemExit):
+        program.main()
+    assert "there is no mutant typo\n" in capsys.readouterr().err
+
+
+# In the tree, this file replaces pytest, and reports as the plugin does.
 GUARD_TESTS = """
 import json, os, sys, guards
 if guards.FIRST != 1 or "broken.py" in sys.argv:
     seen = dict.fromkeys(("test", "where", "kind", "message", "assertion"), sys.argv[-1])
     with open(os.environ["VASTSKY_WITNESS"], "w") as report:
-        json.dump(seen, report)
+        json.dump(seen | {"ran": sys.argv[-1:]}, report)
     sys.exit(1)
 sys.exit(guards.THIRD != 3)
 """

@@ -78,6 +78,11 @@ def test_mutants_of_changed_files_always_run_and_the_others_rotate():
     assert runs == {mutant: SHARES if mutant.file in changed else 1 for mutant in MUTANTS}
 
 
+def test_a_mutant_runs_if_its_test_has_changed():
+    changed = {file_of(MUTANTS[0].tests[0])}
+    assert host_plan.mutants(MUTANTS, changed, 7)[MUTANTS[0]] is host_plan.Reason.CHANGED
+
+
 def test_changes_are_counted_from_the_last_release(tmp_path, monkeypatch):
     require_program("git", "git")
     script = """

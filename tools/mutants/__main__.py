@@ -27,6 +27,8 @@ def main() -> int:
     parser.add_argument("--lab", action="store_true", help="include mutants that need guests")
     parser.add_argument("--jobs", type=int, default=1, help="number of parallel runs")
     options = parser.parse_args()
+    if unknown := [name for name in options.only if not _named([name])]:
+        parser.error(f"there is no mutant {', '.join(unknown)}")
     chosen = _named(options.only or [""])
     if options.list:
         for mutant in chosen:
@@ -60,7 +62,7 @@ def _run(copies: Copies, chosen: list[Mutant], jobs: int) -> int:
         # One lab at a time. The pool's threads own the copies.
         outcomes += [_told(pool.submit(attempt, m).result()) for m in chosen if m.lab]
         killed = [each for each in outcomes if each.verdict is Verdict.KILLED]
-        print("repeating the failed tests on the unmodified tree", flush=True)
+        print("repeating the tests on the unmodified tree", flush=True)
         if wrong := pool.submit(unmutated, copies, killed).result():
             print(wrong)
             print("the tests fail on the unmodified tree; fix them first")

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 from tools.mutants.mutant import Mutant
 from tools.mutants.witness import REPORT
@@ -46,7 +47,7 @@ class Outcome:
     verdict: Verdict
     said: str
     took_s: float = 0.0
-    failed_test: str = ""
+    ran: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -54,7 +55,7 @@ class _Run:
     status: int | None
     output: str
     took_s: float
-    witness: dict[str, str]
+    witness: dict[str, Any]
 
 
 class Copies(threading.local):
@@ -72,13 +73,14 @@ class Copies(threading.local):
 
 
 def unmutated(copies: Copies, killed: Sequence[Outcome]) -> str:
-    """Runs the tests that killed mutants on the unmodified tree. Returns their output if they
+    """Repeats the tests up to each kill on the unmodified tree. Returns their output if they
     fail, in which case the kills prove nothing."""
     for lab, limit_s in ((False, LIMIT_S), (True, LAB_LIMIT_S)):
         group = [each for each in killed if each.mutant.lab == lab]
-        if tests := sorted({each.failed_test for each in group}):
+        runs = sorted(each.ran for each in group)
+        if tests := list(dict.fromkeys(test for ran in runs for test in ran)):
             narrow = " ".join(sorted({each.mutant.narrow for each in group} - {""}))
-            done = _pytest(copies.tree, tests, narrow, limit_s * len(tests))
+            done = _pytest(copies.tree, tests, narrow, limit_s * len(runs))
             if done.status != _PASSED:
                 return done.output or "the tests ended without output"
     return ""
@@ -99,7 +101,7 @@ def tried(copies: Copies, mutant: Mutant) -> Outcome:
         return Outcome(mutant, Verdict.CRASHED, done.output[-2000:], done.took_s)
     where = f"{seen['test']} ({seen['where']}: {seen['kind']}: {seen['message']})"
     verdict = Verdict.KILLED if seen["assertion"] else Verdict.CRASHED
-    return Outcome(mutant, verdict, where, done.took_s, seen["test"])
+    return Outcome(mutant, verdict, where, done.took_s, tuple(seen["ran"]))
 
 
 def _pytest(tree: Path, arguments: Sequence[str], narrow: str, limit_s: float) -> _Run:

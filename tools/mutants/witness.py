@@ -34,9 +34,10 @@ def pytest_runtest_makereport(
     report = yield
     path = Path(os.environ[REPORT])
     if report.failed and call.excinfo is not None and not path.exists():
-        error = call.excinfo.value
+        error, items = call.excinfo.value, item.session.items
         found = {
             "test": item.nodeid,
+            "ran": [each.nodeid for each in items[: items.index(item) + 1]],
             "where": _where(item, call.excinfo),
             "kind": type(error).__name__,
             "assertion": is_assertion(error),
