@@ -82,7 +82,8 @@ def test_a_write_outlasts_errors_of_all_legs(layout: Layout, legs: int, hosts: s
         outage = storm.cluster.spawn(storm.inject(1, *faults))
         write = storm.cluster.spawn(storm.checker.write(HEAD, NAME, 7))
         await outage
-        assert await asyncio.wait_for(write, 90)
+        await storm.cluster.until("the write ends", 90, write.done)
+        assert write.result()
         await storm.verify()
         assert not storm.notes
 
