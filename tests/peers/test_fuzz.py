@@ -82,5 +82,5 @@ class CountingLog(RateLimitedLog):
         super().__init__(logging.Logger("fuzz"), window_s=60, lines_per_window=100)
         self.bugs: list[str] = []
 
-    def bug(self, event: str, peer: str, message: str) -> None:
+    def internal_error(self, event: str, peer: str, message: str) -> None:
         self.bugs.append(message)

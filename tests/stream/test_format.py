@@ -148,7 +148,7 @@ def forged(copy: VolumeCopy, parts: Sequence[tuple[bytes, int, int, bytes]]) -> 
         (b"h", 0, 2, b"{}"),
         (b"x", 0, 0, b""),
     ],
-    ids=str,
+    ids=lambda part: f"{part[0].decode()}-{part[1]}-{part[2]}",
 )
 def test_malformed_parts_are_rejected(part: tuple[bytes, int, int, bytes]) -> None:
     assert refused(forged(described(), [part, (b"e", 0, 0, b"")]))
