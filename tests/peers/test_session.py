@@ -1,10 +1,12 @@
 """Sessions between two nodes, and between a node and a faulty peer."""
 
 import asyncio
+import gc
 import resource
 import socket
 import struct
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -25,6 +27,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import Join, Ping
 from vastskyd.model.record import Record
 from vastskyd.peers.dialer import is_silent
+from vastskyd.peers.session import RunState, Session, SessionContext
 
 # --- calls ---
 
@@ -158,6 +161,19 @@ async def test_a_handler_may_disconnect_its_own_peer(lab: Lab) -> None:
     with pytest.raises(UnreachableError):
         await soon(storage.hub.call(M1, Ping(), BOUND_S))
     await until(lambda: manager.changes[:2] == [(S1, True), (S1, False)])
+
+
+async def test_exit_during_the_start_of_a_session_causes_no_warning(recwarn) -> None:
+    before = asyncio.all_tasks()
+    session = Session(Mock(), Mock(), SessionContext(Mock(), quick(), Mock(), Mock()))
+    session.start()
+    await asyncio.sleep(0)  # the reader and the writer exist, but have not begun
+    assert [task.cancel() for task in asyncio.all_tasks() - before] == [True] * 3
+    await soon(session.finished())
+    assert session.state is RunState.ENDED
+    del session
+    gc.collect()
+    assert [str(each.message) for each in recwarn] == []
 
 
 # --- bounds ---

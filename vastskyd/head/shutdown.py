@@ -38,6 +38,7 @@ from vastskyd.model.ids import VolumeId
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
+from vastskyd.ports.volume_target import ServedVolume
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +55,7 @@ class HeadShutdown:
         self._kernel = kernel
         self._clock = clock
         self._busy: dict[VolumeId | UseName, asyncio.Task[None]] = {}
-        self._stops: dict[VolumeId, asyncio.Task[bool]] = {}
+        self._stops: dict[VolumeId, asyncio.Task[None]] = {}
         self._cut: set[str] = set()
         self._servers: tuple[str, ...] = ()
         self._devices, self._gently_s = 0, GENTLY_S
@@ -80,9 +81,12 @@ class HeadShutdown:
             log.error("%s", as_vastsky_error("list the served volumes", raised).message)
             return
         for volume in served:
-            what = f"serving volume {volume.volume}"
-            stop = self._tried(what, self._kernel.volume_target.stop(volume))
-            self._stops[volume.volume] = asyncio.create_task(stop)
+            self._stops[volume.volume] = asyncio.create_task(self._stop(volume))
+
+    async def _stop(self, served: ServedVolume) -> None:
+        await self._tried(
+            f"serving volume {served.volume}", self._kernel.volume_target.stop(served)
+        )
 
     async def _look(self, after_s: float) -> bool:
         """Starts the next actions of each volume. Returns whether anything is left to wait for. A

@@ -7,6 +7,7 @@ by `_end`: it closes the connection, raises an error in all waiting calls and le
 import asyncio
 import enum
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import msgspec
 
@@ -134,8 +135,9 @@ class Session:
     async def _run(self) -> None:
         try:
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._until_lost(self._read(group)), name="session reader")
-                group.create_task(self._until_lost(self._write()), name="session writer")
+                read = partial(self._read, group)
+                group.create_task(self._until_lost(read), name="session reader")
+                group.create_task(self._until_lost(self._write), name="session writer")
         except* VastskyError as lost:
             self._end(str(lost.exceptions[0]))
         except* Exception:  # noqa: BLE001 - logged
@@ -144,10 +146,10 @@ class Session:
             self._end("stopped")
             self.state = RunState.ENDED
 
-    async def _until_lost(self, task: Awaitable[None]) -> None:
+    async def _until_lost(self, task: Callable[[], Awaitable[None]]) -> None:
         """Ends the session at once if the task fails; the task group would wait for handlers."""
         try:
-            await task
+            await task()
         except FrameError as error:
             self._context.log.problem("junk", self.peer.node, f"disconnected: {error.message}")
             self._end(error.message)
