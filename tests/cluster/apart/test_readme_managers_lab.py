@@ -8,9 +8,11 @@ import pytest
 
 from tests.cluster.apart.readme_fixtures import (
     FIRST,
+    FOLDER,
     HOSTS,
     LIMIT_S,
     ROOT,
+    VOLUME,
     check_whole,
     mount,
     write_file,
@@ -24,6 +26,7 @@ pytestmark = pytest.mark.lab
 
 HEAD = HOSTS[1]
 DECIDED_S = 60
+BUSY = 4  # vastskyctl's exit code
 
 
 def test_writes_continue_without_the_leader(readme: Cluster) -> None:
@@ -55,6 +58,9 @@ def test_a_rolling_reboot_keeps_three_managers(readme: Cluster) -> None:
     (maintain,) = re.findall(r"(vastskyctl .*) && ssh \$host systemctl reboot", guide)
     files, changes = write_file(readme[FIRST], "before"), changes_of_managers(readme)
     assert changes
+    stopped = readme[HOSTS[-1]].run(f"host={FIRST}; {maintain}", LIMIT_S, check=False)
+    assert stopped.exit == BUSY, stopped  # the README's volume has no standby head
+    readme[FIRST].run(f"umount {FOLDER} && vastskyctl volume detach {VOLUME}", LIMIT_S)
     previous = None
     for name in HOSTS:
         command = readme[HOSTS[-1]].begin(f"host={name}; {maintain}", 3 * LIMIT_S)
@@ -63,10 +69,13 @@ def test_a_rolling_reboot_keeps_three_managers(readme: Cluster) -> None:
             readme.power_on(previous)
         assert f"{name} can be switched off" in command.result().stdout
         assert set(readme.hosts.on(name).status().managers) == set(HOSTS)
+        if previous == FIRST:  # the other hosts reboot while the volume is attached
+            readme.ctl(f"volume attach {VOLUME} {FIRST}", LIMIT_S)
+            readme.healthy(VOLUME)
         readme[name].shutdown(LIMIT_S)
         previous = name
     readme.power_on(HOSTS[-1])
-    readme.attached("data")
+    readme.attached(VOLUME)
     assert mount(readme[FIRST]) == files
     check_whole(readme, readme[FIRST], files)
     assert changes_of_managers(readme) == changes
