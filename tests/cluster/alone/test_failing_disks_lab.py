@@ -41,7 +41,7 @@ def test_failing_disk_is_evacuated_before_it_dies(cluster, writer):
     writer.guest.unplug_disk(disk)
     writer.goes_on()
     assert cluster.volume("data").health == "redundant"
-    assert "leg-lost" not in cluster.ctl("events --json").stdout
+    assert "leg-lost" not in cluster.ctl("events --json --lines 1000").stdout
     writer.end()
     writer.verify()
 

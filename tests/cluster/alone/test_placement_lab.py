@@ -53,7 +53,7 @@ def test_rebalancing_and_a_change_of_class(lab_template: None, debs: tuple[Path,
         cluster.ctl("volume attach idle", 120)
         for writer in writers.values():
             writer.verify()
-        assert "leg-lost" not in cluster.ctl("events --json").stdout
+        assert "leg-lost" not in cluster.ctl("events --json --lines 1000").stdout
 
         cut_power_during_a_move(cluster, writers["used"], others)
 

@@ -40,7 +40,7 @@ def test_a_share_moves_while_another_volumes_user_is_stopping(site):
     stays("the share answers", partial(answers, site))
     assert site.volume("data").head == SECOND
     eventually("the other volume follows", lambda: site.volume("data").head == FIRST, 90)
-    assert "unreachable" not in site.ctl("events").stdout
+    assert "unreachable" not in site.ctl("events --lines 1000").stdout
 
 
 @pytest.mark.parametrize("unmount", ["blocks", "fails"])
