@@ -32,6 +32,35 @@ def test_a_name_without_a_mutant_is_refused(monkeypatch, capsys):
     assert "there is no mutant typo\n" in capsys.readouterr().err
 
 
+def test_a_named_mutant_that_needs_guests_is_not_skipped(monkeypatch, capsys):
+    monkeypatch.setattr(sys, "argv", ["mutants", "--only=age-", "--only=bitmap-none-real"])
+    with pytest.raises(SystemExit):
+        program.main()
+    assert "add --lab to run bitmap-none-real in guests\n" in capsys.readouterr().err
+
+
+DEPENDENT_TESTS = """
+state = []
+def test_earlier(): state.append(1)
+def test_later(): assert not state
+"""
+
+
+def test_a_failure_that_an_earlier_test_causes_is_no_kill(tmp_path, monkeypatch):
+    tree = tmp_path / "tree"
+    (tree / "vastskyd").mkdir(parents=True)
+    (tree / "vastskyd/__init__.py").write_text("UNUSED = 1")
+    (tree / "tools").symlink_to(ROOT / "tools")
+    (tree / "test_pair.py").write_text(DEPENDENT_TESTS)
+    monkeypatch.setattr(runner, "ROOT", tree)
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    copies = runner.Copies(tmp_path)
+    harmless = mutant("harmless", "", "vastskyd/__init__.py", ("1", "0"), "test_pair.py")
+    outcome = runner.tried(copies, harmless)
+    assert outcome.verdict is runner.Verdict.KILLED, outcome.said
+    assert "1 failed, 1 passed" in runner.unmutated(copies, [outcome])
+
+
 # In the tree, this file replaces pytest, and reports as the plugin does.
 GUARD_TESTS = """
 import json, os, sys, guards

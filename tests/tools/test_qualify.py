@@ -83,6 +83,19 @@ def test_a_mutant_runs_if_its_test_has_changed():
     assert host_plan.mutants(MUTANTS, changed, 7)[MUTANTS[0]] is host_plan.Reason.CHANGED
 
 
+@pytest.mark.parametrize(
+    ("name", "file"),
+    [
+        ("paths-old-ones-do-not-end", "tests/sim/fixtures/leg_scenarios.py"),
+        ("bitmap-none-real", "tests/contract/test_md.py"),
+    ],
+    ids=["imported", "in-a-guest"],
+)
+def test_a_mutant_runs_if_the_definition_of_its_test_has_changed(name, file):
+    reasons = {each.name: why for each, why in host_plan.mutants(MUTANTS, {file}, 7).items()}
+    assert reasons.get(name) is host_plan.Reason.CHANGED
+
+
 def test_changes_are_counted_from_the_last_release(tmp_path, monkeypatch):
     require_program("git", "git")
     script = """

@@ -34,9 +34,10 @@ def main() -> int:
         for mutant in chosen:
             print(f"{mutant.name:40} {'lab ' if mutant.lab else ''}{mutant.off}")
         return 0
+    in_guests = [name for name in options.only if all(m.lab for m in _named([name]))]
+    if in_guests and not options.lab:
+        parser.error(f"add --lab to run {', '.join(in_guests)} in guests")
     chosen = [m for m in chosen if options.lab or not m.lab]
-    if not chosen:
-        parser.error("there is no such mutant")
     # The tests have sessions of their own, which these signals do not reach.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: STOPPING.set())

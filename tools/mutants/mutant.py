@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 
@@ -37,6 +38,11 @@ class Mutant:
                 return missing
         return ""
 
+    def files(self, root: Path) -> set[str]:
+        """Returns the mutated file, and the files that collect or define its tests."""
+        tests = (*self.tests, *(f"tests/{test}" for test in self.narrow.split()))
+        return {self.file}.union(*(_files_of(root, test) for test in tests))
+
     @contextmanager
     def applied(self, root: Path) -> Iterator[None]:
         path = root / self.file
@@ -58,6 +64,14 @@ def _rewrite(path: Path, text: str) -> None:
     # Python would not notice a change that keeps the size and is made within the same second.
     for bytecode in path.parent.glob(f"__pycache__/{path.stem}.*.pyc"):
         bytecode.unlink()
+
+
+@cache
+def _files_of(root: Path, test: str) -> frozenset[str]:
+    file, _, function = test.partition("[")[0].partition("::")
+    text = (root / file).read_text() if function else ""
+    modules = re.findall(rf"^from (\S+) import \([^)]*\b{function},", text, re.MULTILINE)
+    return frozenset({file, *(f"{module.replace('.', '/')}.py" for module in modules)})
 
 
 def _missing(root: Path, test: str) -> str:

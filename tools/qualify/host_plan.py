@@ -5,9 +5,10 @@ from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 
 from tools.mutants.mutant import Mutant
+from tools.mutants.runner import ROOT
 from tools.qualify.plan import HOST_CORES, PYTEST, QEMU_CORES, Inventory
 from tools.qualify.scheduler import Job
-from tools.qualify.shares import file_of, in_share, number_of
+from tools.qualify.shares import in_share, number_of
 
 CROSS_MATRIX = "tests/sim/test_cross.py::test_cell"
 """The job `cross` selects the cases of this test."""
@@ -52,8 +53,7 @@ def mutants(
     """Returns the mutants of a run. If the changed files are unknown, all count as changed."""
     chosen = {}
     for mutant in table:
-        files = {mutant.file, *map(file_of, mutant.tests)}
-        if changed is None or files.intersection(changed):
+        if changed is None or mutant.files(ROOT).intersection(changed):
             chosen[mutant] = Reason.CHANGED
         elif in_share(mutant.name, seed):
             chosen[mutant] = Reason.SHARE
