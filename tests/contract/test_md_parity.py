@@ -296,7 +296,8 @@ async def test_read_error_without_redundancy_ends_the_read(world: World) -> None
     await stack.drop(stale)
     await world.settle_udev()
     await own.refuse()
-    read = asyncio.ensure_future(world.read(stack.array, 0, MIB))
+    # The stripe cache may still hold all that was written.
+    read = asyncio.ensure_future(world.read(stack.array, 2 * MIB, 2 * MIB))
     ended, _ = await asyncio.wait([read], timeout=10)
     await stack.md.fail_all(stack.array)
     with pytest.raises(OSError):
