@@ -14,10 +14,12 @@ import pytest_asyncio
 
 from tests.contract.world import World
 from tests.rewriting import fixture_modules
+from vastskyd.kernel.memory import return_large_buffers
 
 _IN_GUEST = os.environ.get("VASTSKY_CONTRACT_WORLD") == "lab"
 if _IN_GUEST:  # a guest has no tests/conftest.py
     pytest.register_assert_rewrite(*fixture_modules())
+    return_large_buffers()  # or the contents of whole legs use up the guest's memory
 
 # By name: a guest has no tests.sim.
 _WORLD = "tests.contract.lab_world" if _IN_GUEST else "tests.sim.contract_world"
