@@ -8,11 +8,12 @@ from typing import Any, NamedTuple
 
 from tools.releases import history
 
-# Only the types of these are compared: wording, times, random values, and the choice among disks.
+# Only the types of these are compared: wording, times, random values, the choice among disks, and
+# the job of a scheduled backup, which starts shortly after the command.
 _VARYING = re.compile(
     r"\.(message|hint|reason|\w+_note|version|number|token|secret|key_id|ca_certificate"
     r"|(time|read|started|ended|created|made|verified|next|last_\w+|\w*expires)_s"
-    r"|takes_bytes|sets\.hosts|legs\.(node|disk_path|offset_bytes))$"
+    r"|takes_bytes|backups\.job|sets\.hosts|legs\.(node|disk_path|offset_bytes))$"
 )
 _GENERATED = re.compile(r"[0-9a-f]{16,}|\d{8}-\d{6}")
 
