@@ -4,6 +4,7 @@ Otherwise they send to the former head until their entries expire, which takes h
 tickle.py calls this in a volume's network namespace, and announcer.py in the host's.
 """
 
+import atexit
 import fcntl
 import os
 import socket
@@ -44,7 +45,9 @@ def has_carrier(link: str) -> bool:
 @cache
 def _packet_socket() -> socket.socket:
     """It receives nothing. It stays open because packet_release blocks for an RCU grace period."""
-    return socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM)
+    sender = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM)
+    atexit.register(sender.close)
+    return sender
 
 
 def _send_arp(link: str, packet: bytes, to: bytes) -> None:
