@@ -57,7 +57,7 @@ def test_settings_racks_roles_and_the_bundle(host: SimulatedHost, show: Show) ->
         assert_command(page, f"cluster set {options}")
         page.click(*SAVE)
         page.hides("Equivalent command")
-    page.texts("tr:nth-child(-n+5) .word", ["Disk", "3", "write-back", "NBD", "Yes"])
+    page.texts("tr:nth-child(-n+6) .word", ["Disk", "3", "write-back", "NBD", "No", "Yes"])
 
     page.run("URL.createObjectURL = blob => { window.saved = blob; return 'javascript:void 0'; };")
     page.run("HTMLAnchorElement.prototype.click = function () { window.savedAs = this.download; };")
