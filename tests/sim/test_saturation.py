@@ -7,7 +7,7 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.pauses import SHAPE, Writers, measure
 from tests.sim.fixtures.saturation import keep_busy
-from tests.sim.fixtures.transports import require_write_back, transport  # noqa: F401 - a fixture
+from tests.sim.fixtures.transports import only_nbd, transport  # noqa: F401 - a fixture
 from tests.tiers import long_except
 from vastskyd.model.cluster.records import Role, Transport
 from vastskyd.model.units import MIB
@@ -44,11 +44,8 @@ def test_own_load(limit: str) -> None:
     measure(body, [])
 
 
-@pytest.mark.parametrize("kind", long_except(["two", "thin", "raid5", "cached", "mirror"], "two"))
-def test_load_of_other_hosts(kind: str) -> None:
+def check_load_of_other_hosts(kind: str) -> None:
     """The head sees no progress at all."""
-    if kind == "cached":
-        require_write_back()
 
     async def body(writers: Writers) -> None:
         await writers.start()
@@ -60,6 +57,17 @@ def test_load_of_other_hosts(kind: str) -> None:
         await writers.verify()
 
     measure(body, [kind])
+
+
+@pytest.mark.parametrize("kind", long_except(["two", "thin", "raid5", "mirror"], "two"))
+def test_load_of_other_hosts(kind: str) -> None:
+    check_load_of_other_hosts(kind)
+
+
+@pytest.mark.long
+@only_nbd
+def test_load_of_other_hosts_with_write_back() -> None:
+    check_load_of_other_hosts("cached")
 
 
 @pytest.mark.long

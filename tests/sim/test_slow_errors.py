@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from tests.sim.cluster import APART, POLICY, TUNING, SimCluster, data_grain
 from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.replicas import GRAINS, Replica, replaced, replicas, unreadable
-from tests.sim.fixtures.transports import require_write_back, transport  # noqa: F401 - a fixture
+from tests.sim.fixtures.transports import only_nbd, transport  # noqa: F401 - a fixture
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import CacheMode, Layout, Transport
@@ -119,6 +119,7 @@ def test_concurrent_reads_of_bad_sectors_end(count: int, error_s: int) -> None:
 
 @pytest.mark.parametrize("error_s", [0, pytest.param(7, marks=LONG)])
 @pytest.mark.parametrize("slow_s", [0, pytest.param(0.3, marks=LONG)])
+@only_nbd
 @simulated(with_timeout)
 async def test_a_scrub_suspends_write_back(
     cluster: SimCluster, error_s: int, slow_s: float
@@ -129,7 +130,6 @@ async def test_a_scrub_suspends_write_back(
     async def is_explained() -> bool:
         return "being scrubbed" in (await cluster.volume("v")).cache_note
 
-    require_write_back()
     legs = await replicas(cluster, cache=CacheMode.WRITE_BACK)
     await cluster.until("it uses write-back", 10, is_cached)
     for leg, grain in zip(legs, (0, 2), strict=True):
