@@ -9,6 +9,7 @@ import pytest
 
 from tests.instructions import Instructions
 from tools.bench.scale import COPIES, DISKS, LENGTH_BYTES, Bench, fill, report_of, with_news
+from vastskyd.manager.derived import protection
 from vastskyd.manager.rules.legs import balance
 from vastskyd.manager.state import pending_volumes
 from vastskyd.manager.state.context import Policy
@@ -85,7 +86,12 @@ def test_a_large_cluster_is_little_more_work_than_a_small_one(
 
 
 @pytest.mark.long
-def test_queries_of_drivers_do_not_depend_on_the_number_of_volumes(tmp_path: Path) -> None:
+def test_queries_of_drivers_do_not_depend_on_the_number_of_volumes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # `status` examines a sole manager's legs up to this limit, which both clusters must reach.
+    monkeypatch.setattr(protection, "_EXAMINED_MAX", 10)
+
     async def measured(volumes: int) -> list[int]:
         store = SqliteStore(tmp_path / f"{volumes}.db")
         fill(store, volumes, SMALL)
