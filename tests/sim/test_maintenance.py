@@ -5,8 +5,9 @@ from collections.abc import Collection
 from functools import partial
 
 import pytest
+from msgspec.structs import replace
 
-from tests.sim.cluster import APART, LEG_TIMEOUT_S, REBUILD_DELAY_S, TOGETHER, SimCluster
+from tests.sim.cluster import APART, LEG_TIMEOUT_S, POLICY, REBUILD_DELAY_S, TOGETHER, SimCluster
 from tests.sim.fixtures.hosts import maintain, node
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import simulate, simulated
@@ -73,12 +74,33 @@ async def test_idle_volume_moves_to_its_standby_head(cluster: SimCluster) -> Non
     assert (await cluster.volume("v")).head == "h2"
 
 
-@simulated(lambda: SimCluster(11, APART))
-async def test_wait_for_a_moved_volume_is_bounded(cluster: SimCluster) -> None:
+async def lose_standby(cluster: SimCluster) -> None:
     await cluster.create()
     await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
     await cluster.attach(head="h1")
     cluster.world.power_cut("h2")  # unnoticed so far
+
+
+@simulated(lambda: SimCluster(11, APART))
+async def test_volume_returns_until_its_standby_head_is_back(cluster: SimCluster) -> None:
+    await lose_standby(cluster)
+    assert "Still attached there: v" in (await cluster.do(maintain("h1"))).message
+    await cluster.until("it has returned", 10, partial(is_attached_on, cluster, "h1"))
+    cluster.power_on("h2")
+    await cluster.until("it has moved", 30, partial(is_attached_on, cluster, "h2"))
+
+
+@simulated(lambda: SimCluster(11, APART))
+async def test_volume_does_not_return_to_a_released_head(cluster: SimCluster) -> None:
+    await lose_standby(cluster)
+    await cluster.do(maintain("h1", force=True))
+    await asyncio.sleep(30)
+    assert (await cluster.volume("v")).head == "h2"
+
+
+@simulated(lambda: SimCluster(11, APART, policy=replace(POLICY, failover_delay_s=600)))
+async def test_wait_for_a_moved_volume_is_bounded(cluster: SimCluster) -> None:
+    await lose_standby(cluster)
     job = await cluster.start_job(maintain("h1"))
 
     async def current():
