@@ -126,6 +126,16 @@ def test_head_repeats_a_late_query_of_a_pool_that_has_filled_up() -> None:
     run(Cell("two-hosts-mirror", "cloning", "snapshot"), seed=61)
 
 
+@pytest.mark.regression
+def test_volume_returns_to_a_head_in_maintenance_if_its_standby_has_died() -> None:
+    run(Cell("two-hosts-mirror", "host-just-died", "empty-head"), seed=108)
+
+
+@pytest.mark.regression
+def test_only_manager_waits_until_a_head_uses_its_own_legs_directly() -> None:
+    run(Cell("three-hosts-write-back", "served", "maintain-peer"), seed=108)
+
+
 def test_the_sample_has_every_setup_state_and_operation() -> None:
     assert set(SAMPLE) <= set(map(str, cells()))
     found = [set(names) for names in zip(*(name.split("/") for name in SAMPLE), strict=True)]

@@ -139,7 +139,7 @@ MUTANTS = (
     mutant(
         "recovery-mirror-is-not-exported",
         "the manager lets a mirror use the head's own disk directly",
-        _DESIRED,
+        "vastskyd/manager/state/caches.py",
         ("if traits.needs_export or ", "if "),
         f"{_MIRROR}::test_a_head_reaches_its_own_disk_through_nbd",
     ),

@@ -10,7 +10,7 @@ from vastskyd.manager.rules.attachment.states import is_omitted
 from vastskyd.manager.rules.legs.migration import leg_to_drop
 from vastskyd.manager.rules.legs.redundancy import is_condemned
 from vastskyd.manager.state.access import seal
-from vastskyd.manager.state.caches import is_cached, is_write_back
+from vastskyd.manager.state.caches import is_cached, is_looped_back, is_write_back
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import crypt_spec
@@ -29,7 +29,6 @@ from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.network import ISCSI_PORT, NVME_PORT
-from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.pools import CloneSource, Snapshot
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -98,7 +97,7 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
     if attachment and attachment.state is not _UNFENCED and not failed:
         to = attachment.head
         if to == disk.node and not in_pool:
-            if volume and segment and leg and _is_looped_back(context, volume, segment, leg, disk):
+            if volume and segment and leg and is_looped_back(context, volume, segment, leg, disk):
                 transport = _NBD
             else:
                 to = None
@@ -146,34 +145,6 @@ def _unwiped(
         return 0, 0
     end_bytes = extent.length_bytes - GUARD_BYTES
     return end_bytes - (segment.length_bytes - segment.map_bytes), end_bytes
-
-
-def _is_looped_back(
-    context: PlanningContext, volume: Volume, segment: Segment, leg: Leg, disk: Disk
-) -> bool:
-    """Returns whether a head reaches the leg through NBD even on its own disk.
-
-    A parity leg must not cache writes, because md releases journal entries while it flushes the
-    legs (drivers/md/raid5-cache.c, r5l_do_reclaim). Partitions and loop devices keep their cache.
-    A write-back leg needs NBD's errors: dm-multipath passes a disk's own on to md, which ignores
-    those of flushes. NBD also hides a disk's integrity profile, which md requires to be the same on
-    all legs (drivers/md/md.c, mddev_stack_new_rdev). A direct raid1 leg with a remote peer runs
-    without the disk's cache, which a partition cannot, and which is slow if flushes are.
-    """
-    if is_cached(volume, segment) and leg in segment.legs:
-        return True
-    change = segment.change
-    layout = change.layout if change and leg in change.legs else volume.layout_of(segment)
-    traits = LAYOUTS[layout]
-    if traits.needs_export or (traits.has_array and disk.integrity):
-        return True
-    if traits.parity_legs:
-        return bool(disk.drive or disk.file)
-    is_uncached = is_journal(segment.index) and not disk.drive
-    if is_uncached or not (disk.flush.keeps_cache and traits.has_array):
-        return False
-    peers = (context.records.disk_of(each.extent) for each in segment.all_legs())
-    return any(peer is None or peer.node != disk.node for peer in peers)
 
 
 def _target_sector_bytes(volume: Volume, transport: Transport) -> int:
@@ -432,7 +403,7 @@ def _leg_spec(
     # A head reaches even its own pool through its export server. A program that writes to a volume
     # can be killed before the volume is removed, but another volume stacked on it cannot.
     own = node.id == head.id and source_volume(extent.disk) is None
-    local = own and not _is_looped_back(context, volume, segment, leg, disk)
+    local = own and not is_looped_back(context, volume, segment, leg, disk)
     transport = _NBD if own else leg.transport
     # Even a head that shuts down too must know it, because its programs may outlast that host.
     departing = is_departing(node.maintenance) and node.id != head.id
@@ -477,7 +448,7 @@ def _leg_spec(
 
 
 def _is_readable_directly(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> bool:
-    """Returns whether md could use the disk itself, but for its cache (see _is_looped_back)."""
+    """Returns whether md could use the disk itself, but for its cache (see is_looped_back)."""
     fits = not disk.integrity and disk.sector_bytes <= (volume.sector_bytes or SECTOR_BYTES)
     return fits and volume.layout_of(segment) is Layout.RAID1 and leg in segment.legs
 

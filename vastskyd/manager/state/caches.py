@@ -1,7 +1,8 @@
-"""Decides which legs may use write-back caching."""
+"""Decides which legs may use write-back caching, and which a head must not use directly."""
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.model.cluster.layouts import write_back_obstacle
+from vastskyd.model.cluster.disks import Disk
+from vastskyd.model.cluster.layouts import LAYOUTS, write_back_obstacle
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     CacheMode,
@@ -88,3 +89,31 @@ def is_write_back(context: PlanningContext, volume: Volume, segment: Segment, le
     if not (is_cached(volume, segment) and may_cache(volume)) or on is None or on.mending:
         return False
     return not (leg_obstacle(context, segment, leg) or use_obstacle(volume))
+
+
+def is_looped_back(
+    context: PlanningContext, volume: Volume, segment: Segment, leg: Leg, disk: Disk
+) -> bool:
+    """Returns whether a head reaches the leg through NBD even on its own disk.
+
+    A parity leg must not cache writes, because md releases journal entries while it flushes the
+    legs (drivers/md/raid5-cache.c, r5l_do_reclaim). Partitions and loop devices keep their cache.
+    A write-back leg needs NBD's errors: dm-multipath passes a disk's own on to md, which ignores
+    those of flushes. NBD also hides a disk's integrity profile, which md requires to be the same on
+    all legs (drivers/md/md.c, mddev_stack_new_rdev). A direct raid1 leg with a remote peer runs
+    without the disk's cache, which a partition cannot, and which is slow if flushes are.
+    """
+    if is_cached(volume, segment) and leg in segment.legs:
+        return True
+    change = segment.change
+    layout = change.layout if change and leg in change.legs else volume.layout_of(segment)
+    traits = LAYOUTS[layout]
+    if traits.needs_export or (traits.has_array and disk.integrity):
+        return True
+    if traits.parity_legs:
+        return bool(disk.drive or disk.file)
+    is_uncached = is_journal(segment.index) and not disk.drive
+    if is_uncached or not (disk.flush.keeps_cache and traits.has_array):
+        return False
+    peers = (context.records.disk_of(each.extent) for each in segment.all_legs())
+    return any(peer is None or peer.node != disk.node for peer in peers)

@@ -15,7 +15,7 @@ from vastskyd.manager.rules.legs.migration import (
     volumes_without_space,
 )
 from vastskyd.manager.rules.legs.redundancy import rebuild_bytes
-from vastskyd.manager.rules.legs.transport_changes import is_switching
+from vastskyd.manager.rules.legs.transport_changes import is_leaving_loopback, is_switching
 from vastskyd.manager.state.absences import (
     absent_nodes,
     describe_absences,
@@ -213,8 +213,11 @@ def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) 
     jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id) if plan.forced else []
     if any(context.job_waited_s(job, "legs") >= context.policy.attach_timeout_s for job in jobs):
         return
-    volumes = context.records.volumes.values()
-    if names := [volume.name for volume in volumes if is_switching(context, volume)]:
+    if names := [
+        volume.name
+        for volume in context.records.volumes.values()
+        if is_switching(context, volume) or is_leaving_loopback(context, volume)
+    ]:
         yield Waiting(f"waiting for the legs of {list_names(names)} to reconnect")
 
 

@@ -4,9 +4,10 @@ from collections import Counter
 
 import msgspec
 
+from vastskyd.manager.state.caches import is_looped_back
 from vastskyd.manager.state.clones import is_on_source
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.manager.state.leg_status import extent_status, leg_statuses, reachable
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.cluster.records import (
     AttachmentState,
@@ -78,6 +79,20 @@ def is_switching(context: PlanningContext, volume: Volume) -> bool:
         and leg.state is LegState.IN_SYNC
         and context.node_of(leg.extent) != volume.attachment.head
         and reachable(context, leg.extent)
+    )
+
+
+def is_leaving_loopback(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the head is about to use an own leg directly, as when write-back has ended.
+    It may only once the manager has confirmed that the leg's export is gone."""
+    on = volume.attachment
+    return on is not None and any(
+        status.exported_to == on.head and not is_looped_back(context, volume, segment, leg, disk)
+        for segment in volume.active_segments()
+        for leg in segment.legs
+        if (disk := context.records.disk_of(leg.extent)) and disk.node == on.head
+        if leg.state is LegState.IN_SYNC and not is_on_source(context, leg)
+        if reachable(context, leg.extent) and (status := extent_status(context, leg.extent))
     )
 
 
