@@ -561,6 +561,10 @@ class ChangeLayout(Operation):
         layout = Layout.MIRROR if self.expected.layout is Layout.RAID1 else Layout.RAID1
         return layout, min(self.expected.copies, self.scenario.setup.mirrors)
 
+    def impossible(self) -> str:
+        is_unsafe = self.target()[0] is Layout.MIRROR and self.expected.transport is Transport.NVME
+        return "mirror over nvme" if is_unsafe else ""
+
     async def start(self) -> Job:
         layout, count = self.target()
         copies, legs = (0, count) if LAYOUTS[layout].parity_legs else (count, 0)
@@ -816,6 +820,9 @@ class ChangeManagers(Operation):
 
 class Salvage(Operation):
     """No state has a readable kept copy, so it has to say so, and leave all data as it is."""
+
+    async def prepare(self) -> None:
+        self.needs_hosts = self.scenario.setup.managers > 1  # all of them must know the job
 
     def impossible(self) -> str:
         volume = self.cluster.state_of(self.scenario.name)
