@@ -65,9 +65,8 @@ def changed_since_release() -> set[str] | None:
 
 
 def rotating_host_jobs(inventory: plan.Inventory, seed: int) -> list[Job]:
-    cross = [sys.executable, "-m", "tests.sim.cross", "--pairs=release", f"--seed={seed}"]
     return [
-        Job("cross", cross, plan.HOST_CORES),
+        *host_plan.cross_jobs(seed),
         *host_plan.long_jobs(host_plan.long_tests(inventory, seed)),
         *host_plan.mutant_jobs(host_plan.mutants(MUTANTS, changed_since_release(), seed)),
     ]

@@ -11,8 +11,8 @@ from tools.qualify.scheduler import Job
 from tools.qualify.shares import in_share, number_of
 
 CROSS_MATRIX = "tests/sim/test_cross.py::test_cell"
-"""The job `cross` selects the cases of this test."""
-SIMULATION_PARTS, MUTANT_PARTS = 6, 6
+"""The jobs `cross-*` select the cases of this test."""
+SIMULATION_PARTS, MUTANT_PARTS, CROSS_PARTS = 6, 6, 6
 """A part should take about ten minutes."""
 OWN_JOB = ("backups", "cockpit", "objects", "transports")
 """The `long` tests of these directories fill a job."""
@@ -63,6 +63,14 @@ def mutants(
 def _part(name: str, parts: int) -> int:
     # Without the prefix, all members of a share would be in the same part.
     return number_of(f"part of {name}") % parts + 1
+
+
+def cross_jobs(seed: int) -> list[Job]:
+    command = [sys.executable, "-m", "tests.sim.cross", "--pairs=release", f"--seed={seed}"]
+    return [
+        Job(f"cross-{part}", [*command, "--part", str(part), str(CROSS_PARTS)], HOST_CORES)
+        for part in range(1, CROSS_PARTS + 1)
+    ]
 
 
 def long_jobs(tests: Mapping[str, Reason]) -> list[Job]:

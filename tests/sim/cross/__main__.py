@@ -34,13 +34,19 @@ def main() -> int:
         help="only a selection with all pairs of setup, state and operation; or, for a release,"
         " with those of state and operation",
     )
+    parser.add_argument(
+        "--part", type=int, nargs=2, default=(1, 1), metavar=("K", "N"), help="only part K of N"
+    )
     parser.add_argument("--jobs", type=int, default=1, help="the number of processes")
     parser.add_argument("--verbose", action="store_true", help="show logs and tracebacks")
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO if options.verbose else logging.CRITICAL + 1)
     selection = cover(options.seed, _COVERS[options.pairs]) if options.pairs else cells()
     chosen = [cell for cell in selection if re.search(options.pattern, str(cell))]
-    if not chosen:
+    part, parts = options.part
+    if not 1 <= part <= parts:
+        parser.error("--part needs 1 <= K <= N")
+    if not (chosen := chosen[part - 1 :: parts]):
         parser.error("no cell matches the pattern")
     attempt, passed = partial(_attempt, seed=options.seed, verbose=options.verbose), 0
     with ProcessPoolExecutor(options.jobs, mp_context=get_context("fork")) as pool:
