@@ -81,7 +81,9 @@ async def test_a_second_machine_does_not_displace_a_working_session(
 ) -> None:
     manager, _ = await lab.pair(limits=quick(heartbeat_s=1.0, dead_after_s=BOUND_S))
     clone = await lab.raw(manager, directory=lab.enrol(S1))
-    code, message, _ = (await clone.ask("hello", hello(S1, boot_id=boot_id)))[2]
+    refusal = (await clone.ask("hello", hello(S1, boot_id=boot_id)))[2]
+    assert refusal is not None, "the second machine was admitted"
+    code, message, _ = refusal
     assert (code, message) == ("Denied", f"another machine, at {HOST}, is connected as node s1")
     assert manager.changes == [(S1, True)]
     assert manager.hub.duplicates() == {S1: (HOST, HOST)}

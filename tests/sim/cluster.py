@@ -306,8 +306,11 @@ class SimCluster(DaemonCluster):
 
     async def do(self, request: Record, within_s: float = 120.0) -> Job:
         """The job that the request starts, ended well."""
-        async with asyncio.timeout(within_s):
-            ended = await self.job(await self.start_job(request))
+        try:
+            async with asyncio.timeout(within_s):
+                ended = await self.job(await self.start_job(request))
+        except TimeoutError as error:
+            raise AssertionError(f"not within {within_s:g} s: {request}") from error
         if ended.state is not JobState.DONE:
             raise AssertionError(f"{request}: {ended.error_code}: {ended.message}")
         return ended
