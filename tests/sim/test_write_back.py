@@ -239,9 +239,14 @@ async def test_surplus_leg_is_removed(rig: Rig) -> None:
 # --- several hosts lose power -------------------------------------------------------------
 
 
-@simulated()
+@simulated(copies=3)
 async def test_legs_are_equal_after_the_head_and_a_storage_host_lost_power(rig: Rig) -> None:
-    """md has marked only the surviving leg as clean."""
+    """md has marked only the surviving leg as clean. The array is degraded, so that leg has the
+    highest event count; a complete array decrements the count when it becomes clean."""
+    rig.world.power_cut(rig.hosts[2])
+    await rig.head.write("v", PLACE, FLUSHED)
+    await rig.head.flush("v")
+    await asyncio.sleep(IDLE_S)
     await rig.write()
     rig.world.kill_daemon(HEAD, down_s=60)
     rig.world.power_cut(rig.hosts[0])
@@ -249,8 +254,11 @@ async def test_legs_are_equal_after_the_head_and_a_storage_host_lost_power(rig: 
     rig.world.power_cut(HEAD)
     rig.cluster.power_on(rig.hosts[0])
     await asyncio.sleep(5)
+    assert rig.stored()[:2] == [FLUSHED, CACHED]
     await rig.cluster.attach(head=MANAGER)
     await asyncio.sleep(IDLE_S)
+    assert len(set(rig.stored()[:2])) == 1
+    rig.cluster.power_on(rig.hosts[2])
     await rig.until_redundant()
     assert len(set(rig.stored())) == 1
 
