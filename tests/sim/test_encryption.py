@@ -16,6 +16,7 @@ from tests.sim.shares import new_share, served, share_view
 from tests.sim.sharing import device_of
 from vastskyd.model.api import requests
 from vastskyd.model.api.statistics import ShowStatistics
+from vastskyd.model.cluster.backups import RESTORE_PREFIX
 from vastskyd.model.cluster.keys import HEADER_BYTES, id_of_key
 from vastskyd.model.errors import ConflictError, DamagedError, DeniedError, InvalidError
 from vastskyd.model.ids import NodeId
@@ -24,6 +25,7 @@ from vastskyd.model.units import MIB, TIB
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 from vastskyd.simulator.kernel.devicemapper.crypt import FakeCrypt, header, is_header
+from vastskyd.simulator.kernel.devicemapper.tables import CipherTable
 from vastskyd.simulator.kernel.disks import FakeMedia
 
 HEAD, MANAGER = NodeId("h2"), NodeId("h1")
@@ -423,11 +425,7 @@ async def test_database_rebuild_keeps_keys_and_headers(cluster: SimCluster) -> N
         await cluster.checker.read_all(HEAD, name)
 
 
-@pytest.mark.parametrize("thin", [False, True])
-@simulated()
-async def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(
-    cluster: SimCluster, thin: bool
-) -> None:
+async def rebuild_during_restore(cluster: SimCluster, thin: bool) -> None:
     await written(cluster, thin=thin)
     await cluster.detach()
     await backups.add_target(cluster)
@@ -437,7 +435,31 @@ async def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(
     await lose(cluster)
     await recover(cluster)
     await asyncio.sleep(30)
+    plain = device_of(cluster, HEAD, RESTORE_PREFIX + cluster.state_of("r").id)
+    assert plain is None, "the device without dm-crypt remains"
+
+
+@pytest.mark.parametrize("thin", [False, True])
+@simulated()
+async def test_database_rebuild_during_a_restore_leaves_no_unencrypted_device(
+    cluster: SimCluster, thin: bool
+) -> None:
+    await rebuild_during_restore(cluster, thin)
     assert device_of(cluster, HEAD, "r") is None, "an incomplete restore has no device"
+
+
+@pytest.mark.parametrize("thin", [False, True])
+@simulated()
+async def test_restore_that_the_disks_did_not_record_gets_dm_crypt_after_a_rebuild(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, thin: bool
+) -> None:
+    """Disks omit settings that do not fit, and the volume then looks like any attached one."""
+    monkeypatch.setattr("vastskyd.manager.derived.desired_state.settings_of", lambda _: None)
+    await rebuild_during_restore(cluster, thin)
+    device = device_of(cluster, HEAD, "r")
+    assert device is not None
+    assert isinstance(device.table, CipherTable)
+    assert await cluster.checker.write(HEAD, "r", 0)
 
 
 def test_its_disks_require_the_feature() -> None:

@@ -97,6 +97,6 @@ MUTANTS = (
         "the device of an interrupted restore stays without dm-crypt",
         "vastskyd/head/planning/assembly.py",
         ("draft.actions += plan_unencrypted_device(spec, draft.observed)", "pass"),
-        "database_rebuild_during_a_restore_leaves_no_unencrypted_device",
+        "restore_that_the_disks_did_not_record_gets_dm_crypt_after_a_rebuild",
     ),
 )
