@@ -300,6 +300,13 @@ async def test_short_outage_does_not_take_a_volume_from_its_programs(cluster: Si
     cluster.world.kill_daemon("n3", down_s=20)
     await asyncio.sleep(30)
     assert cluster.attached_on("v") == "n3"
+    # Unlike a restart of vastskyd, this looks like the failure of the host.
+    cluster.world.partition("n3")
+    await asyncio.sleep(20)
+    cluster.world.heal()
+    await asyncio.sleep(30)
+    assert cluster.attached_on("v") == "n3"
+    assert await cluster.checker.write("n3", "v", 1)
 
 
 @pytest.mark.long

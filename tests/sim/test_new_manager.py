@@ -335,11 +335,15 @@ async def test_new_leader_does_not_fence_a_head_that_another_host_reaches(
 async def test_leader_that_has_just_started_gives_a_head_time_to_connect(
     cluster: SimCluster,
 ) -> None:
+    """The head is partitioned, because any leader waits for a mere restart of vastskyd."""
     head, *others = await attach_on_leader(cluster)
-    cluster.world.kill_daemon(head, down_s=25.0)
+    cluster.world.partition(head)
     for name in others:
         cluster.world.kill_daemon(name)
-    await cluster.until("all have reported", 60, lambda: is_healthy(cluster))
+    await asyncio.sleep(25)
+    assert cluster.world.shared.leader in others
+    cluster.world.heal()
+    await cluster.until("all have reported", 120, lambda: is_healthy(cluster))
     assert cluster.attached_on("v") == head
 
 

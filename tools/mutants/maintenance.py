@@ -156,7 +156,7 @@ MUTANTS = (
     ),
     mutant(
         "replaced-host-loses-a-volume-in-use",
-        "a restart of vastskyd on a host that is being replaced kills its programs",
+        "a short outage of a host that is being replaced kills its programs",
         "vastskyd/manager/rules/attachment/head_choice.py",
         ("old and (old.lost or context.node_status[old.id].online)", "old"),
         f"{_REPLACEMENT}::test_short_outage_does_not_take_a_volume_from_its_programs",
