@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import APART, LEG_TIMEOUT_S, POLICY, REBUILD_DELAY_S, TOGETHER, SimCluster
-from tests.sim.fixtures.hosts import maintain, node
+from tests.sim.fixtures.hosts import begin_shutdown, maintain, node
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
@@ -96,6 +96,42 @@ async def test_volume_does_not_return_to_a_released_head(cluster: SimCluster) ->
     await cluster.do(maintain("h1", force=True))
     await asyncio.sleep(30)
     assert (await cluster.volume("v")).head == "h2"
+
+
+@simulated(lambda: SimCluster(11, APART))
+async def test_volume_does_not_return_to_a_head_that_shuts_down(cluster: SimCluster) -> None:
+    await lose_standby(cluster)
+    await cluster.start_job(maintain("h1"))
+    await cluster.until("it has left", 5, lambda: head_of(cluster) == "h2")
+    begin_shutdown(cluster, "h1")
+    await asyncio.sleep(15)
+    assert head_of(cluster) == "h2"
+
+
+@simulated(lambda: SimCluster(11, APART))
+async def test_failover_returns_a_volume_after_the_maintenance(cluster: SimCluster) -> None:
+    await lose_standby(cluster)
+    await cluster.do(maintain("h1", force=True))
+    await cluster.ask(requests.ResumeNode(node=NodeId("h1")))
+    await cluster.do(requests.FailoverVolume(volume="v", head=NodeId("h1")))
+    assert await is_attached_on(cluster, "h1")
+
+
+@simulated(lambda: SimCluster(11, APART))
+async def test_shared_volume_falls_back_from_a_dead_head(cluster: SimCluster) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=True))
+    await cluster.attach(head="h1")
+    await cluster.do(maintain("h1"))
+    await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
+    async with asyncio.timeout(10):
+        while head_of(cluster) != "h2":  # noqa: ASYNC110 - the attach takes only milliseconds
+            await asyncio.sleep(0.002)
+    cluster.world.power_cut("h2")
+    await cluster.until("it has returned", 200, partial(is_attached_on, cluster, "h1"))
+
+
+def head_of(cluster: SimCluster) -> str:
+    return cluster.state_of("v").attachment.head
 
 
 @simulated(lambda: SimCluster(11, APART, policy=replace(POLICY, failover_delay_s=600)))

@@ -8,6 +8,7 @@ _REDUNDANCY = "vastskyd/manager/rules/legs/redundancy.py"
 _MOVING = "vastskyd/manager/rules/attachment/attach.py"
 _TESTS = "tests/sim/test_maintenance.py"
 _STOP = "tests/sim/test_cluster_stop.py"
+_HEAD_CHOICE = "vastskyd/manager/rules/attachment/head_choice.py"
 _REPLACEMENT = "tests/sim/test_host_replacement.py"
 _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_written_to"
 _MONITOR = "vastskyd/manager/restart_monitor.py"
@@ -157,9 +158,37 @@ MUTANTS = (
     mutant(
         "replaced-host-loses-a-volume-in-use",
         "a short outage of a host that is being replaced kills its programs",
-        "vastskyd/manager/rules/attachment/head_choice.py",
+        _HEAD_CHOICE,
         ("old and (old.lost or context.node_status[old.id].online)", "old"),
         f"{_REPLACEMENT}::test_short_outage_does_not_take_a_volume_from_its_programs",
+    ),
+    mutant(
+        "volume-stays-with-a-dead-standby",
+        "a volume is unavailable although the head that it has left still runs",
+        _HEAD_CHOICE,
+        ("node = _former_head(context, volume)", "node = None"),
+        f"{_TESTS}::test_volume_returns_until_its_standby_head_is_back",
+    ),
+    mutant(
+        "volume-returns-to-a-departing-head",
+        "a volume is attached on a host that is shutting down",
+        _HEAD_CHOICE,
+        (" or is_departing(node.maintenance)", ""),
+        f"{_TESTS}::test_volume_does_not_return_to_a_head_that_shuts_down",
+    ),
+    mutant(
+        "shared-volume-cannot-fall-back",
+        "a shared volume waits forever for a dead head to detach it",
+        _HEAD_CHOICE,
+        ("if on and on.then and volume.shared:", "if False:"),
+        f"{_TESTS}::test_shared_volume_falls_back_from_a_dead_head",
+    ),
+    mutant(
+        "only-manager-leaves-a-leg-without-a-path",
+        "a head's own leg falls behind after the end of write-back",
+        _RULE,
+        (" or is_leaving_loopback(context, volume)", ""),
+        "tests/sim/test_cross.py::test_only_manager_waits_until_a_head_uses_its_own_legs_directly",
     ),
     mutant(
         "only-manager-leaves-an-offline-host",

@@ -2,9 +2,8 @@
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.head_choice import next_standby
+from vastskyd.manager.rules.attachment.head_choice import failover_head, next_standby
 from vastskyd.manager.rules.legs.hung_disks import must_leave_head
-from vastskyd.manager.state.absences import is_released
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import absence_limit_s
@@ -230,23 +229,10 @@ def fail_over(context: PlanningContext) -> None:
             continue
         away_s = context.node_status[attachment.head].unreachable_s(context.monotonic_s)
         patience_s = failover_delay_s(context, attachment.head)
-        if away_s > 0 and away_s >= patience_s and (standby := _next_head(context, volume)):
+        if away_s > 0 and away_s >= patience_s and (standby := failover_head(context, volume)):
             attach_on(context, volume, standby, f"unreachable for {format_duration(away_s)}")
         elif must_leave_head(context, volume) and (standby := next_standby(context, volume)):
             attach_on(context, volume, standby, "whose disk hangs")
-
-
-def _next_head(context: PlanningContext, volume: Volume) -> NodeId | None:
-    """Without a standby head, a volume returns to the head that it has left for a maintenance,
-    unless that host may be switched off already."""
-    if standby := next_standby(context, volume):
-        return standby
-    on = volume.attachment
-    origin = context.records.nodes.get(on.origin) if on and on.origin else None
-    if origin is None or origin.maintenance is None or origin.maintenance.shutting_down:
-        return None
-    is_arriving = on and on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING)
-    return origin.id if is_arriving and not is_released(context, origin) else None
 
 
 def _works_without_daemon(volume: Volume, on: Attachment) -> bool:

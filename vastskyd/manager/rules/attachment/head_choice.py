@@ -7,9 +7,11 @@ together. Only shares and object stores, which depend on no other local volume, 
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
+from vastskyd.manager.state.absences import is_released
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import staying_users
-from vastskyd.model.cluster.records import Attachment, Role, Volume
+from vastskyd.model.cluster.maintenance import is_departing
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Node, Role, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.times import has_passed
 
@@ -36,9 +38,14 @@ def by_load(context: PlanningContext, heads: Iterable[NodeId]) -> list[NodeId]:
 
 
 def can_take_over(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
-    node, status = context.records.nodes.get(head), context.node_status[head]
-    is_ready = node and Role.HEAD in node.roles and node.maintenance is None and status.online
-    return bool(is_ready and status.can_serve(volume, context.records.the_cluster()))
+    node = context.records.nodes.get(head)
+    return node is not None and node.maintenance is None and _can_run(context, volume, node)
+
+
+def _can_run(context: PlanningContext, volume: Volume, node: Node) -> bool:
+    status = context.node_status[node.id]
+    is_ready = Role.HEAD in node.roles and status.online
+    return is_ready and status.can_serve(volume, context.records.the_cluster())
 
 
 def takes_any_head(context: PlanningContext, volume: Volume) -> bool:
@@ -54,6 +61,29 @@ def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
     """Returns the head to which the volume would fail over now, or None."""
     heads = _options(context, volume, context.records.nodes)
     return next(iter(best_first(context, volume, heads)), None)
+
+
+def failover_head(context: PlanningContext, volume: Volume) -> NodeId | None:
+    """Returns the successor of an unreachable head. Without a standby head, a move for a
+    maintenance is undone."""
+    if standby := next_standby(context, volume):
+        return standby
+    node = _former_head(context, volume)
+    if node is None or node.maintenance is None or is_departing(node.maintenance):
+        return None
+    return node.id if _can_run(context, volume, node) else None
+
+
+def _former_head(context: PlanningContext, volume: Volume) -> Node | None:
+    """Returns the origin of an unfinished move, unless it may be switched off already. A shared
+    volume returns even then, once its attach has timed out (hand_over.fall_back)."""
+    on, nodes = volume.attachment, context.records.nodes
+    if on and on.then and volume.shared:
+        return nodes.get(on.then)
+    if on and on.origin and on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING):
+        node = nodes.get(on.origin)
+        return None if node is None or is_released(context, node) else node
+    return None
 
 
 def successors(context: PlanningContext, volume: Volume, first: NodeId | None) -> list[NodeId]:
