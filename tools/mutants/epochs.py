@@ -357,7 +357,7 @@ MUTANTS = (
         "failover-to-a-head-that-is-away",
         "a volume fails over to an unreachable standby head",
         "vastskyd/manager/rules/attachment/head_choice.py",
-        ("node.maintenance is None and status.online", "node.maintenance is None"),
+        ("in node.roles and status.online", "in node.roles"),
         f"{_MOVES}::test_failover_chooses_an_online_head",
     ),
 )
