@@ -14,11 +14,14 @@ from tests.sim.shapes import simulate, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 
 MOVED = {"leg-replaced", "leg-moving", "node-unreachable"}
+_HEAD = ((Role.HEAD,), 0)
+OWN_MANAGER = {**APART, "h1": _HEAD, "h3": _HEAD, "m": ((Role.MANAGER, Role.HEAD), 0)}
 
 
 async def extents(cluster: SimCluster) -> Collection[str]:
@@ -117,17 +120,64 @@ async def test_failover_returns_a_volume_after_the_maintenance(cluster: SimClust
     assert await is_attached_on(cluster, "h1")
 
 
-@simulated(lambda: SimCluster(11, APART))
-async def test_shared_volume_falls_back_from_a_dead_head(cluster: SimCluster) -> None:
+async def cut_power_during_attach(cluster: SimCluster, head: str) -> None:
+    async with asyncio.timeout(10):
+        while head_of(cluster) != head:  # noqa: ASYNC110 - the attach takes only milliseconds
+            await asyncio.sleep(0.002)
+    cluster.world.power_cut(head)
+
+
+async def hand_over_to_a_dying_head(cluster: SimCluster) -> None:
     await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=True))
     await cluster.attach(head="h1")
     await cluster.do(maintain("h1"))
     await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
-    async with asyncio.timeout(10):
-        while head_of(cluster) != "h2":  # noqa: ASYNC110 - the attach takes only milliseconds
-            await asyncio.sleep(0.002)
-    cluster.world.power_cut("h2")
+    await cut_power_during_attach(cluster, "h2")
+
+
+@simulated(lambda: SimCluster(11, APART))
+async def test_shared_volume_falls_back_from_a_dead_head(cluster: SimCluster) -> None:
+    await hand_over_to_a_dying_head(cluster)
     await cluster.until("it has returned", 200, partial(is_attached_on, cluster, "h1"))
+
+
+async def move_to_a_dying_head(cluster: SimCluster) -> None:
+    """The volume leaves h1. Its only user, h3, cannot take it over."""
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=True))
+    await cluster.attach(head="h3")
+    await cluster.do(requests.MoveVolume(volume="v", head=NodeId("h1")))
+    await cluster.do(maintain("h3"))
+    assert await cluster.checker.write("h3", "v", 0)
+    await cluster.start_job(requests.MoveVolume(volume="v", head=NodeId("h2")))
+    await cut_power_during_attach(cluster, "h2")
+
+
+@simulated(lambda: SimCluster(11, OWN_MANAGER))
+async def test_shared_volume_falls_back_to_a_head_that_is_no_user(cluster: SimCluster) -> None:
+    await move_to_a_dying_head(cluster)
+    await cluster.until("it has returned", 200, partial(is_attached_on, cluster, "h1"))
+    assert await cluster.checker.write("h3", "v", 1)
+    await cluster.checker.read_all("h3", "v")
+
+
+@simulated(lambda: SimCluster(11, APART))
+async def test_shared_volume_avoids_a_head_that_shuts_down(cluster: SimCluster) -> None:
+    await hand_over_to_a_dying_head(cluster)
+    begin_shutdown(cluster, "h1")
+    await cluster.until("the attach times out", 100, lambda: cluster.state_of("v").attachment.then)
+    cluster.power_on("h2")
+    await cluster.until("h2 lets go", 60, lambda: not cluster.state_of("v").attachment.then)
+    assert head_of(cluster) == "h2"
+    await cluster.until("it is attached", 60, partial(is_attached_on, cluster, "h2"))
+
+
+@simulated(lambda: SimCluster(11, OWN_MANAGER, policy=replace(POLICY, failover_delay_s=100)))
+async def test_volume_does_not_return_to_a_dead_head(cluster: SimCluster) -> None:
+    await move_to_a_dying_head(cluster)
+    await cluster.until("the attach times out", 90, lambda: cluster.state_of("v").attachment.then)
+    cluster.world.power_cut("h1")
+    await asyncio.sleep(90)
+    assert head_of(cluster) == "h2"
 
 
 def head_of(cluster: SimCluster) -> str:

@@ -166,7 +166,7 @@ MUTANTS = (
         "volume-stays-with-a-dead-standby",
         "a volume is unavailable although the head that it has left still runs",
         _HEAD_CHOICE,
-        ("node = _former_head(context, volume)", "node = None"),
+        ("node = _other_head(context, volume)", "node = None"),
         f"{_TESTS}::test_volume_returns_until_its_standby_head_is_back",
     ),
     mutant(
@@ -175,6 +175,20 @@ MUTANTS = (
         _HEAD_CHOICE,
         (" or is_departing(node.maintenance)", ""),
         f"{_TESTS}::test_volume_does_not_return_to_a_head_that_shuts_down",
+    ),
+    mutant(
+        "volume-returns-to-a-dead-head",
+        "a volume is attached on a host that is switched off",
+        _HEAD_CHOICE,
+        ("node.id if _can_run(context, volume, node) else None", "node.id"),
+        f"{_TESTS}::test_volume_does_not_return_to_a_dead_head",
+    ),
+    mutant(
+        "shared-volume-moves-to-a-departing-head",
+        "a shared volume leaves a working head for one that is shutting down",
+        "vastskyd/manager/rules/attachment/hand_over.py",
+        ("elif _shuts_down(context, target) and", "elif False and"),
+        f"{_TESTS}::test_shared_volume_avoids_a_head_that_shuts_down",
     ),
     mutant(
         "shared-volume-cannot-fall-back",

@@ -64,25 +64,26 @@ def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
 
 
 def failover_head(context: PlanningContext, volume: Volume) -> NodeId | None:
-    """Returns the successor of an unreachable head. Without a standby head, a move for a
-    maintenance is undone."""
+    """Returns the successor of an unreachable head. Without a standby head, that is the other
+    head of an unfinished move."""
     if standby := next_standby(context, volume):
         return standby
-    node = _former_head(context, volume)
-    if node is None or node.maintenance is None or is_departing(node.maintenance):
+    node = _other_head(context, volume)
+    if node is None or is_departing(node.maintenance):
         return None
     return node.id if _can_run(context, volume, node) else None
 
 
-def _former_head(context: PlanningContext, volume: Volume) -> Node | None:
-    """Returns the origin of an unfinished move, unless it may be switched off already. A shared
-    volume returns even then, once its attach has timed out (hand_over.fall_back)."""
+def _other_head(context: PlanningContext, volume: Volume) -> Node | None:
+    """Returns the destination of a shared volume that is being detached, which is its former head
+    after hand_over.fall_back. Otherwise returns the head that the volume has left for a
+    maintenance, unless that may be switched off already."""
     on, nodes = volume.attachment, context.records.nodes
     if on and on.then and volume.shared:
         return nodes.get(on.then)
     if on and on.origin and on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING):
         node = nodes.get(on.origin)
-        return None if node is None or is_released(context, node) else node
+        return node if node and node.maintenance and not is_released(context, node) else None
     return None
 
 
