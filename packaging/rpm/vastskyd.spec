@@ -352,7 +352,19 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
-* Fri Jan 01 2027 vastskyd maintainers - 0.8.0-1
+* Sat Jan 02 2027 vastskyd maintainers - 0.8.0-1
+- Read "From 0.7.0" in the upgrade guide: some fixes need a manual step
+- Security: join --replace always revokes the former machine; renew the CA
+- Security: revoking access to a folder of a domain share covers its files
+- Fix data loss after temporary read errors, and in scrubs with write-back
+- Fix data corruption of degraded parity volumes that failed on a write error
+- Fix old data being served after a host was reverted or cloned
+- Fix volumes that stayed unavailable after temporary disk errors
+- Keep every leg that may have the last copy of a block; add volume salvage
+- Keep legs on saturated disks over iSCSI and NVMe/TCP
+- Hand over leadership, services and idle volumes before a plain reboot
+- Avoid a failover when vastskyd restarts
+- Restore compatibility with scripts for 0.6.0
 - Raise the peer protocol to level 6
 
 * Thu Dec 31 2026 vastskyd maintainers - 0.7.0-1
