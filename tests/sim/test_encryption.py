@@ -461,6 +461,16 @@ async def test_restore_that_the_disks_did_not_record_gets_dm_crypt_after_a_rebui
     assert isinstance(device.table, CipherTable)
     assert await cluster.checker.write(HEAD, "r", 0)
 
+    # The remedy in docs/reference/known-issues.md.
+    await cluster.detach("r")
+    await cluster.delete("r")
+    (await backups.add_target(cluster)).grain_s = 0.0
+    await cluster.do(requests.RestoreBackup(backup="v", name="r", head=HEAD), 900)
+    await cluster.attach("r", HEAD)
+    expected = backups.contents(cluster)
+    assert expected
+    assert {at: await cluster.world.hosts[HEAD].read("r", at) for at in expected} == expected
+
 
 def test_its_disks_require_the_feature() -> None:
     async def body(cluster: SimCluster) -> None:
