@@ -354,7 +354,7 @@ done
 %changelog
 * Sat Jan 02 2027 vastskyd maintainers - 0.8.0-1
 - Read "From 0.7.0" in the upgrade guide: some fixes need a manual step
-- Security: join --replace always revokes the former machine; renew the CA
+- Security: join --replace always revokes the former machine
 - Security: revoking access to a folder of a domain share covers its files
 - Fix data loss after temporary read errors, and in scrubs with write-back
 - Fix data corruption of degraded parity volumes that failed on a write error
@@ -364,7 +364,7 @@ done
 - Keep legs on saturated disks over iSCSI and NVMe/TCP
 - Hand over leadership, services and idle volumes before a plain reboot
 - Avoid a failover when vastskyd restarts
-- Restore compatibility with scripts for 0.6.0
+- Accept several commands of 0.6.0 again that 0.7.0 refused
 - Raise the peer protocol to level 6
 
 * Thu Dec 31 2026 vastskyd maintainers - 0.7.0-1

@@ -127,17 +127,13 @@ async def cut_power_during_attach(cluster: SimCluster, head: str) -> None:
     cluster.world.power_cut(head)
 
 
-async def hand_over_to_a_dying_head(cluster: SimCluster) -> None:
+@simulated(lambda: SimCluster(11, APART))
+async def test_shared_volume_falls_back_from_a_dead_head(cluster: SimCluster) -> None:
     await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=True))
     await cluster.attach(head="h1")
     await cluster.do(maintain("h1"))
     await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h2"),)))
     await cut_power_during_attach(cluster, "h2")
-
-
-@simulated(lambda: SimCluster(11, APART))
-async def test_shared_volume_falls_back_from_a_dead_head(cluster: SimCluster) -> None:
-    await hand_over_to_a_dying_head(cluster)
     await cluster.until("it has returned", 200, partial(is_attached_on, cluster, "h1"))
 
 
@@ -160,15 +156,18 @@ async def test_shared_volume_falls_back_to_a_head_that_is_no_user(cluster: SimCl
     await cluster.checker.read_all("h3", "v")
 
 
-@simulated(lambda: SimCluster(11, APART))
-async def test_shared_volume_avoids_a_head_that_shuts_down(cluster: SimCluster) -> None:
-    await hand_over_to_a_dying_head(cluster)
-    begin_shutdown(cluster, "h1")
-    await cluster.until("the attach times out", 100, lambda: cluster.state_of("v").attachment.then)
-    cluster.power_on("h2")
-    await cluster.until("h2 lets go", 60, lambda: not cluster.state_of("v").attachment.then)
-    assert head_of(cluster) == "h2"
-    await cluster.until("it is attached", 60, partial(is_attached_on, cluster, "h2"))
+@simulated(lambda: SimCluster(11, OWN_MANAGER))
+async def test_hand_over_does_not_fence_the_only_user(cluster: SimCluster) -> None:
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=8 * MIB, shared=True))
+    await cluster.attach(head="h1")
+    cluster.spawn(cluster.start_job(requests.MoveVolume(volume="v", head=NodeId("h2"))))
+    async with asyncio.timeout(10):
+        while not cluster.state_of("v").attachment.then:  # noqa: ASYNC110 - as short as the attach
+            await asyncio.sleep(0.001)
+    cluster.world.kill_daemon("h1", down_s=10.0)
+    await cluster.until("it has moved", 60, partial(is_attached_on, cluster, "h2"))
+    assert "head-fenced" not in await cluster.events()
+    assert await cluster.checker.write("h1", "v", 0)
 
 
 @simulated(lambda: SimCluster(11, OWN_MANAGER, policy=replace(POLICY, failover_delay_s=100)))
@@ -178,6 +177,18 @@ async def test_volume_does_not_return_to_a_dead_head(cluster: SimCluster) -> Non
     cluster.world.power_cut("h1")
     await asyncio.sleep(90)
     assert head_of(cluster) == "h2"
+
+
+@simulated(lambda: SimCluster(11, OWN_MANAGER))
+async def test_failover_ends_a_hand_over_that_lost_both_heads(cluster: SimCluster) -> None:
+    await move_to_a_dying_head(cluster)
+    cluster.world.power_cut("h1")
+    await asyncio.sleep(POLICY.attach_timeout_s + 10)
+    cluster.power_on("h1")
+    await asyncio.sleep(20)
+    await cluster.do(requests.FailoverVolume(volume="v", head=NodeId("h1")))
+    assert await cluster.checker.write("h3", "v", 1)
+    await cluster.checker.read_all("h3", "v")
 
 
 def head_of(cluster: SimCluster) -> str:

@@ -184,11 +184,11 @@ MUTANTS = (
         f"{_TESTS}::test_volume_does_not_return_to_a_dead_head",
     ),
     mutant(
-        "shared-volume-moves-to-a-departing-head",
-        "a shared volume leaves a working head for one that is shutting down",
-        "vastskyd/manager/rules/attachment/hand_over.py",
-        ("elif _shuts_down(context, target) and", "elif False and"),
-        f"{_TESTS}::test_shared_volume_avoids_a_head_that_shuts_down",
+        "hand-over-fences-the-only-user",
+        "a restart during a hand-over takes the device from the only user",
+        _HEAD_CHOICE,
+        (" and (node.maintenance or has_other_users)", ""),
+        f"{_TESTS}::test_hand_over_does_not_fence_the_only_user",
     ),
     mutant(
         "shared-volume-cannot-fall-back",

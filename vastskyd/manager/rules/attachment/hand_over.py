@@ -4,14 +4,12 @@ import msgspec
 
 from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach, with_unclean_head
 from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
-from vastskyd.manager.rules.attachment.head_choice import can_take_over, next_standby
+from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
 from vastskyd.model.errors import BusyError, UnreachableError, VastskyError
-from vastskyd.model.ids import NodeId
 
 _WAITING = "hand-over"
 
@@ -47,17 +45,8 @@ def continue_hand_over(context: PlanningContext, volume: Volume, old: Attachment
         _fail(context, volume, UnreachableError(message))
         is_usable = context.node_status[old.head].online
         target = old.head if is_usable else next_standby(context, volume) or target
-    elif _shuts_down(context, target) and can_take_over(context, volume, old.head):
-        message = f"volume {volume.name} was not moved: {target} is shutting down"
-        _fail(context, volume, BusyError(message))
-        target = old.head
     free = msgspec.structs.replace(with_unclean_head(context, volume), attachment=None)
     attach_on(context, free, target, origin=old.head)
-
-
-def _shuts_down(context: PlanningContext, head: NodeId) -> bool:
-    node = context.records.nodes.get(head)
-    return node is not None and is_departing(node.maintenance)
 
 
 def refuse_hand_over(context: PlanningContext, volume: Volume, users: str) -> None:

@@ -80,7 +80,10 @@ def _other_head(context: PlanningContext, volume: Volume) -> Node | None:
     maintenance, unless that may be switched off already."""
     on, nodes = volume.attachment, context.records.nodes
     if on and on.then and volume.shared:
-        return nodes.get(on.then)
+        node = nodes.get(on.then)
+        # A failover ends the head's own use, so it helps only other users.
+        has_other_users = any(user != on.head for user in staying_users(volume))
+        return node if node and (node.maintenance or has_other_users) else None
     if on and on.origin and on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING):
         node = nodes.get(on.origin)
         return node if node and node.maintenance and not is_released(context, node) else None
