@@ -23,6 +23,8 @@ pytestmark = pytest.mark.lab
 PREVIOUS = list(history.RELEASES)[-1]
 # Well below the minute for which a failover waits if only vastskyd has stopped.
 CRASH_LIMITS_S = {"node-unreachable": 15, "volume-attached": 40}
+# An upgrade does not restart export servers and shares, so they log as before until a reboot.
+OLD_FLOODS = {"0.7.0": ("session has been invalidated", "pipe read failed")}.get(PREVIOUS, ())
 
 
 @pytest.fixture(scope="module")
@@ -43,12 +45,15 @@ def office(lab, debs, tmp_path_factory):
 
 @contextmanager
 def unnoticed(office, step):
+    rebooted = set(office.rebooted)
     with office.observed(step) as outcome:
         yield outcome
     assert not outcome.failed_requests
     assert not outcome.logged(TIMED_OUT)
     assert not outcome.logged("Traceback.*|.*ordering cycle.*|.*stopping anyway|.* --force.*")
-    assert not outcome.floods()
+    for host, message in outcome.floods():
+        assert host not in rebooted, message
+        assert any(old in message for old in OLD_FLOODS), message
 
 
 def upgrade(office, debs, name):
@@ -60,6 +65,7 @@ def upgrade(office, debs, name):
 
 def reboot(office, name):
     office.reboot(name)
+    office.rebooted.add(name)
     assert not [problem for problem in office.await_return(name) if "--force" in problem]
     assert name not in office.heads().values()
 
