@@ -24,6 +24,8 @@ _BASE_SYSTEM = {
     "grep", "gzip", "hostname", "libc-bin", "mount", "perl-base", "sed", "tar", "util-linux",
 }  # fmt: skip
 """Even Debian's container images have these."""
+_SPLIT_FROM = {"promtool": "prometheus"}
+"""Debian 12 lacks these packages, so ./run names the one that depends on each in Debian 13."""
 
 _current = ""
 
@@ -58,7 +60,9 @@ def named_packages(script: str, function: str) -> set[str]:
 
 @cache
 def installed_by(stage: str) -> frozenset[str]:
-    return frozenset(_BASE_SYSTEM | named_packages((_ROOT / "run").read_text(), stage))
+    named = named_packages((_ROOT / "run").read_text(), stage)
+    split = {package for package, origin in _SPLIT_FROM.items() if origin in named}
+    return frozenset(_BASE_SYSTEM | named | split)
 
 
 @cache
