@@ -9,7 +9,7 @@ done
 /usr/bin/python3 -I -m compileall -q %{modules} || :}
 
 Name:           vastskyd
-Version:        0.8.0
+Version:        0.9.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: self-healing mirrored volumes
 License:        GPL-2.0-or-later
@@ -352,6 +352,9 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
+* Sat Jan 02 2027 vastskyd maintainers - 0.9.0-1
+- Raise the peer protocol to level 7
+
 * Sat Jan 02 2027 vastskyd maintainers - 0.8.0-1
 - Read "From 0.7.0" in the upgrade guide: some fixes need a manual step
 - Security: join --replace always revokes the former machine
