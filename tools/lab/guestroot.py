@@ -66,17 +66,21 @@ NET_SCRIPT = """\
 """
 
 NET_UNIT = """\
+# Ordered like networking.service of ifupdown: it stops before local file systems are unmounted.
 [Unit]
 Description=Lab: addresses of this host
 DefaultDependencies=no
-After=systemd-udev-trigger.service
-Before=network.target network-online.target
+After=systemd-udev-trigger.service local-fs.target
+Before=network.target network-online.target shutdown.target
+Conflicts=shutdown.target
 Wants=network.target
 
 [Service]
 Type=oneshot
 RemainAfterExit=yes
 ExecStart=/usr/local/lib/vastsky-lab/net
+ExecStop=-ip link set eth0 down
+ExecStop=-ip link set eth1 down
 
 [Install]
 WantedBy=multi-user.target network-online.target
