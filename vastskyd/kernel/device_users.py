@@ -75,7 +75,7 @@ def _holders(kernel_name: str) -> Iterator[str]:
 def below_swap() -> frozenset[str]:
     """Returns the UUIDs of vastskyd's devices below swap areas, and "" if one cannot be traced."""
     found: set[str] = set()
-    for path in _swap_paths():
+    for path in swap_paths():
         try:
             status = os.stat(f"{_PROC}/1/root{path}")
             number = status.st_rdev or status.st_dev
@@ -95,12 +95,12 @@ def _own_uuids(device: Path) -> Iterator[str]:
         yield from _own_uuids(below)
 
 
-def _swap_paths() -> list[str]:
+def swap_paths() -> list[str]:
     return [line.split()[0] for line in (sysfs.attribute(_PROC / "swaps") or "").splitlines()[1:]]
 
 
 def _swaps(kernel_name: str) -> Iterator[str]:
-    for device in _swap_paths():
+    for device in swap_paths():
         try:
             if sysfs.kernel_name(device) == kernel_name:
                 yield "used as swap"

@@ -6,24 +6,19 @@ on the file system itself might hang. Only a mount that the process no longer se
 unmount, is identified by a statx that does not wait for a server.
 """
 
-import ctypes
 import os
 import signal
-import struct
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
+from vastskyd.kernel.file_location import locate
 from vastskyd.kernel.mounts import read_mounts
 from vastskyd.model.errors import DeviceError
 
 _PROC = Path("/proc")
 _ROUNDS_MAX = 20
 _NAMED_MAX = 16
-# See statx(2).
-_AT_FDCWD = -100
-_AT_STATX_DONT_SYNC = 0x4000
-_STATX_WITH_DEVICE = struct.Struct("136xII112x")
 
 
 def end_writers(kernel_name: str) -> tuple[str, ...]:
@@ -37,7 +32,9 @@ def end_writers(kernel_name: str) -> tuple[str, ...]:
     named: list[str] = []
     for _ in range(_ROUNDS_MAX):  # parents may start new processes
         mounts = Mounts(numbers)
-        found = [pid for pid in _processes() if pid not in killed and writes(pid, mounts, numbers)]
+        found = [
+            pid for pid in other_processes() if pid not in killed and writes(pid, mounts, numbers)
+        ]
         if not found:
             return tuple(named)
         for pid in found:
@@ -57,7 +54,7 @@ def _numbers(kernel_name: str) -> Iterator[str]:
         yield from _numbers(holder)
 
 
-def _processes() -> Iterator[int]:
+def other_processes() -> Iterator[int]:
     spared = (1, os.getpid(), os.getppid())  # the parent of this worker process is vastskyd
     for name in sysfs.names(_PROC):
         if name.isdigit() and int(name) not in spared:
@@ -128,11 +125,7 @@ def _is_writable(
 
 def _file_system(path: Path) -> str:
     """Returns the "major:minor" of a file's file system; empty if the file is gone."""
-    status = ctypes.create_string_buffer(_STATX_WITH_DEVICE.size)
-    if ctypes.CDLL(None).statx(_AT_FDCWD, bytes(path), _AT_STATX_DONT_SYNC, 0, status):
-        return ""
-    major, minor = _STATX_WITH_DEVICE.unpack(status.raw)
-    return f"{major}:{minor}"
+    return found.file_system if (found := locate(path)) else ""
 
 
 def _fields(text: str) -> dict[str, str]:

@@ -14,20 +14,25 @@ class Mount(msgspec.Struct, frozen=True):
     root: str
     kind: str
     readonly: bool
+    parent_id: int
+    source: str
 
 
 def read_mounts(mountinfo: str) -> list[Mount]:
     """
-    >>> read_mounts("36 35 98:0 /mnt1 /mnt\\\\0402 rw,noatime master:1 - ext3 /dev/root rw")
-    [Mount(id=36, number='98:0', point='/mnt 2', root='/mnt1', kind='ext3', readonly=False)]
+    >>> (mount,) = read_mounts("36 35 98:0 /mnt1 /mnt\\\\0402 rw master:1 - ext3 /dev/root rw")
+    >>> msgspec.structs.astuple(mount)
+    (36, '98:0', '/mnt 2', '/mnt1', 'ext3', False, 35, '/dev/root')
     """
     mounts = []
     for line in mountinfo.splitlines():
         fields = line.split()
         if len(fields) > 5 and fields[0].isdigit():
-            point, root = _unescape(fields[4]), _unescape(fields[3])
-            kind, readonly = line.partition(" - ")[2].partition(" ")[0], fields[5].startswith("ro")
-            mounts.append(Mount(int(fields[0]), fields[2], point, root, kind, readonly))
+            point, root = unescape(fields[4]), _unescape(fields[3])
+            kind, _, rest = line.partition(" - ")[2].partition(" ")
+            source, readonly = unescape(rest.partition(" ")[0]), fields[5].startswith("ro")
+            own_id, parent_id = int(fields[0]), int(fields[1])
+            mounts.append(Mount(own_id, fields[2], point, root, kind, readonly, parent_id, source))
     return mounts
 
 
@@ -37,7 +42,7 @@ def mount_points(mountinfo: str, number: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(points))
 
 
-def _unescape(path: str) -> str:
+def unescape(path: str) -> str:
     for code, character in _ESCAPES:
         path = path.replace(code, character)
     return path
