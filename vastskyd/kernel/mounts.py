@@ -14,8 +14,8 @@ class Mount(msgspec.Struct, frozen=True):
     root: str
     kind: str
     readonly: bool
-    parent_id: int
-    source: str
+    parent_id: int = 0
+    source: str = ""
 
 
 def read_mounts(mountinfo: str) -> list[Mount]:
