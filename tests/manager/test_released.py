@@ -1,24 +1,33 @@
-"""Lost blocks, kept legs and split brains that earlier releases have recorded are still known."""
+"""The faults and repairs that earlier releases have recorded are still known."""
 
+from contextlib import nullcontext
 from typing import Any
 
 import msgspec
 import pytest
 
 from tests.samples import lost, sample, since, stored_in, whole
+from tools.releases.history import RELEASES
 from tools.releases.samples.text import unpack
+from vastskyd.manager.age_monitor import check_age
+from vastskyd.manager.rules.hosts.ages import proves_rollback
 from vastskyd.manager.state.cluster_state import load
 from vastskyd.manager.state.kept_legs import kept_extents, recovered_kept_at
 from vastskyd.manager.state.split_brains import has_split_brain
+from vastskyd.model import ages
 from vastskyd.model.cluster.identity import Identity
+from vastskyd.model.errors import VastskyError
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.ondisk.disk_metadata_codec import decode
 from vastskyd.model.ondisk.disk_metadata_slots import choose
 from vastskyd.model.protocol.peer_requests import ANSWERS, BY_METHOD
 from vastskyd.model.units import MIB
 
-pytestmark = since(5)
 METHODS = {"lost_block": "find_bad_sectors", "split_brain": "compare_history"}
+all_faults = pytest.mark.parametrize(
+    ("version", "fault"),
+    [(v, fault) for v, each in RELEASES.items() if each.level > 4 for fault in sample(v, "faults")],
+)
 
 
 def unpacked(text: str) -> Any:
@@ -29,7 +38,7 @@ def disks(cluster: dict[str, Any]) -> list[DiskDescription]:
     return [choose(tuple(map(unpack, slots))).description for slots in cluster["slots"].values()]
 
 
-@pytest.mark.parametrize("fault", METHODS)
+@all_faults
 def test_stored_state_opens_without_loss(version: str, fault: str) -> None:
     cluster = sample(version, "faults")[fault]
     records = load(raw := unpacked(cluster["records"]))
@@ -43,16 +52,17 @@ def test_stored_state_opens_without_loss(version: str, fault: str) -> None:
     assert list(lost(cluster["identities"], whole(identities))) == []
 
 
-@pytest.mark.parametrize("fault", METHODS)
+@all_faults
 def test_messages_decode_without_loss(version: str, fault: str) -> None:
     messages = unpacked(sample(version, "faults")[fault]["messages"])
-    assert METHODS[fault] in {method for method, _, _ in messages}
+    assert METHODS.get(fault, "apply_document") in {method for method, _, _ in messages}
     for method, asked, answered in messages:
         for kind, content in ((BY_METHOD[method], asked), (ANSWERS[BY_METHOD[method]], answered)):
             now = whole(msgspec.msgpack.decode(content, type=kind))
             assert list(lost(msgspec.msgpack.decode(content), now, method)) == []
 
 
+@since(5)
 def test_a_lost_range_and_its_kept_leg(version: str) -> None:
     cluster = sample(version, "faults")["lost_block"]
     records = load(unpacked(cluster["records"]))
@@ -64,6 +74,7 @@ def test_a_lost_range_and_its_kept_leg(version: str) -> None:
     assert [each.settings.lacks_blocks for each in on_disks.values()] == [True, True]
 
 
+@since(5)
 def test_a_split_brain(version: str) -> None:
     cluster = sample(version, "faults")["split_brain"]
     records = load(unpacked(cluster["records"]))
@@ -74,3 +85,39 @@ def test_a_split_brain(version: str) -> None:
     assert (
         {disk.history for disk in disks(cluster)} == {records.the_cluster().history.number} != {0}
     )
+
+
+@since(6)
+def test_a_running_salvage(version: str) -> None:
+    records = load(unpacked(sample(version, "faults")["salvage"]["records"]))
+    volume = records.volume("v")
+    (kept,) = kept_extents(records, volume.id)
+    assert volume.salvage.order.sources == (kept.id,)
+    assert records.jobs[volume.salvage.order.job].kind == "salvage"
+    assert volume.holders
+
+
+@since(6)
+def test_a_reverted_disk(version: str) -> None:
+    cluster = sample(version, "faults")["reverted_disk"]
+    records = load(unpacked(cluster["records"]))
+    (leg,) = records.volume("v").segments[0].legs
+    for slots in cluster["slots"].values():
+        found = choose(tuple(map(unpack, slots)))
+        disk = records.disks[found.description.disk]
+        was_reverted = disk == records.disk_of(leg.extent)
+        assert found.description.outdated == (leg.extent,) * was_reverted
+        assert ages.reversions(found.generation) == ages.reversions(disk.generation) == was_reverted
+        assert not ages.is_older(found.generation, disk.generation, has_lost_slot=False)
+
+
+@since(6)
+@pytest.mark.parametrize("fault", ["reverted_disk", "reverted_database"])
+def test_stamps_show_whether_the_database_is_older(version: str, fault: str) -> None:
+    cluster, is_older = sample(version, "faults")[fault], fault == "reverted_database"
+    records = load(unpacked(cluster["records"]))
+    for disk in disks(cluster):
+        assert disk.stamp.is_authentic(records.the_cluster().sealing_key)
+        assert proves_rollback(records, records.disks[disk.disk].node, disk.stamp) == is_older
+    with pytest.raises(VastskyError, match="older") if is_older else nullcontext():
+        check_age(records)

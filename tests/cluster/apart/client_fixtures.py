@@ -64,7 +64,6 @@ class Office(Cluster):
     def __init__(self, cluster):
         super().__init__(cluster.lab, cluster.hosts)
         self.writers, self.s3, self.outcomes = {}, None, {}
-        self.rebooted = set()
 
     def start_clients(self, stack, folder):
         self.hosts.each(lambda guest: guest.run(_KEEP_JOURNAL, LIMIT_S), HOSTS)

@@ -23,8 +23,6 @@ pytestmark = pytest.mark.lab
 PREVIOUS = list(history.RELEASES)[-1]
 # Well below the minute for which a failover waits if only vastskyd has stopped.
 CRASH_LIMITS_S = {"node-unreachable": 15, "volume-attached": 40}
-# An upgrade does not restart export servers and shares, so they log as before until a reboot.
-OLD_FLOODS = {"0.7.0": ("session has been invalidated", "pipe read failed")}.get(PREVIOUS, ())
 
 
 @pytest.fixture(scope="module")
@@ -45,15 +43,12 @@ def office(lab, debs, tmp_path_factory):
 
 @contextmanager
 def unnoticed(office, step):
-    rebooted = set(office.rebooted)
     with office.observed(step) as outcome:
         yield outcome
     assert not outcome.failed_requests
     assert not outcome.logged(TIMED_OUT)
     assert not outcome.logged("Traceback.*|.*ordering cycle.*|.*stopping anyway|.* --force.*")
-    for host, message in outcome.floods():
-        assert host not in rebooted, message
-        assert any(old in message for old in OLD_FLOODS), message
+    assert not list(outcome.floods())
 
 
 def upgrade(office, debs, name):
@@ -65,7 +60,6 @@ def upgrade(office, debs, name):
 
 def reboot(office, name):
     office.reboot(name)
-    office.rebooted.add(name)
     assert not [problem for problem in office.await_return(name) if "--force" in problem]
     assert name not in office.heads().values()
 
@@ -75,15 +69,9 @@ def kinds(outcome):
 
 
 def test_the_upgrade_from_the_previous_release(office, debs):
-    """Its leader needs the guide's temporary setting. All other tests have the defaults."""
-    guide = (ROOT / "docs/guide/upgrading.md").read_text()
-    ((prepare, setting),) = re.findall(r"^(printf .* >(.*)\n.*)", guide, re.M)
-    office.hosts.each(lambda guest: guest.run(prepare, LIMIT_S), HOSTS)
     with unnoticed(office, f"upgrade from {PREVIOUS}") as outcome:
         for name in HOSTS:
             upgrade(office, debs, name)
-        finish = f"rm {setting} && systemctl reload vastskyd"
-        office.hosts.each(lambda guest: guest.run(finish, LIMIT_S), HOSTS)
     assert "leg-lost" not in kinds(outcome)
 
 

@@ -41,6 +41,10 @@ def main(output: Path, scratch: Path) -> None:
         samples["faults"] = faults.export()
         member = volume_formats.volumes_in(captured.desired)["member"]
         samples["volumes"]["domain_share"] = volume_formats.domain_share(member)
+    if LEVEL > 5:
+        from . import level_6_faults  # noqa: PLC0415 - not in 0.7.0
+
+        samples["faults"] |= level_6_faults.export()
     output.mkdir(parents=True)
     for name, sample in samples.items():
         (output / f"{name}.json").write_text(to_json(sample) + "\n")

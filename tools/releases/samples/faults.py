@@ -18,15 +18,17 @@ from vastskyd.simulator.peers import SimPeers
 
 from .text import pack
 
+_QUERIES = (requests.ShowStatus(), requests.ListVolumes(volume="v"))
+
 
 def export() -> dict[str, Any]:
     return {
-        "lost_block": loop.run(_capture(_lose_a_block()), 3600),
-        "split_brain": loop.run(_capture(_split()), 3600),
+        "lost_block": loop.run(capture(lose_a_block()), 3600),
+        "split_brain": loop.run(capture(_split()), 3600),
     }
 
 
-async def _lose_a_block() -> SimCluster:
+async def lose_a_block() -> SimCluster:
     """Rebuilds from a last leg with a bad sector. The other leg's disk returns afterwards."""
     cluster = replicas.apart()
     await cluster.enrol_all()
@@ -54,7 +56,9 @@ async def _split() -> SimCluster:
     return cluster
 
 
-async def _capture(scenario: Awaitable[SimCluster]) -> dict[str, Any]:
+async def capture(
+    scenario: Awaitable[SimCluster], queries: tuple[Record, ...] = _QUERIES
+) -> dict[str, Any]:
     messages: set[tuple[str, bytes, bytes]] = set()
 
     def recording(send: Any) -> Any:
@@ -71,7 +75,7 @@ async def _capture(scenario: Awaitable[SimCluster]) -> dict[str, Any]:
     with patch.multiple(SimPeers, call=recording(SimPeers.call), reach=recording(SimPeers.reach)):
         cluster = await scenario
         await asyncio.sleep(RECORDED_S)
-        for query in (requests.ShowStatus(), requests.ListVolumes(volume="v")):
+        for query in queries:
             await cluster.ask(query, max(cluster.members))
     disks = [disk for host in cluster.world.hosts.values() for disk in host.media]
     return {
