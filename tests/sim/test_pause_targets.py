@@ -33,6 +33,7 @@ def on_volumes(volumes: int, body: Callable[[Writers], Awaitable[None]], **optio
 async def shut_down(writers: Writers, host: str) -> float:
     """Returns how long the host has waited for the heads."""
     cluster, began_s = writers.cluster, writers.cluster.world.now_s()
+    cluster.world.hosts[host].kernel.is_shutting_down = True
     await cluster.world.daemons[host].door.spawn(cluster.members[host].departure.finish())
     cluster.world.power_cut(host)
     return cluster.world.now_s() - began_s

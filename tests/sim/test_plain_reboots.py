@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from itertools import cycle, islice
 from unittest.mock import AsyncMock
 
@@ -11,64 +11,18 @@ from msgspec.structs import replace
 
 from tests.sim.cluster import TUNING, SimCluster
 from tests.sim.fixtures.hosts import begin_shutdown, maintain, shut_down
-from tests.sim.fixtures.managers import leader, settle_on
-from tests.sim.fixtures.pauses import KINDS, Writers, measure
-from tests.sim.served import kernel_of, mounted, steps_on
-from tests.sim.shapes import all_roles
+from tests.sim.fixtures.managers import leader
+from tests.sim.fixtures.pauses import KINDS, Writers
+from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three, resign, set_standby
+from tests.sim.served import mounted, steps_on
 from tests.tiers import long_except
 from vastskyd.head.blocked_volumes import BLOCKED_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import AttachmentState
-from vastskyd.model.device_names import volume_dm_name
 from vastskyd.node.shutdown_notice import REPEAT_S, STALLED_S
-from vastskyd.simulator.cluster import with_default_managers
-from vastskyd.simulator.kernel.blocks import Block
 
-HOSTS = ("n1", "n2", "n3")
 PAUSE_S = 4.0
 UNSHARED = [kind for kind in KINDS if kind != "shared"]
-
-
-def on_three(
-    body: Callable[[Writers, SimCluster], Awaitable[None]],
-    kinds: Sequence[str],
-    head: str,
-    **options: object,
-) -> None:
-    """n1 is the leader."""
-
-    async def settled(writers: Writers) -> None:
-        cluster = writers.cluster
-        cluster.world.shared.lost_answers = 0
-        await settle_on(cluster, *HOSTS)
-        while leader(cluster) != "n1":
-            await resign(cluster)
-            await asyncio.sleep(2)
-        await body(writers, cluster)
-
-    shape = with_default_managers(all_roles(3, disks=1))
-    measure(settled, kinds, shape=shape, head=head, auto_managers=True, **options)
-
-
-async def resign(cluster: SimCluster) -> None:
-    host = leader(cluster)
-    await cluster.world.daemons[host].door.spawn(cluster.members[host].manager.hand_over())
-
-
-def device(cluster: SimCluster, host: str, name: str) -> Block | None:
-    blocks = kernel_of(cluster, host).blocks.values()
-    return next((b for b in blocks if getattr(b, "dm_name", "") == volume_dm_name(name)), None)
-
-
-def is_on(cluster: SimCluster, name: str, head: str) -> bool:
-    on = cluster.state_of(name).attachment
-    return on is not None and (on.head, on.state) == (head, AttachmentState.ATTACHED)
-
-
-async def set_standby(writers: Writers, *heads: str) -> None:
-    for name in writers.names:
-        await writers.cluster.ask(requests.SetStandby(volume=name, heads=heads))
 
 
 @pytest.mark.parametrize("host", long_except(["n1", "n3"], "n1"))
@@ -102,7 +56,7 @@ def test_a_service_moves_while_another_volumes_user_is_stopping(
 
 
 def test_a_move_to_a_former_head_logs_no_error(caplog: pytest.LogCaptureFixture) -> None:
-    """The departing host has stopped its export server for that head, and cannot start it again."""
+    """The departing host has stopped its export server for that head."""
 
     async def body(writers: Writers, cluster: SimCluster) -> None:
         await set_standby(writers, "n3", "n2")

@@ -9,6 +9,7 @@ import pytest
 
 from tests.sim.by_hand import Stack
 from vastskyd.head import shutdown
+from vastskyd.head.closing import CLOSE_MAX_S, TERMINATE_S
 from vastskyd.head.shutdown import AT_MOST_S, GENTLY_S, HeadShutdown
 from vastskyd.model.device_names import is_abandoned
 from vastskyd.model.units import GRAIN_BYTES
@@ -98,6 +99,35 @@ def test_a_volume_in_use_that_works_is_left_alone() -> None:
         await host.stack.write(3, 3)
         assert await host.stack.read(3) == 3
         assert len(await host.kernel.initiator.paths()) == 4
+
+    sim(body)
+
+
+@pytest.mark.parametrize("user", ["mounted on /srv", "held by a kernel module"])
+def test_a_shutdown_leaves_no_volume_in_use(user: str) -> None:
+    async def body(host: Host) -> None:
+        host.host.kernel.is_shutting_down = True
+        host.host._volume("data").open(user)
+        assert await host.let_go() < GENTLY_S
+        await host.nothing_is_left()
+        assert bool(host.names()) == user.startswith("held"), "only that one needs force"
+
+    sim(body)
+
+
+@pytest.mark.parametrize(("units", "limit_s"), [(0, TERMINATE_S), (1, CLOSE_MAX_S)])
+def test_a_program_that_never_exits_is_killed_at_the_limit(units: int, limit_s: float) -> None:
+    async def body(host: Host) -> None:
+        host.host.kernel.is_shutting_down, host.host.kernel.stopping_units = True, units
+        (volume := host.host._volume("data")).open(USER)
+        volume.programs["tail"] = kill = Mock()
+        shutting_down = asyncio.create_task(host.let_go())
+        await asyncio.sleep(limit_s - 1)
+        await host.stack.write(3, 3)
+        assert not kill.called
+        assert await shutting_down < limit_s + 2 * GENTLY_S
+        assert kill.called
+        await host.nothing_is_left()
 
     sim(body)
 

@@ -88,7 +88,7 @@ def test_a_head_takes_no_manager_request_from_a_storage_host() -> None:
     # The data path checks its own grants, and the certificate service answers TellTrust.
     # test_lost_majority.py covers CompareHistory.
     others = {"Ping", "EndPaths", "FlushPaths", "OpenUse", "TellTrust", "CompareHistory"}
-    others.add("CheckProgress")
+    others |= {"CheckProgress", "CheckReliance"}
     others.add("FindBadSectors")
 
     async def body(cluster: SimCluster) -> None:

@@ -14,14 +14,20 @@ def listed(unit: str, key: str) -> set[str]:
 
 def test_export_servers_stop_after_the_volumes_that_use_them() -> None:
     """Layout mirror and clones reach the head's own disks through its export server."""
-    stops = (
-        "vastsky-attach@.service",
-        "vastskyd.service",
-        "vastsky-let-go.service",
-        "vastsky-export@.service",
-    )
+    stops = ("vastsky-attach@.service", "vastskyd.service", "vastsky-let-go.service")
     for first, second in pairwise(stops):
         assert second in listed(first, "After") or first in listed(second, "Before")
+    assert {"stop", "vastsky-export@*.service"} <= listed(stops[-1], "ExecStopPost")
+    assert "network.target" in listed(stops[-1], "After")
+
+
+def test_an_export_server_can_start_during_a_shutdown() -> None:
+    """A start job waits for the stop job of any unit with which it is ordered."""
+    unit = "vastsky-export@.service"
+    assert listed(unit, "DefaultDependencies") == {"no"}
+    assert listed(unit, "Slice") == {"system.slice"}
+    relations = ("After", "Before", "Conflicts", "Requires", "Wants", "PrivateTmp")
+    assert not [key for key in relations if listed(unit, key)]
 
 
 def test_nothing_delays_the_stop_of_a_floating_address() -> None:

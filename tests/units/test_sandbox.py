@@ -118,6 +118,7 @@ OPEN = {
     "vastsky-export@.service": ANY_OPEN
     | {
         "UMask",
+        "PrivateTmp",  # it cannot access /tmp at all
         "AmbientCapabilities",
         "CapabilityBoundingSet_CAP_SYS_NICE_RESOURCE",
         "PrivateUsers",

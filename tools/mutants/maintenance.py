@@ -27,7 +27,7 @@ MUTANTS = (
         "shutdown-adds-outages-up",
         "a short outage during a shutdown kills a volume's writers",
         "vastskyd/head/blocked_volumes.py",
-        ("since_s = {volume:", "since_s |= {volume:"),
+        ("since_s = {wait:", "since_s |= {wait:"),
         f"{_REBOOTS}short_outages_during_a_shutdown_fail_no_write",
     ),
     mutant(

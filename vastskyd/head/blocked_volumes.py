@@ -17,7 +17,7 @@ from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.head.planning.serving import waits_for_a_leg
 from vastskyd.head.planning.uses import plan_removal
-from vastskyd.head.shutdown import holds_writes, next_actions, use_works
+from vastskyd.head.shutdown import full_pools, holds_writes, next_actions, use_works
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.state.desired_state import HeadDesiredState
@@ -30,6 +30,8 @@ log = logging.getLogger(__name__)
 BLOCKED_S = 30.0
 # After a leg's timeout, the manager gets this long to let the head continue without the leg.
 _DROP_S = 10.0
+# An extension may first wait for a leg, or for a new leader.
+_EXTENSION_S = 30.0
 _INTERVAL_S = 3.0
 _WHY = "its I/O was blocked while the host was shutting down"
 
@@ -46,13 +48,16 @@ class BlockedVolumes:
     async def watch(self, timeouts: Timeouts) -> None:
         """Runs from the beginning of a shutdown until it is cancelled."""
         limit_s = max(BLOCKED_S, timeouts.leg_s + _DROP_S, timeouts.parity_s + _DROP_S)
-        since_s: dict[VolumeId, float] = {}
+        # By volume, and by the size of its full pool, because each extension is progress.
+        since_s: dict[tuple[VolumeId, int], float] = {}
         while True:
             await self._clock.sleep(_INTERVAL_S)
-            blocked = _blocked(await observe(self._kernel)) - self.given_up
-            now_s = self._clock.monotonic_s()
-            since_s = {volume: since_s.get(volume, now_s) for volume in sorted(blocked)}
-            for volume in (each for each in since_s if now_s - since_s[each] >= limit_s):
+            observed, now_s = await observe(self._kernel), self._clock.monotonic_s()
+            limits_s = {(volume, 0): limit_s for volume in _blocked(observed)}
+            limits_s |= dict.fromkeys(full_pools(observed).items(), limit_s + _EXTENSION_S)
+            since_s = {wait: since_s.get(wait, now_s) for wait in limits_s}
+            expired = {wait[0] for wait in limits_s if now_s - since_s[wait] >= limits_s[wait]}
+            for volume in sorted(expired - self.given_up):
                 log.error("volume %s is removed by force: %s", volume, _WHY)
                 self.given_up |= {volume}
                 self._wake(ALL_DEVICES)

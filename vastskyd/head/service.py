@@ -13,6 +13,7 @@ import msgspec
 from vastskyd.head.block_recovery import BlockRecovery
 from vastskyd.head.blocked_volumes import BlockedVolumes, plan_forced_removal
 from vastskyd.head.changes import Changes, tracked_device
+from vastskyd.head.closing import open_devices
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.extent_reader import ExtentReader
 from vastskyd.head.legs.monitor import CLOSING_S, LegMonitor
@@ -42,6 +43,7 @@ from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import ResumeSync, StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
+from vastskyd.head.planning.reliance import needs_of, public_uuids
 from vastskyd.head.planning.rest import not_at_rest, only_connecting
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
@@ -49,6 +51,7 @@ from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.salvages import Salvages
 from vastskyd.head.scrubber import Scrubber
+from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
 from vastskyd.head.snapshot_groups import SnapshotGroups
 from vastskyd.head.sync_settings import SyncSettings
 from vastskyd.head.turns import Assemblies, Releases
@@ -67,6 +70,7 @@ from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import HostInventory
 from vastskyd.model.protocol.peer_requests import OpenUse, UseOpened
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
+from vastskyd.model.state.reliance import Need
 from vastskyd.model.state.reported_state import HeadReportedState, VolumeStatus
 from vastskyd.ports.host import ALL_DEVICES, Clock, DesiredStateMemory, Kernel
 from vastskyd.ports.peers import Peers
@@ -163,6 +167,7 @@ class HeadRole:
         self._result = HeadReportedState(), 0
         self._copies = False
         self._is_first_look = True
+        self._is_leaving, self._has_left = False, asyncio.Event()
         self._began_s = 0.0  # the last pass may have missed the timers that expired after this
 
     def set_leg_timeouts(self, leg_timeout_s: float, parity_timeout_s: float) -> None:
@@ -178,6 +183,24 @@ class HeadRole:
         self._monitor.shutdown_s = self._clock.monotonic_s()
         asyncio.get_running_loop().call_later(CLOSING_S + _REST_MIN_S, self._wake, ALL_DEVICES)
         await self._blocked.watch(self._monitor.timeouts)
+
+    async def needs_of(self, host: NodeId) -> tuple[Need, ...]:
+        """Returns how the volumes rely on a host. Opening a device starts no pass, so this reads
+        the open counts."""
+        desired = self._desired or HeadDesiredState()
+        opened = open_devices(await self._kernel.dm.devices(public_uuids(desired)))
+        return tuple(sorted({*needs_of(desired, self._statuses, {*opened.values()}, host)}))
+
+    async def remove_volumes(self) -> None:
+        """Ends the passes for good, and removes all devices. The last report stays, as if vastskyd
+        had exited, so that the manager does not take this for a detach."""
+        self._is_leaving = True
+        self._changed()
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._has_left.wait(), GENTLY_S)
+            await self.stop()
+            await HeadShutdown(self._kernel, self._clock).run()
+            self._desired = HeadDesiredState()
 
     def _wake(self, key: str) -> None:
         """Requests a pass, after a change that neither the devices nor the desired state show."""
@@ -208,6 +231,8 @@ class HeadRole:
 
     def rest_s(self, most_s: float) -> float:
         """Returns the seconds until the next pass, unless `changed` is called earlier."""
+        if self._is_leaving:
+            return most_s
         if self._acts or self._background or self._scrubber.busy or self._uses.busy or self._copies:
             most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
@@ -225,6 +250,9 @@ class HeadRole:
         Returns the report and the oldest revision from which a running action was planned, or
         `revision` if none is running. The manager relies on that revision.
         """
+        if self._is_leaving:
+            self._has_left.set()
+            return self._result
         await self._releases.wait()
         self._began_s = self._clock.monotonic_s()
         await self._observer.test_kernel()

@@ -1,24 +1,25 @@
-"""Removes a head's volumes during host shutdown, after vastskyd has stopped.
+"""Removes a head's volumes during host shutdown, after its passes have ended.
 
 A leg without a path queues I/O until vastskyd stops that. Without vastskyd, the host's final
 `sync`, its unmounts and the kernel's stopping of arrays would wait for ever.
 
 Served volumes are stopped first. Unused volumes are removed cleanly. A volume in use whose I/O is
 queued, or whose writes wait for the manager, is removed like a fenced one, so that no program
-relies on a write that only some legs have. A working volume in use is left alone: it is unmounted
-later. The same holds for the uses of shared volumes. Their export servers are stopped, so other
-hosts queue their I/O until another head has taken over.
+relies on a write that only some legs have. A working volume in use is closed first, and is removed
+by force only if that fails. Without a shutdown, it is left alone. The same holds for the uses of
+shared volumes. Their export servers are stopped, so other hosts queue their I/O until another head
+has taken over.
 """
 
 import asyncio
 import logging
 from collections.abc import Awaitable
 
+from vastskyd.head.closing import Closing
 from vastskyd.head.observer import LOCAL, observe
 from vastskyd.head.planning.actions import (
     DeviceAction,
     ReleaseWrites,
-    SetUpMultipath,
     StopArray,
     UnmapVolume,
 )
@@ -31,6 +32,7 @@ from vastskyd.head.planning.observed import (
 )
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_teardown
 from vastskyd.head.planning.uses import plan_removal
+from vastskyd.model.cluster.pools import PoolCondition, is_out_of_metadata
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import UseName
 from vastskyd.model.errors import NotFoundError
@@ -59,19 +61,23 @@ class HeadShutdown:
         self._cut: set[str] = set()
         self._servers: tuple[str, ...] = ()
         self._devices, self._gently_s = 0, GENTLY_S
+        self._given_up: frozenset[VolumeId] = frozenset()
 
     async def run(self) -> None:
-        """Removes volumes until none is left to wait for, or AT_MOST_S have passed."""
-        began_s = self._clock.monotonic_s()
+        """Closes the volumes, and then removes them within AT_MOST_S."""
+        closing = asyncio.create_task(Closing(self._kernel, self._clock).run(), name="closing")
         try:
+            await self._stop_serving()
+            while not (await asyncio.wait((closing,), timeout=_PAUSE_S))[0]:
+                await self._look(0.0)  # a program may be unable to exit until its I/O fails
+            self._given_up, began_s = closing.result(), self._clock.monotonic_s()
             async with asyncio.timeout(AT_MOST_S):
-                await self._stop_serving()
                 while await self._look(self._clock.monotonic_s() - began_s):
                     await self._clock.sleep(_PAUSE_S)
         except TimeoutError:
             log.error("some volumes could not be removed; the shutdown continues")
         finally:
-            await cancel_all(*self._busy.values(), *self._stops.values())
+            await cancel_all(closing, *self._busy.values(), *self._stops.values())
 
     async def _stop_serving(self) -> None:
         """Begins to stop the served volumes. An unmount may wait until queued I/O has failed."""
@@ -107,7 +113,8 @@ class HeadShutdown:
         for volume in observed.volume_ids():
             if volume in stopping and not forced:
                 continue
-            actions = next_actions(volume, observed, forced=forced)
+            is_given_up = volume in self._given_up
+            actions = next_actions(volume, observed, forced=forced, is_given_up=is_given_up)
             waiting |= bool(actions)
             if actions and volume not in self._busy:
                 self._busy[volume] = asyncio.create_task(self._act(volume, actions))
@@ -134,7 +141,7 @@ class HeadShutdown:
         anything is left to wait for."""
         waiting = False
         for name, use in observed.uses.items():
-            actions = next_use_actions(use, observed)
+            actions = next_use_actions(use, observed, is_given_up=name.volume in self._given_up)
             waiting |= bool(actions)
             if actions and name not in self._busy:
                 self._busy[name] = asyncio.create_task(self._act(name.volume, actions))
@@ -181,10 +188,22 @@ def holds_writes(volume: VolumeId, observed: ObservedDevices) -> bool:
     )
 
 
-def next_use_actions(use: ObservedUse, observed: ObservedDevices) -> tuple[DeviceAction, ...]:
+def full_pools(observed: ObservedDevices) -> dict[VolumeId, int]:
+    """Returns the sizes of the pools in which writes wait for space."""
+    return {
+        volume: pool.status.size_bytes
+        for volume, pool in observed.pools.items()
+        if pool.status.condition is PoolCondition.FULL and not is_out_of_metadata(pool.status)
+    }
+
+
+def next_use_actions(
+    use: ObservedUse, observed: ObservedDevices, *, is_given_up: bool
+) -> tuple[DeviceAction, ...]:
     """Returns the next actions for a use of a shared volume. One that is open and works stays."""
     is_open = use.top is not None and use.top.open_count > 0
-    return () if is_open and use_works(use, observed) else plan_removal(use, force=is_open)
+    stays = is_open and use_works(use, observed) and not is_given_up
+    return () if stays else plan_removal(use, force=is_open)
 
 
 def next_actions(
@@ -204,8 +223,9 @@ def next_actions(
         if owner == volume and array.writes_held
     )
     is_blocked = is_given_up or bool(gone) or holds_writes(volume, observed)
+    is_blocked |= volume in full_pools(observed)
     if used and not is_blocked:
-        return _bypass_export_server(legs, observed)
+        return ()
     force = is_blocked and (used or forced)
     # Only vastskyd can drop a leg of a parity array or its journal.
     force |= bool(gone and observed.parity_arrays(volume))
@@ -213,19 +233,6 @@ def next_actions(
     # Release writes after their writers have ended, and before an action that waits for the writes.
     first = [n for n, action in enumerate(actions) if isinstance(action, UnmapVolume | StopArray)]
     return (*actions[: first[0]], *waiting, *actions[first[0] :]) if first else actions
-
-
-def _bypass_export_server(
-    legs: list[ObservedLeg], observed: ObservedDevices
-) -> tuple[SetUpMultipath, ...]:
-    """Maps looped-back legs to their extents directly, because the export server stops before the
-    last file systems are unmounted. Replacing a table waits for the I/O in flight."""
-    return tuple(
-        SetUpMultipath(leg.name, (path.device,), leg.size_bytes)
-        for leg in legs
-        for path in observed.paths_to(leg.name.extent)
-        if path.name.network == LOCAL and observed.works(leg) and not observed.is_local(leg)
-    )
 
 
 def _reaches(leg: ObservedLeg, observed: ObservedDevices) -> bool:

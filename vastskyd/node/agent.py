@@ -232,6 +232,18 @@ class NodeAgent:
     def volumes(self) -> list[VolumeId]:
         return [] if self._desired is None else [each.id for each in self._desired.head.volumes]
 
+    def export_clients(self, default_port: int) -> dict[NodeId, tuple[tuple[str, ...], int]]:
+        """Returns the addresses and port of each host that uses this one's extents or shared
+        volumes. A manager before 0.9.0 names no ports."""
+        if self._desired is None:
+            return {}
+        users = (user for each in self._desired.head.volumes for user in each.users)
+        servers = self._desired.storage.servers
+        return {
+            **{u.node: (u.addresses, u.port or default_port) for u in users if not u.revoked},
+            **{s.head: (s.addresses, s.head_port or default_port) for s in servers},
+        }
+
     def local_volumes(self, *, connected: bool) -> tuple[views.LocalVolume, ...]:
         if self._desired is None or "head" not in self._reported:
             return ()

@@ -35,6 +35,7 @@ from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.model.state.route_faults import Finding
 from vastskyd.node.agent import NodeAgent
+from vastskyd.node.dependent_heads import DependentHeads
 from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
 from vastskyd.node.managers import ControlRoutes, Managers, with_managers
@@ -211,7 +212,6 @@ class ClusterNode:
         self.identity_changed: Callable[[Identity], None] = lambda _: None
         self._members = ports.members
         self._clock = ports.clock
-        self.departure = Departure(identity.node, self._agent, self._manager_client, ports.clock)
         self._routes = self._make_routes()
         self._storage: StorageRole | None = None
         self._head: HeadRole | None = None
@@ -224,6 +224,19 @@ class ClusterNode:
             self._head = self._add_head(ports, tuning, dead_after_s)
         if self.manager is not None and ports.members is not None:
             self._add_monitor(ports.members, ports.shared)
+        self.departure = self._make_departure(ports)
+
+    def _make_departure(self, ports: Ports) -> Departure:
+        contacts = partial(self._agent.export_clients, self.identity.port)
+        return Departure(
+            self.identity.node,
+            self._agent,
+            self._manager_client,
+            self._head,
+            DependentHeads(self.managers, contacts, self._peers, ports.clock),
+            ports.kernel,
+            ports.clock,
+        )
 
     def _make_routes(self) -> ControlRoutes:
         def nodes() -> Mapping[NodeId, Node]:
@@ -384,8 +397,6 @@ class ClusterNode:
 
     async def _depart(self) -> None:
         await self.departure.begun.wait()
-        if self._storage is not None:
-            self._storage.may_start_servers = False
         async with asyncio.TaskGroup() as group:
             group.create_task(self.departure.run(self._hand_over), name="shutdown notices")
             while self._head is not None:
@@ -474,6 +485,8 @@ class ClusterNode:
             return await self._route_to_storage(peer, request)
         if isinstance(request, peer_requests.CheckProgress) and self._storage is not None:
             return await self._storage.progress(peer, self.identity.node)
+        if isinstance(request, peer_requests.CheckReliance):
+            return await self.departure.answer(peer)
         if isinstance(request, peer_requests.OpenUse) and self._head is not None:
             return await self._head.open_use(peer, request)
         if isinstance(request, peer_requests.ReadBackups):

@@ -134,8 +134,12 @@ class Host:
     async def prepare_stop(self) -> None:
         await self.check_shutdown()
         if self._member is not None and self._member.departure.begun.is_set():
-            extend_stop_timeout()
-            await asyncio.gather(self._member.departure.finish(), shorten_timeouts(self._calls))
+            extending = asyncio.create_task(extend_stop_timeout(), name="stop timeout")
+            try:
+                await self._member.departure.finish()
+            finally:
+                extending.cancel()
+            await shorten_timeouts(self._calls)
 
     async def _run_services(self) -> None:
         if self._identity is None and (token := self._credentials.join_token()):

@@ -13,6 +13,7 @@ from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.thin_pools import LinuxThinPools
 from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.kernel.md.arrays import LinuxMd
+from vastskyd.kernel.shutdown import SystemdShutdown
 from vastskyd.model.ids import NodeId
 from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.node.transports import CREDENTIALS, HostInitiator
@@ -51,6 +52,7 @@ class HostKernel:
         self.volume_target = ServedVolumes(IscsiVolumes(calls), Systemd())
         self.use_servers = QemuUseServers(runtime_dir, CREDENTIALS, subprocesses.run)
         self.statistics = LinuxBlockStatistics(calls)
+        self.shutdown = SystemdShutdown(calls)
         self._queues = QueueMonitor(calls)
         self._events = KernelEvents(self.initiator)
         self._activity: set[tuple[str, ...]] = set()

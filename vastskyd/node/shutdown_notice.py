@@ -8,6 +8,8 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+from vastskyd.head.closing import Closing
+from vastskyd.head.service import HeadRole
 from vastskyd.kernel import subprocesses
 from vastskyd.kernel.systemd_notify import notify
 from vastskyd.model.api.requests import ListVolumes, MaintainNode
@@ -18,9 +20,12 @@ from vastskyd.model.errors import DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import ExtentSpec
+from vastskyd.model.state.reliance import Reliance, Stage
 from vastskyd.node.agent import NodeAgent
+from vastskyd.node.dependent_heads import DependentHeads
 from vastskyd.node.manager_client import ManagerClient
-from vastskyd.ports.host import Clock
+from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.shutdown import ShutdownPhase
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -30,12 +35,12 @@ _ASK_TIMEOUT_S = 8.0
 _HAND_OVER_S = 5.0
 REPEAT_S = 10.0
 _RETRY_S = 1.0
-# Before it exits, vastskyd waits this long for any progress, and this long in all.
+# The limits for moving volumes and dropping legs: without any progress, and in all.
 STALLED_S, FINISH_MAX_S = 10.0, 45.0
 # A move shows no progress until it ends, and the new head may be starting other services.
 MOVE_S = 30.0
-# The time for the rest of its stop, as TimeoutStopSec of vastskyd.service.
-_STOP_S = 20.0
+# Each extension of systemd's timeout also covers the rest of the stop.
+_STOP_S = 60.0
 # A new leader chooses a standby head only after that head's first report.
 _CHOICE_S = 3.0
 _POLL_S = 0.5
@@ -70,8 +75,11 @@ async def attached_by_units() -> list[str]:
     return re.findall(r"vastsky-attach@(\S+)\.service", outcome.output)
 
 
-def extend_stop_timeout() -> None:
-    notify(f"EXTEND_TIMEOUT_USEC={(FINISH_MAX_S + _STOP_S) * 1e6:.0f}")
+async def extend_stop_timeout() -> None:
+    """Keeps systemd from killing vastskyd, until it is cancelled or vastskyd hangs."""
+    while True:
+        notify(f"EXTEND_TIMEOUT_USEC={_STOP_S * 1e6:.0f}")
+        await asyncio.sleep(_STOP_S / 6)
 
 
 async def give_notice(node: NodeId, ask: Callable[[Record], Awaitable[Record]]) -> str:
@@ -92,12 +100,24 @@ async def give_notice(node: NodeId, ask: Callable[[Record], Awaitable[Record]]) 
 class Departure:
     """Set `begun` when the shutdown begins, and call `finish` before vastskyd exits."""
 
-    def __init__(self, node: NodeId, agent: NodeAgent, client: ManagerClient, clock: Clock) -> None:
+    def __init__(
+        self,
+        node: NodeId,
+        agent: NodeAgent,
+        client: ManagerClient,
+        head: HeadRole | None,
+        dependents: DependentHeads,
+        kernel: Kernel,
+        clock: Clock,
+    ) -> None:
         self.begun = asyncio.Event()
         self.unit_volumes: list[str] = []
         self._node = node
         self._agent = agent
         self._client = client
+        self._head = head
+        self._dependents = dependents
+        self._kernel = kernel
         self._clock = clock
         self._due = asyncio.Event()
         self._noticed_s: float | None = None
@@ -118,7 +138,7 @@ class Departure:
             log.warning("%s", as_vastsky_error("hand over the leadership", raised).message)
         await self._await_attach_units()
         logged = None
-        while True:
+        while self.begun.is_set():
             self._due.clear()
             problem = await give_notice(self._node, self._client.forward)
             if problem and not logged:
@@ -131,6 +151,18 @@ class Departure:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_RETRY_S if problem else REPEAT_S):
                     await self._due.wait()
+            if not self._due.is_set() and await self._is_cancelled():
+                break
+
+    async def _is_cancelled(self) -> bool:
+        """Returns whether `systemctl cancel` has ended the shutdown. vastskyd then restarts, which
+        also ends the maintenance, and starts vastsky-shutdown.service again."""
+        with suppress(VastskyError):  # a busy systemd may not answer
+            if await self._kernel.shutdown.phase() is ShutdownPhase.NONE:
+                log.warning("the shutdown was cancelled; restarting vastskyd")
+                self.begun.clear()
+                self._kernel.shutdown.restart_daemon()
+        return not self.begun.is_set()
 
     async def _await_successor(self) -> None:
         """A leader before 0.8.0 takes a first report after the notice for the host's return."""
@@ -141,7 +173,7 @@ class Departure:
     async def _await_attach_units(self) -> None:
         """A notice would move their volumes to standby heads, and the units would fail at boot."""
         for volume in self.unit_volumes:
-            while not self._due.is_set():
+            while not (self._due.is_set() or await self._is_cancelled()):
                 with suppress(VastskyError, TimeoutError):  # the next poll asks again
                     async with asyncio.timeout(_ASK_TIMEOUT_S):
                         views = await self._views(volume)
@@ -150,11 +182,30 @@ class Departure:
                 await self._clock.sleep(_POLL_S)
 
     async def finish(self) -> None:
+        """Closes this host's volumes, and then serves other heads for as long as they need it."""
+        self.begun.set()
+        if self._head is not None:
+            await Closing(self._kernel, self._clock).run()
+        await self._await_takeover()
+        await self._dependents.await_programs()
+        if self._dependents.is_joint():
+            # vastsky-let-go.service would find the other hosts' disks gone.
+            if self._head is not None:
+                await self._head.remove_volumes()
+            await self._dependents.await_removals()
+
+    async def answer(self, host: NodeId) -> Reliance:
+        """Returns how this host relies on another one, which is shutting down."""
+        self._dependents.note_question()
+        needs = () if self._head is None else await self._head.needs_of(host)
+        stage = Stage.CLOSED if self._dependents.is_closed else Stage.CLOSING
+        return Reliance(stage=stage if self.begun.is_set() else Stage.RUNNING, needs=needs)
+
+    async def _await_takeover(self) -> None:
         """Repeats the notice, because the last volumes are closed now. Waits until they have moved,
         and this host's legs have left the in-sync sets of other heads' volumes."""
         self._noticed_s = None
         self._due.set()
-        self.begun.set()
         now_s, least = asyncio.get_running_loop().time, (math.inf, math.inf)
         try:
             async with asyncio.timeout(FINISH_MAX_S), asyncio.timeout(STALLED_S) as stalled:
@@ -165,7 +216,7 @@ class Departure:
                     # Also at the end: if this host is the only manager, heads have yet to learn it.
                     await self._clock.sleep(_POLL_S)
         except TimeoutError:
-            log.warning("other hosts have not taken over all volumes and legs; stopping anyway")
+            log.warning("other hosts have not taken over all volumes and legs")
 
     async def _work_left(self) -> tuple[float, float]:
         """Counts the detaches and attaches that may follow, and the legs that heads can drop."""
@@ -175,7 +226,12 @@ class Departure:
         with suppress(VastskyError):  # the next poll asks again
             while self._volumes and not await self._is_moving(self._volumes[-1], is_early=is_early):
                 self._volumes.pop()
-        legs = sum(_can_be_released(self._node, each) for each in self._agent.extents())
+        # A head that is shutting down too keeps the legs of its closed volumes.
+        heads = [each.head for each in self._agent.extents() if _can_be_released(self._node, each)]
+        if heads and not is_early:
+            await self._dependents.ask()
+        departing = self._dependents.departing()
+        legs = sum(head not in departing for head in heads)
         return len(self._volumes) + len(set(self._volumes) & set(self._agent.volumes())), legs
 
     async def _is_moving(self, volume: VolumeId, *, is_early: bool) -> bool:

@@ -8,6 +8,7 @@ from vastskyd.ports.block_counters import BlockStatistics
 from vastskyd.ports.crypt import Crypt
 from vastskyd.ports.devicemapper import DeviceMapper
 from vastskyd.ports.md import Md
+from vastskyd.ports.shutdown import HostShutdown
 from vastskyd.ports.thin_pools import ThinPools
 from vastskyd.ports.transport import Initiator
 from vastskyd.ports.use_servers import UseServers
@@ -50,6 +51,9 @@ class Kernel(Protocol):
 
     @property
     def statistics(self) -> BlockStatistics: ...
+
+    @property
+    def shutdown(self) -> HostShutdown: ...
 
     def boot_id(self) -> str: ...
 

@@ -79,6 +79,11 @@ class Door:
         if self.closed:
             raise DaemonCrash(self.host)
 
+    def exit(self) -> None:
+        """Ends the daemon, which systemd then restarts."""
+        self._powers.kill_daemon(self.host)
+        raise DaemonCrash(self.host)
+
     def violated(self, invariant: str) -> None:
         """Makes the run fail, without disturbing the daemon."""
         self._powers.failures.append(f"{self.host}: {invariant}")

@@ -140,7 +140,6 @@ class StorageRole:
         self._removal_error = ""
         # The export servers that run with these settings.
         self._servers: dict[NodeId, ExportServer] = {}
-        self.may_start_servers = True  # systemd refuses that during a shutdown
 
     @property
     def problems(self) -> dict[str, str]:
@@ -468,7 +467,7 @@ class StorageRole:
         """
         asked = False
         self._servers = {head: each for head, each in self._servers.items() if head in running}
-        for spec in (s for s in desired.servers if self.may_start_servers or s.head in running):
+        for spec in desired.servers:
             server = ExportServer(spec.head, spec.port, spec.addresses, spec.encryption)
             if self._servers.get(spec.head) == server:
                 continue

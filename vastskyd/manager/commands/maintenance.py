@@ -99,13 +99,14 @@ def _check_dispensable(context: PlanningContext, node: Node) -> None:
 
 def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
     report = context.node_status[node.id].report
+    until_back = request.until_back or request.shutting_down
     plan = Maintenance(
         until_s=context.wall_s + request.for_s,
         empty=request.empty,
         forced=request.force,
-        until_back=request.until_back or request.shutting_down,
+        until_back=until_back,
         boot_id="" if report is None else report.boot_id,
-        life=report.life if report is not None and request.until_back else "",
+        life=report.life if report is not None and until_back else "",
         began_offline=report is None and not context.node_status[node.id].online,
         released=is_released(context, node),
         shutting_down=request.shutting_down,

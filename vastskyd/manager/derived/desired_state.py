@@ -239,6 +239,7 @@ def export_servers(context: PlanningContext, heads: set[NodeId]) -> tuple[Export
             port=context.records.nodes[head].export_port,
             addresses=context.records.nodes[head].addresses,
             encryption=encryption,
+            head_port=context.records.nodes[head].port,
         )
         for head in sorted(heads)
         if encryption is not None and head in context.records.nodes

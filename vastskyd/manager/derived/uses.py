@@ -56,6 +56,7 @@ def user_specs(context: PlanningContext, volume: Volume, head: NodeId) -> tuple[
             number=use.number,
             addresses=nodes[use.node].addresses if use.node in nodes else (),
             revoked=use.state is UseState.REVOKED,
+            port=nodes[use.node].port if use.node in nodes else 0,
         )
         for use in volume.uses
         if use.state is UseState.REVOKED or (use.has_access and use.node != head)

@@ -23,6 +23,7 @@ from vastskyd.model.protocol.host_inventory import ArrayMember, HostInventory
 from vastskyd.model.record import Duration, PointInTime, Record, SparseRecord
 from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
+from vastskyd.model.state.reliance import Reliance
 from vastskyd.model.state.reported_state import NodeReportedState
 from vastskyd.model.units import MIB, SECTOR_BYTES
 
@@ -121,6 +122,10 @@ class Progress(Record):
 
     busy: bool
     stalled: tuple[ExtentId, ...]
+
+
+class CheckReliance(Record):
+    """A host that is shutting down to the heads that may need it. Answer: Reliance."""
 
 
 class FindBadSectors(Record):
@@ -438,6 +443,7 @@ _NODE_METHODS: Methods = {
     "end_paths": (EndPaths, Done),
     "flush_paths": (FlushPaths, Flushed),
     "check_progress": (CheckProgress, Progress),
+    "check_reliance": (CheckReliance, Reliance),
     "find_bad_sectors": (FindBadSectors, BadSectors),
     "read_extent": (ReadExtent, ExtentData),
     "scan_extent": (ScanExtent, ExtentRanges),

@@ -154,11 +154,15 @@ class ExtentSpec(SparseRecord):
 
 
 class ExportServerSpec(SparseRecord):
+    ADDED: ClassVar[Mapping[str, int]] = {"head_port": 7}
+
     head: NodeId
     port: int
     addresses: tuple[str, ...]
     """The head's addresses, the only ones that may connect."""
     encryption: Encryption
+    head_port: int = 0
+    """The port of the head's vastskyd."""
 
 
 class ManagerDiskInfo(SparseRecord):

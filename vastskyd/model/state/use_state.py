@@ -1,6 +1,8 @@
 """Defines the desired and the reported state of the uses of shared volumes."""
 
+from collections.abc import Mapping
 from enum import StrEnum
+from typing import ClassVar
 
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.ids import NodeId, VolumeId
@@ -11,11 +13,15 @@ from vastskyd.model.state.crypt_state import CryptSpec
 class UserSpec(SparseRecord):
     """Another host that uses a volume, as its head knows it."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"port": 7}
+
     node: NodeId
     number: int
     addresses: tuple[str, ...] = ()
     revoked: bool = False
     """Stop its export server, and report `number` when that has ended."""
+    port: int = 0
+    """The port of the host's vastskyd."""
 
 
 class UseSpec(SparseRecord):

@@ -233,7 +233,8 @@ class KernelState:
         self.contents = contents
         self.dead = False
         self.udev_is_stopped = False
-        self.is_shutting_down = False  # systemd then starts no unit
+        self.is_shutting_down = False  # systemd then starts no unit with default dependencies
+        self.stopping_units = 0  # of other software
         self.has_raid456 = True
         self.has_dm_integrity = True
         self.logs_bad_blocks = True  # in the arrays that start from now on

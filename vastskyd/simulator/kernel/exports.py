@@ -81,8 +81,6 @@ class FakeExports:
             if old is not None and (old.port, old.encryption) == (server.port, server.encryption):
                 old.addresses = server.addresses
                 return
-            if self._kernel.is_shutting_down:
-                raise DeviceError("the transaction is destructive")
             if any(
                 process.port == server.port and process.head != server.head
                 for process in self._host.servers.values()

@@ -27,6 +27,7 @@ from vastskyd.simulator.kernel.export_server import Network, ServerProcess
 from vastskyd.simulator.kernel.exports import FakeExports
 from vastskyd.simulator.kernel.nbd import FakeNbd, NbdBlock
 from vastskyd.simulator.kernel.parity_md import FakeParityMd
+from vastskyd.simulator.kernel.shutdown import FakeShutdown
 from vastskyd.simulator.kernel.smart import FakeSmart
 from vastskyd.simulator.kernel.statistics import FakeBlockStatistics
 from vastskyd.simulator.kernel.use_servers import FakeUseServers
@@ -261,6 +262,7 @@ class FakeKernel:
         self.initiator = FakeNbd(host, door)
         self.use_servers = FakeUseServers(host, door)
         self.statistics = FakeBlockStatistics(host.kernel, door)
+        self.shutdown = FakeShutdown(host.kernel, door)
         self.volume_target = FakeVolumeTarget(host.kernel, host.network, door)
 
     def boot_id(self) -> str:

@@ -199,11 +199,9 @@ class QemuExports:
         self._deaths.forget(head)
         self._listings.pop(head, None)
         del self._start_attempts[head]
-        # In a shutdown, the unit already has a stop job, which waits until vastskyd has exited.
-        stop = ("systemctl", "stop", "--job-mode=ignore-dependencies", export_unit(head))
         self._stopping.add(head)
         try:
-            await self._run(stop, STOP_TIMEOUT_S)
+            await self._run(("systemctl", "stop", export_unit(head)), STOP_TIMEOUT_S)
         finally:
             self._stopping.discard(head)
         if listens(self._socket(head)):

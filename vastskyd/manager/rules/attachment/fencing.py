@@ -43,7 +43,7 @@ def dispensable_legs(
     context: PlanningContext, segment: Segment, fenced: list[ExtentId]
 ) -> set[ExtentId]:
     """Returns the legs on hosts that are shutting down, if the other fenced legs are a recovery
-    quorum. Such a host cannot start an export server for a new head."""
+    quorum. A new head would only have to drop them again."""
     legs, nodes = set(recovery_set(segment)), context.records.nodes
     hosts = ((leg, context.node_of(leg)) for leg in legs)
     leaving = {leg for leg, host in hosts if host and is_departing(nodes[host].maintenance)}

@@ -64,14 +64,24 @@ def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
 
 
 def failover_head(context: PlanningContext, volume: Volume) -> NodeId | None:
-    """Returns the successor of an unreachable head. Without a standby head, that is the other
-    head of an unfinished move."""
-    if standby := next_standby(context, volume):
+    """Returns the successor of an unreachable head. Without a standby head, that is a user that
+    is shutting down, or the other head of an unfinished move."""
+    if standby := next_standby(context, volume) or _departing_user(context, volume):
         return standby
     node = _other_head(context, volume)
     if node is None or is_departing(node.maintenance):
         return None
     return node.id if _can_run(context, volume, node) else None
+
+
+def _departing_user(context: PlanningContext, volume: Volume) -> NodeId | None:
+    """Returns a user of a shared volume whose shutdown has begun just after that of the head. Its
+    programs cannot stop without the volume."""
+    on, nodes = volume.attachment, context.records.nodes
+    plan = nodes[on.head].maintenance if on and on.head in nodes else None
+    users = filter(None, map(nodes.get, staying_users(volume) if is_departing(plan) else ()))
+    departing = (node for node in users if is_departing(node.maintenance))
+    return next((node.id for node in departing if _can_run(context, volume, node)), None)
 
 
 def _other_head(context: PlanningContext, volume: Volume) -> Node | None:

@@ -39,6 +39,7 @@ from vastskyd.manager.state.space.placement import FreeSpace, find_places
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
 from vastskyd.manager.state.space.shortage import class_note
 from vastskyd.model.cluster.disks import DiskState
+from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.pools import (
     METADATA_MAX_BYTES,
     PoolCondition,
@@ -194,13 +195,17 @@ def _extension_in_class(
 def _spaces_in_maintenance(context: PlanningContext, volume: Volume) -> Iterator[FreeSpace]:
     """Yields, as a last resort, the free space of online hosts in maintenance. Either the job is
     still waiting, and then also waits for the new segments' other copies, or the volume is
-    unavailable without the host in any case."""
+    unavailable without the host in any case. Hosts that are shutting down wait for a head that
+    needs them."""
     hosts = [{context.node_of(leg.extent) for leg in each.all_legs()} for each in volume.segments]
+    departing = {n.id for n in context.records.nodes.values() if is_departing(n.maintenance)}
+    head = volume.attachment.head if volume.attachment else None
+    staying = {node for each in (*hosts, {head}) if each <= departing for node in each}
     for space in absent_spaces(context):
         node = context.records.nodes[space.node]
         if node.maintenance is None or not context.node_status[node.id].online:
             continue
-        if {node.id} in hosts or not is_released(context, node):
+        if {node.id} in hosts or node.id in staying or not is_released(context, node):
             yield space
 
 
