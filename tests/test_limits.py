@@ -12,6 +12,7 @@ from vastskyd.config.settings import SEGMENT_MAX_MOST_BYTES, Config
 from vastskyd.dbus.call_limits import LENGTH_MAX_BYTES, MAX_CALLS, MAX_CALLS_EACH, MAX_CALLS_USER
 from vastskyd.drivers.libvirt.domain import XML_MAX_BYTES
 from vastskyd.head.blocked_volumes import BLOCKED_S
+from vastskyd.head.closing import CLOSE_MAX_S
 from vastskyd.head.planning import leg_wait
 from vastskyd.head.planning.backlogs import STALL_S
 from vastskyd.manager.commands import dispatch, join, snapshots
@@ -56,6 +57,7 @@ from vastskyd.model.state.desired_state import (
     RecoveryMetadata,
     SegmentSpec,
 )
+from vastskyd.model.state.reliance import CLOSING_HEAD_S, RUNNING_HEAD_S
 from vastskyd.model.times import format_duration
 from vastskyd.model.units import GIB, format_size
 from vastskyd.node import bootstrap
@@ -138,6 +140,9 @@ EXPECTED = {
     "maintenance after a shutdown": format_duration(SHUTDOWN_S),
     "a shutdown fails blocked I/O": format_duration(BLOCKED_S),
     "a shutdown waits for other hosts to take over": format_duration(FINISH_MAX_S),
+    "a shutdown waits for the host's own programs": format_duration(CLOSE_MAX_S),
+    "a shutdown waits for a head that is shutting down too": format_duration(CLOSING_HEAD_S),
+    "a shutdown waits for a running head": format_duration(RUNNING_HEAD_S),
     "its volumes fail over": f"{format_duration(TIMES.failover_delay_s)} later",
     "its volumes fail over if only vastskyd has exited": format_duration(RESTART_S),
     "idempotency key lifetime": f"{dispatch.REMEMBERED_S / DAY_S:.0f} d",

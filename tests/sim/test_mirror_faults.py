@@ -94,7 +94,7 @@ async def test_a_head_reaches_its_own_disk_through_nbd(cluster: SimCluster) -> N
 
 @simulated(lambda: Mirrored(3, HOSTS))
 async def test_a_mounted_volume_outlives_the_export_server_at_shutdown(cluster: SimCluster) -> None:
-    """systemd unmounts a file system without _netdev after it has stopped the export server."""
+    """Run by hand, `vastskyd --let-go` keeps a volume in use."""
     await cluster.create(size_bytes=GRAINS * MIB)
     await cluster.attach(head="a")
     host = cluster.world.hosts["a"]

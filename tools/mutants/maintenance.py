@@ -14,8 +14,30 @@ _IN_TURN = f"{_TESTS}::test_each_host_is_switched_off_in_turn_while_a_volume_is_
 _MONITOR = "vastskyd/manager/restart_monitor.py"
 _RESTARTS = "tests/sim/test_restarts.py"
 _REBOOTS = "tests/sim/test_plain_reboots.py::test_"
+_JOINT = "tests/sim/test_joint_shutdowns.py::test_"
 
 MUTANTS = (
+    mutant(
+        "shutdown-leaves-too-early",
+        "a host leaves while the programs of another one are still stopping",
+        "vastskyd/model/state/reliance.py",
+        ("return CLOSING_HEAD_S if", "return 0.0 if"),
+        f"{_JOINT}separate_storage_hosts_wait_and_need_no_resync[raid5]",
+    ),
+    mutant(
+        "shutdown-ignores-stopping-units",
+        "a program is killed within its own stop timeout",
+        "vastskyd/head/closing.py",
+        ("self._phase is ShutdownPhase.WAITING", "self._phase is not ShutdownPhase.NONE"),
+        "tests/sim/test_shutdown.py::test_a_program_that_never_exits_is_killed_at_the_limit",
+    ),
+    mutant(
+        "shutdown-outruns-a-slow-head",
+        "a host leaves while a head still writes to its dropped leg",
+        "vastskyd/node/shutdown_notice.py",
+        ("await self._dependents.await_programs()", "pass"),
+        f"{_JOINT}a_reboot_waits_for_a_slow_heads_pass",
+    ),
     mutant(
         "shutdown-looks-like-a-detach",
         "a volume that was removed by force counts as cleanly detached",

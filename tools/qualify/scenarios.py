@@ -47,6 +47,7 @@ PROCEDURES = [
     "apart/test_readme_recovery_lab.py",
     "apart/test_readme_reinstallation_lab.py",
     "apart/test_readme_reversions_lab.py",
+    "apart/test_readme_shutdowns_lab.py",
 ]
 """The guide's procedures on the README's cluster."""
 

@@ -20,6 +20,7 @@ from vastskyd.head.observer import LOCAL, observe
 from vastskyd.head.planning.actions import (
     DeviceAction,
     ReleaseWrites,
+    SetUpMultipath,
     StopArray,
     UnmapVolume,
 )
@@ -225,7 +226,7 @@ def next_actions(
     is_blocked = is_given_up or bool(gone) or holds_writes(volume, observed)
     is_blocked |= volume in full_pools(observed)
     if used and not is_blocked:
-        return ()
+        return _bypass_export_server(legs, observed)
     force = is_blocked and (used or forced)
     # Only vastskyd can drop a leg of a parity array or its journal.
     force |= bool(gone and observed.parity_arrays(volume))
@@ -233,6 +234,19 @@ def next_actions(
     # Release writes after their writers have ended, and before an action that waits for the writes.
     first = [n for n, action in enumerate(actions) if isinstance(action, UnmapVolume | StopArray)]
     return (*actions[: first[0]], *waiting, *actions[first[0] :]) if first else actions
+
+
+def _bypass_export_server(
+    legs: list[ObservedLeg], observed: ObservedDevices
+) -> tuple[SetUpMultipath, ...]:
+    """Maps looped-back legs to their extents directly, so that a volume that is kept does not
+    depend on the export server. Replacing a table waits for the I/O in flight."""
+    return tuple(
+        SetUpMultipath(leg.name, (path.device,), leg.size_bytes)
+        for leg in legs
+        for path in observed.paths_to(leg.name.extent)
+        if path.name.network == LOCAL and observed.works(leg) and not observed.is_local(leg)
+    )
 
 
 def _reaches(leg: ObservedLeg, observed: ObservedDevices) -> bool:
