@@ -123,8 +123,8 @@ def test_a_program_that_never_exits_is_killed_at_the_limit(units: int, limit_s: 
         volume.programs["tail"] = kill = Mock()
         shutting_down = asyncio.create_task(host.let_go())
         await asyncio.sleep(limit_s - 1)
-        await host.stack.write(3, 3)
         assert not kill.called
+        await host.stack.write(3, 3)
         assert await shutting_down < limit_s + 2 * GENTLY_S
         assert kill.called
         await host.nothing_is_left()

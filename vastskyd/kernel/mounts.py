@@ -28,7 +28,7 @@ def read_mounts(mountinfo: str) -> list[Mount]:
     for line in mountinfo.splitlines():
         fields = line.split()
         if len(fields) > 5 and fields[0].isdigit():
-            point, root = unescape(fields[4]), _unescape(fields[3])
+            point, root = unescape(fields[4]), unescape(fields[3])
             kind, _, rest = line.partition(" - ")[2].partition(" ")
             source, readonly = unescape(rest.partition(" ")[0]), fields[5].startswith("ro")
             own_id, parent_id = int(fields[0]), int(fields[1])
