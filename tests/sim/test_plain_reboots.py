@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import TUNING, SimCluster
-from tests.sim.fixtures.hosts import begin_shutdown, maintain, shut_down
+from tests.sim.fixtures.hosts import SlowStep, begin_shutdown, maintain, shut_down
 from tests.sim.fixtures.managers import leader
 from tests.sim.fixtures.pauses import KINDS, Writers
 from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three, resign, set_standby
@@ -79,6 +79,7 @@ def test_idle_volumes_have_moved_when_the_daemon_exits(count: int) -> None:
         await set_standby(writers, "n2")
         for name in writers.names:
             assert await cluster.checker.write("n1", name, 0)
+        cluster.world.plan = SlowStep("n1", "exports.ensure_server")  # systemd is busy
         begin_shutdown(cluster, "n1")
         began_s = cluster.world.now_s()
         await cluster.members["n1"].departure.finish()

@@ -61,7 +61,7 @@ MUTANTS = (
     ),
     mutant(
         "shutdown-delays-assembly",
-        "a new head waits for legs that a departing host cannot export",
+        "a new head waits for legs that a departing host has yet to export",
         "vastskyd/manager/rules/attachment/states.py",
         ("if is_leaving and", "if False and"),
         f"{_REBOOTS}idle_volumes_have_moved_when_the_daemon_exits[4]",

@@ -20,8 +20,8 @@ from vastskyd.ports.peers import Peers
 
 log = logging.getLogger(__name__)
 
-# The addresses and the port of each head's vastskyd.
-Contacts = Mapping[NodeId, tuple[tuple[str, ...], int]]
+# The addresses and the port of a host's vastskyd.
+Contact = tuple[tuple[str, ...], int]
 
 _POLL_S = 0.5
 _ASK_TIMEOUT_S = 5.0
@@ -33,7 +33,11 @@ class DependentHeads:
     """`contacts` returns the hosts to which this one exports extents or shared volumes."""
 
     def __init__(
-        self, managers: Managers, contacts: Callable[[], Contacts], peers: Peers, clock: Clock
+        self,
+        managers: Managers,
+        contacts: Callable[[], Mapping[NodeId, Contact]],
+        peers: Peers,
+        clock: Clock,
     ) -> None:
         self.is_closed = False
         """Neither this host's programs nor those of other hosts still need its own volumes."""
@@ -42,6 +46,7 @@ class DependentHeads:
         self._peers = peers
         self._clock = clock
         self._answers: dict[NodeId, tuple[Reliance, float]] = {}
+        self._questions: dict[NodeId, asyncio.Task[None]] = {}
         self._asked_s = -math.inf
 
     def note_question(self) -> None:
@@ -83,26 +88,34 @@ class DependentHeads:
                 while any(map(_is_removing, self._heads().values())):
                     await self._clock.sleep(_POLL_S)
                     await self.ask()
-        await self._clock.sleep(2 * _POLL_S)  # the others have yet to get this host's last answer
+        await self._clock.sleep(3 * _POLL_S)  # the others have yet to get this host's last answer
 
     async def ask(self) -> None:
-        """Also asks the hosts that have a session, because they may need this manager."""
+        """Also asks the hosts that have a session, because they may need this manager. A silent
+        host delays only the first call, or the last answers of the others would be missed."""
         contacts, connected = self._contacts(), self._peers.connected()
-        nodes = sorted((contacts.keys() | connected) - {self._managers.here})
-        await asyncio.gather(*(self._ask(node, contacts, node in connected) for node in nodes))
+        nodes = connected | {node for node in contacts if self._may_run_unconnected(node)}
+        is_first, started = not self._questions, []
+        for node in sorted(nodes - {self._managers.here}):
+            if node not in self._questions or self._questions[node].done():
+                asking = self._ask(node, None if node in connected else contacts[node])
+                self._questions[node] = asyncio.create_task(asking, name=f"reliance of {node}")
+                started.append(self._questions[node])
+        if started:
+            await asyncio.wait(started, timeout=None if is_first else _POLL_S / 2)
 
-    async def _ask(self, node: NodeId, contacts: Contacts, has_session: bool) -> None:
+    def _may_run_unconnected(self, node: NodeId) -> bool:
+        """A manager has a session with every running host, except after a recent outage."""
+        return node in self._heads() or {node, self._managers.here}.isdisjoint(self._managers.hosts)
+
+    async def _ask(self, node: NodeId, contact: Contact | None) -> None:
         """A head that is down, or runs a release before 0.9.0, is not waited for."""
         request = CheckReliance()
         with suppress(VastskyError):
-            if has_session:
+            if contact is None:
                 answer = await self._peers.call(node, request, _ASK_TIMEOUT_S)
-            elif node in self._heads() or {node, self._managers.here}.isdisjoint(
-                self._managers.hosts
-            ):
-                answer, _ = await self._peers.reach(node, *contacts[node], request, _ASK_TIMEOUT_S)
             else:
-                return  # a running host would have a session
+                answer, _ = await self._peers.reach(node, *contact, request, _ASK_TIMEOUT_S)
             if isinstance(answer, Reliance):
                 self._answers[node] = answer, self._clock.monotonic_s()
 

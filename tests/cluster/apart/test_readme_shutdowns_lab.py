@@ -131,7 +131,7 @@ def test_a_shared_volume_migrates_during_a_shutdown_that_is_then_cancelled(site)
     eventually("the shutdown has begun", is_in_maintenance, 60)
     site.ctl(f"volume attach disk {target.name} --also", LIMIT_S)
     assert target.run("head -n 1 /dev/vastsky/disk").stdout == "guest\n"
-    site.ctl(f"volume detach disk {source.name}", LIMIT_S)
+    site.ctl(f"volume detach disk --from {source.name}", LIMIT_S)
     eventually("its head follows", lambda: site.volume("disk").head == target.name, LIMIT_S)
     source.run("systemctl cancel")
     eventually("the maintenance ends", lambda: not is_in_maintenance(), 90)
