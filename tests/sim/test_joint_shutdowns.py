@@ -6,7 +6,7 @@ from itertools import permutations, product
 
 import pytest
 
-from tests.sim.fixtures.hosts import begin_shutdown, shut_down
+from tests.sim.fixtures.hosts import SlowStep, begin_shutdown, shut_down
 from tests.sim.fixtures.pass_costs import charge_passes
 from tests.sim.fixtures.pauses import KINDS, SHAPE, measure
 from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three, set_standby
@@ -146,6 +146,31 @@ def test_a_pool_grows_while_all_hosts_shut_down(shape):
         measure(body, [])
 
 
+@pytest.mark.parametrize("kind", long_except(["thin", "shared"], "shared"))
+def test_separate_hosts_wait_for_a_user_that_is_signalled_later(kind):
+    async def body(writers):
+        cluster, name = writers.cluster, await writers.add(kind, size_bytes=256 * MIB)
+        user = "h2" if kind == "shared" else "h1"
+        if kind == "shared":
+            await cluster.do(requests.AttachVolume(volume=name, head=user, also=True))
+        others = (power_off(cluster, host) for host in SHAPE if host != user)
+        late = power_off(cluster, user, [name], after_s=3, stop_s=30, grains=80)
+        await asyncio.gather(late, *others)
+
+    measure(body, [], compared=False)
+
+
+def test_a_head_that_answers_slowly_is_waited_for():
+    async def body(writers, cluster):
+        name, head, stores = await add_remote(writers)
+        cluster.world.plan = slow = SlowStep(head, "peers.handle:check_reliance")
+        others = (power_off(cluster, host) for host in stores)
+        await asyncio.gather(power_off(cluster, head, [name], stop_s=60), *others)
+        assert slow.hits
+
+    on_three(body, [], "n1")
+
+
 def test_a_pool_that_cannot_grow_does_not_block_the_shutdown():
     async def body(writers):
         cluster, name = writers.cluster, await writers.add("thin", size_bytes=256 * MIB)
@@ -260,16 +285,24 @@ def test_a_reboot_waits_for_a_slow_heads_pass(monkeypatch):
 
 
 @pytest.mark.parametrize("host", long_except(["n1", "n2"], "n1"))
-def test_a_cancelled_shutdown_ends_its_maintenance(host):
+@pytest.mark.parametrize("is_closing", [False, True])
+def test_a_cancelled_shutdown_ends_its_maintenance(host, is_closing):
     """n1 is the only manager, so nobody sees it go offline."""
 
     async def body(writers):
         cluster = writers.cluster
         await writers.start()
+        await cluster.do(requests.CreateVolume(name="own", size_bytes=8 * MIB))
+        await cluster.attach("own", host)
+        cluster.world.hosts[host].mount("own")
+        kernel_of(cluster, host).stopping_units = 1
         begin_shutdown(cluster, host)
+        if is_closing:
+            cluster.world.daemons[host].door.spawn(cluster.members[host].departure.finish())
         await cluster.until("its leg is dropped", 10, writers.lost_legs)
         kernel_of(cluster, host).is_shutting_down = False
-        await asyncio.sleep(2 * REPEAT_S)
+        await asyncio.sleep(REPEAT_S * (0.8 if is_closing else 2))
+        assert device(cluster, host, "own").users
         assert cluster.state().node(host).maintenance is None
         await writers.verify()
 

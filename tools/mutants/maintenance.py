@@ -28,7 +28,7 @@ MUTANTS = (
         "shutdown-ignores-stopping-units",
         "a program is killed within its own stop timeout",
         "vastskyd/head/closing.py",
-        ("self._phase is ShutdownPhase.WAITING", "self._phase is not ShutdownPhase.NONE"),
+        ("self.phase is ShutdownPhase.WAITING", "self.phase is not ShutdownPhase.NONE"),
         "tests/sim/test_shutdown.py::test_a_program_that_never_exits_is_killed_at_the_limit",
     ),
     mutant(

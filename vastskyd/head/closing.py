@@ -10,9 +10,11 @@ import logging
 from collections.abc import Iterable
 from contextlib import suppress
 
+from vastskyd.head.planning.reliance import public_uuids
 from vastskyd.model.device_names import SnapshotDeviceName, UseName, VolumeDeviceName
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.desired_state import HeadDesiredState
 from vastskyd.ports.devicemapper import DmDevice
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.shutdown import ShutdownPhase
@@ -28,6 +30,7 @@ _KILL_S = 10.0
 # The kernel and udev close devices with a delay.
 _SETTLE_S = 3.0
 _POLL_S = 0.5
+_READ_S = 2.0
 _FAILURES_MAX = 10
 
 
@@ -42,16 +45,31 @@ def open_devices(devices: Iterable[DmDevice]) -> dict[DmDevice, VolumeId]:
     }
 
 
+async def open_volumes(kernel: Kernel, desired: HeadDesiredState) -> set[VolumeId]:
+    """Returns the volumes that programs have open, or all if the kernel is too slow to say."""
+    try:
+        async with asyncio.timeout(_READ_S):
+            return set(open_devices(await kernel.dm.devices(public_uuids(desired))).values())
+    except (TimeoutError, VastskyError):
+        return {*(each.id for each in desired.volumes), *(each.volume for each in desired.uses)}
+
+
 class Closing:
+    """`phase` is the last one that was read, which happens only while a volume is open."""
+
     def __init__(self, kernel: Kernel, clock: Clock) -> None:
         self._kernel = kernel
         self._clock = clock
         self._open: dict[DmDevice, VolumeId] = {}
-        self._phase = ShutdownPhase.NONE
+        self.phase: ShutdownPhase | None = None
         self._signalled_s: float | None = None
         self._tried: tuple[str, ...] | None = None
         self._tried_s = 0.0
         self._logged = ""
+
+    @property
+    def is_shutdown(self) -> bool:
+        return self.phase in (ShutdownPhase.STOPPING, ShutdownPhase.WAITING)
 
     async def run(self) -> frozenset[VolumeId]:
         """Returns the volumes that cannot be closed, after flushing them. Does nothing unless the
@@ -68,7 +86,7 @@ class Closing:
                         self._log(as_vastsky_error("close the volumes", raised).message)
                         failures += 1
                     await self._clock.sleep(_POLL_S)
-        if self._phase is ShutdownPhase.NONE or not self._open:
+        if not (self.is_shutdown and self._open):
             return frozenset()
         await self._flush()
         return frozenset(self._open.values())
@@ -79,13 +97,13 @@ class Closing:
         if not self._open:
             return False
         # Between two jobs, systemd briefly runs none, so one reading is not enough.
-        before, self._phase = self._phase, await self._kernel.shutdown.phase()
-        if before is self._phase is ShutdownPhase.WAITING:
+        before, self.phase = self.phase, await self._kernel.shutdown.phase()
+        if before is self.phase is ShutdownPhase.WAITING:
             devices = tuple(each.device for each in self._open)
             return await self._stop_programs(devices) or await self._release(devices)
-        if self._phase is ShutdownPhase.STOPPING:
+        if self.phase is ShutdownPhase.STOPPING:
             self._log("volumes are still open; waiting for other units to stop")
-        return self._phase is not ShutdownPhase.NONE
+        return self.is_shutdown
 
     async def _find_open(self) -> dict[DmDevice, VolumeId]:
         """Omits iSCSI exports, which end when their volumes move or are removed."""

@@ -13,7 +13,7 @@ import msgspec
 from vastskyd.head.block_recovery import BlockRecovery
 from vastskyd.head.blocked_volumes import BlockedVolumes, plan_forced_removal
 from vastskyd.head.changes import Changes, tracked_device
-from vastskyd.head.closing import open_devices
+from vastskyd.head.closing import open_volumes
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
 from vastskyd.head.extent_reader import ExtentReader
 from vastskyd.head.legs.monitor import CLOSING_S, LegMonitor
@@ -43,7 +43,7 @@ from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import ResumeSync, StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
-from vastskyd.head.planning.reliance import needs_of, public_uuids
+from vastskyd.head.planning.reliance import needs_of
 from vastskyd.head.planning.rest import not_at_rest, only_connecting
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
@@ -188,8 +188,8 @@ class HeadRole:
         """Returns how the volumes rely on a host. Opening a device starts no pass, so this reads
         the open counts."""
         desired = self._desired or HeadDesiredState()
-        opened = open_devices(await self._kernel.dm.devices(public_uuids(desired)))
-        return tuple(sorted({*needs_of(desired, self._statuses, {*opened.values()}, host)}))
+        opened = await open_volumes(self._kernel, desired)
+        return tuple(sorted({*needs_of(desired, self._statuses, opened, host)}))
 
     async def remove_volumes(self) -> None:
         """Ends the passes for good, and removes all devices. The last report stays, as if vastskyd

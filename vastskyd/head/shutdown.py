@@ -62,11 +62,12 @@ class HeadShutdown:
         self._cut: set[str] = set()
         self._servers: tuple[str, ...] = ()
         self._devices, self._gently_s = 0, GENTLY_S
+        self._closing = Closing(kernel, clock)
         self._given_up: frozenset[VolumeId] = frozenset()
 
     async def run(self) -> None:
         """Closes the volumes, and then removes them within AT_MOST_S."""
-        closing = asyncio.create_task(Closing(self._kernel, self._clock).run(), name="closing")
+        closing = asyncio.create_task(self._closing.run(), name="closing")
         try:
             await self._stop_serving()
             while not (await asyncio.wait((closing,), timeout=_PAUSE_S))[0]:
@@ -108,6 +109,8 @@ class HeadShutdown:
         if devices < self._devices and after_s <= self._gently_s:  # many volumes take longer
             self._gently_s = min(after_s + GENTLY_S, AT_MOST_S - GENTLY_S)
         self._devices, forced = devices, after_s > self._gently_s
+        if self._closing.is_shutdown:  # nothing will extend them
+            self._given_up = self._given_up.union(full_pools(observed))
         self._busy = {volume: task for volume, task in self._busy.items() if not task.done()}
         waiting = await self._cut_dead_paths(observed) or bool(self._busy or stopping)
         waiting |= await self._stop_sharing(observed, forced=forced)
@@ -224,7 +227,6 @@ def next_actions(
         if owner == volume and array.writes_held
     )
     is_blocked = is_given_up or bool(gone) or holds_writes(volume, observed)
-    is_blocked |= volume in full_pools(observed)
     if used and not is_blocked:
         return _bypass_export_server(legs, observed)
     force = is_blocked and (used or forced)

@@ -16,6 +16,7 @@ from vastskyd.ports.shutdown import ShutdownPhase
 log = logging.getLogger(__name__)
 
 _JOBS = ("systemctl", "list-jobs", "--plain", "--full", "--no-legend")
+_RESTART = ("systemctl", "--no-block", "restart", "vastskyd.service")
 _OWN_UNITS = ("vastskyd.service", "vastsky-let-go.service")
 _ASK_TIMEOUT_S = 8.0
 _SCAN_TIMEOUT_S = 30.0
@@ -72,8 +73,13 @@ class SystemdShutdown:
     async def flush(self, device: str) -> None:
         await self._calls.call(partial(_flush, device), _SYNC_TIMEOUT_S, f"flush {device}")
 
-    def restart_daemon(self) -> None:
-        signal.raise_signal(signal.SIGTERM)
+    async def restart_daemon(self) -> None:
+        """Restart= does not apply once systemd has begun to stop the unit, so this queues a job.
+        systemd does not repeat its signal then."""
+        try:
+            await subprocesses.run(_RESTART, _ASK_TIMEOUT_S)
+        finally:
+            signal.raise_signal(signal.SIGTERM)
 
 
 def _flush(device: str) -> None:

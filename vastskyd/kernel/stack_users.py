@@ -87,10 +87,13 @@ class _Stack:
         return not self._numbers.isdisjoint(_mapped(sysfs.attribute(process / "maps") or ""))
 
     def unmounts(self) -> Iterator[Command]:
-        """Other namespaces come last, because most of their mounts follow those of the host."""
-        for pid in [_INIT] if self._mounts.get(_INIT) else self._mounts:
+        """Omits other namespaces while the host has the file system mounted, because its unmount
+        usually propagates to them."""
+        on_host = {mount.number for mount in self._mounts.get(_INIT, ())}
+        for pid, mounts in self._mounts.items():
             where = () if pid == _INIT else (f"--namespace={pid}",)
-            for point in sorted((mount.point for mount in self._mounts[pid]), reverse=True):
+            points = (each.point for each in mounts if pid == _INIT or each.number not in on_host)
+            for point in sorted(points, reverse=True):
                 yield ("umount", "--no-canonicalize", *where, "--", point)
 
 

@@ -133,13 +133,14 @@ class Host:
 
     async def prepare_stop(self) -> None:
         await self.check_shutdown()
-        if self._member is not None and self._member.departure.begun.is_set():
+        if self._member is not None and (departure := self._member.departure).begun.is_set():
             extending = asyncio.create_task(extend_stop_timeout(), name="stop timeout")
             try:
-                await self._member.departure.finish()
+                await departure.finish()
             finally:
                 extending.cancel()
-            await shorten_timeouts(self._calls)
+            if departure.begun.is_set():  # unless the shutdown was cancelled
+                await shorten_timeouts(self._calls)
 
     async def _run_services(self) -> None:
         if self._identity is None and (token := self._credentials.join_token()):

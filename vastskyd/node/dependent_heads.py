@@ -112,8 +112,8 @@ class DependentHeads:
         """A head that is down, or runs a release before 0.9.0, is not waited for."""
         request = CheckReliance()
         with suppress(VastskyError):
-            if contact is None:
-                answer = await self._peers.call(node, request, _ASK_TIMEOUT_S)
+            if contact is None:  # a dead host's session ends much sooner
+                answer = await self._peers.call(node, request, SILENT_S)
             else:
                 answer, _ = await self._peers.reach(node, *contact, request, _ASK_TIMEOUT_S)
             if isinstance(answer, Reliance):

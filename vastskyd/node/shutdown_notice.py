@@ -161,7 +161,7 @@ class Departure:
             if await self._kernel.shutdown.phase() is ShutdownPhase.NONE:
                 log.warning("the shutdown was cancelled; restarting vastskyd")
                 self.begun.clear()
-                self._kernel.shutdown.restart_daemon()
+                await self._kernel.shutdown.restart_daemon()
         return not self.begun.is_set()
 
     async def _await_successor(self) -> None:
@@ -185,10 +185,12 @@ class Departure:
         """Closes this host's volumes, and then serves other heads for as long as they need it."""
         self.begun.set()
         if self._head is not None:
-            await Closing(self._kernel, self._clock).run()
+            await (closing := Closing(self._kernel, self._clock)).run()
+            if closing.phase is ShutdownPhase.NONE and await self._is_cancelled():
+                return
         await self._await_takeover()
         await self._dependents.await_programs()
-        if self._dependents.is_joint():
+        if self._dependents.is_joint() and not await self._is_cancelled():
             # vastsky-let-go.service would find the other hosts' disks gone.
             if self._head is not None:
                 await self._head.remove_volumes()

@@ -28,5 +28,5 @@ class HostShutdown(Protocol):
     async def flush(self, device: str) -> None:
         """Makes the device's completed writes durable."""
 
-    def restart_daemon(self) -> None:
+    async def restart_daemon(self) -> None:
         """Makes vastskyd exit, so that systemd starts it again."""

@@ -122,7 +122,9 @@ def test_a_shared_volume_migrates_during_a_shutdown_that_is_then_cancelled(site)
     source, target = site[HOSTS[2]], site[FIRST]
     site.ctl(f"volume create disk 8M --shared --attach {source.name}", LIMIT_S)
     source.run("echo guest | dd of=/dev/vastsky/disk conv=fsync")
-    guests = "-p After=vastskyd.service -p TimeoutStopSec=600 -p 'ExecStop=/bin/sleep 600'"
+    site.ctl(f"volume create kept 8M --attach {source.name}", LIMIT_S)
+    source.run("mkfs.ext4 -q /dev/vastsky/kept && mount /dev/vastsky/kept /opt")
+    guests = "-p TimeoutStopSec=600 -p 'ExecStop=/bin/sleep 600'"
     source.run(f"systemd-run -u guests {guests} sleep infinity && systemctl --no-block poweroff")
 
     def is_in_maintenance():
@@ -136,4 +138,5 @@ def test_a_shared_volume_migrates_during_a_shutdown_that_is_then_cancelled(site)
     source.run("systemctl cancel")
     eventually("the maintenance ends", lambda: not is_in_maintenance(), 90)
     eventually("it is armed again", lambda: source.run("systemctl is-active vastsky-shutdown"), 60)
+    source.run("mountpoint /opt && touch /opt/file && sync -f /opt")
     site.await_no_problems(LIMIT_S)

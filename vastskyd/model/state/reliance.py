@@ -55,12 +55,13 @@ def wait_limit_s(head: Reliance, situation: Situation) -> float:
     if head.stage is not Stage.RUNNING:
         return CLOSING_HEAD_S if head.stage is Stage.CLOSING and head.needs else 0.0
     is_ordinary = not (situation.is_joint or situation.is_last_vote)
+    ends_management = situation.is_last_vote or (situation.is_joint and situation.is_only_manager)
     limits_s: dict[str, float] = {
         Need.OPEN_LEG: RUNNING_HEAD_S,
         Need.ONLY_COPY: ONLY_COPY_S if is_ordinary else RUNNING_HEAD_S,
         Need.LEAVING_LEG: RELEASE_S if situation.has_managers else 0.0,
-        Need.MANAGER: RUNNING_HEAD_S if situation.is_last_vote else 0.0,
+        Need.MANAGER: RUNNING_HEAD_S if ends_management else 0.0,
         # Otherwise the volume fails over, which can begin only when the host has left.
-        Need.EXPORT: ONLY_COPY_S if situation.is_only_manager else 0.0,
+        Need.EXPORT: ONLY_COPY_S if situation.is_joint or situation.is_only_manager else 0.0,
     }
     return max((limits_s.get(need, 0.0) for need in head.needs), default=0.0)

@@ -49,7 +49,7 @@ class FakeShutdown:
             flushing = self._kernel.find(device).submit(Bio(Op.FLUSH, 0))
             await self._kernel.call(f"flush {device}", flushing, _FLUSH_TIMEOUT_S)
 
-    def restart_daemon(self) -> None:
+    async def restart_daemon(self) -> None:
         self._door.exit()
 
     def _blocks(self, devices: tuple[str, ...]) -> list[DmBlock]:
