@@ -47,6 +47,7 @@ class DependentHeads:
         self._clock = clock
         self._answers: dict[NodeId, tuple[Reliance, float]] = {}
         self._questions: dict[NodeId, asyncio.Task[None]] = {}
+        self._first_questions: list[asyncio.Task[None]] = []
         self._asked_s = -math.inf
 
     def note_question(self) -> None:
@@ -92,17 +93,20 @@ class DependentHeads:
 
     async def ask(self) -> None:
         """Also asks the hosts that have a session, because they may need this manager. A silent
-        host delays only the first call, or the last answers of the others would be missed."""
+        host delays only the first round, or the last answers of the others would be missed."""
         contacts, connected = self._contacts(), self._peers.connected()
         nodes = connected | {node for node in contacts if self._may_run_unconnected(node)}
-        is_first, started = not self._questions, []
+        started = []
         for node in sorted(nodes - {self._managers.here}):
             if node not in self._questions or self._questions[node].done():
                 asking = self._ask(node, None if node in connected else contacts[node])
                 self._questions[node] = asyncio.create_task(asking, name=f"reliance of {node}")
                 started.append(self._questions[node])
+        self._first_questions = self._first_questions or started
         if started:
-            await asyncio.wait(started, timeout=None if is_first else _POLL_S / 2)
+            await asyncio.wait(started, timeout=_POLL_S / 2)
+        if self._first_questions:
+            await asyncio.wait(self._first_questions)
 
     def _may_run_unconnected(self, node: NodeId) -> bool:
         """A manager has a session with every running host, except after a recent outage."""
