@@ -142,6 +142,10 @@ class EtcdHost:
         self._process.send_signal(signal.SIGSTOP)
         os.waitpid(self._process.pid, os.WUNTRACED)
 
+    def resume(self) -> None:
+        assert self._process is not None
+        self._process.send_signal(signal.SIGCONT)
+
     def wait(self) -> None:
         """Waits until the member has ended by itself."""
         assert self._process is not None

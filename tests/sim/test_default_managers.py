@@ -151,7 +151,7 @@ def test_a_failed_change_is_reverted_and_not_repeated(
             if fault == "firewall":
                 patch.setattr(FakeManagerMembers, "promote", never)
             else:
-                patch.setattr(cluster.world.shared, "delay_s", 3.0)
+                patch.setattr(cluster.world.shared, "delay_s", 10.0)
             await join(cluster)
             await attached(cluster, head="n2", pause_s=10)
             await changes_end(cluster, 2)

@@ -146,7 +146,7 @@ def test_single_manager_repairs_while_etcd_is_too_slow(voters: int) -> None:
         job = await cluster.start_job(set_managers("h1", "h2", other))
         await cluster.until("they vote", 60, lambda: sum(shared.votes.values()) == voters)
         await asyncio.sleep(2 if voters == 3 else 0)  # into the trial
-        shared.delay_s = 3
+        shared.delay_s = 10
         cluster.world.power_cut(lost)
         await shows(cluster, job, "on h1, etcd did not answer")
         await cluster.until("the volume is rebuilt", 300, cluster.redundant)
@@ -270,8 +270,8 @@ def test_new_manager_asks_for_its_certificate_again_soon(monkeypatch: pytest.Mon
 @simulated(lambda: SimCluster(0, THREE_MANAGERS))
 async def test_error_names_the_slow_etcd_and_not_the_last_host_tried(cluster: SimCluster) -> None:
     last = leader(cluster)
-    cluster.world.shared.delay_s = 3
-    await cluster.until("it steps down", 30, lambda: not cluster.members[last].manager.records)
+    cluster.world.shared.delay_s = 10
+    await cluster.until("it steps down", 35, lambda: not cluster.members[last].manager.records)
     for host in (last, "s1"):
         with pytest.raises(UnreachableError, match=f"on {last}, etcd did not answer") as raised:
             await cluster.members[host].forward(requests.ShowStatus())

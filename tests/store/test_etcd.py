@@ -599,3 +599,31 @@ async def test_etcds_leader_hands_over(hosts: list[ManagerHost]) -> None:
         await first.members.hand_over([second.address])
         status = second.etcd.gateway.call("maintenance/status", {})
         assert status["leader"] == status["header"]["member_id"]
+
+
+@pytest.mark.long
+async def test_commit_outlasts_a_stall_unless_it_is_abandoned(hosts: list[ManagerHost]) -> None:
+    host = hosts[0]
+    await found(host)
+    store = await host.records.open()
+    host.etcd.pause()
+    asyncio.get_running_loop().call_later(8, host.etcd.resume)
+    await store.commit_in_thread(ROWS, ())
+    assert sorted(store.rows()) == sorted(ROWS)
+    host.etcd.pause()
+    asyncio.get_running_loop().call_later(1, host.records.abandon)
+    with pytest.raises(UnreachableError):
+        await asyncio.wait_for(store.commit_in_thread(ROWS, ()), 10)
+
+
+@pytest.mark.long
+async def test_lease_is_kept_while_each_request_takes_3_s(hosts: list[ManagerHost]) -> None:
+    host = hosts[0]
+    await found(host)
+    await is_led(host, host.id)
+    call = host.etcd.gateway.call
+    leases = call("lease/leases", {})["leases"]
+    for delay_s in (1.5, 3):
+        host.etcd.gateway.call = lambda *words, s=delay_s: time.sleep(s) or call(*words)
+        await asyncio.sleep(5 * delay_s)
+    assert call("lease/leases", {}).get("leases") == leases

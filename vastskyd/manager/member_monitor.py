@@ -19,6 +19,7 @@ _SPACE_INTERVAL_S = 30.0
 _RESTART_LEASES = 4
 _COPY_HINT = " (check the system disk, then run `systemctl restart vastskyd` there)"
 _STARTING = MemberReport(condition=MemberCondition.STARTING)
+_SLOW = MemberReport(condition=MemberCondition.FAILED, message="etcd does not answer")
 _HUNG = MemberReport(condition=MemberCondition.FAILED, message="the system disk does not respond")
 
 
@@ -49,8 +50,10 @@ class MemberMonitor:
             check = asyncio.create_task(self._check(), name="check etcd")
             try:
                 # A hung check is not repeated, because each would occupy a thread.
-                while not (await asyncio.wait([check], timeout=self._members.limits.lease_s))[0]:
-                    self._publish(self._last if self._last.has_failed else _HUNG)
+                limits, late = self._members.limits, _SLOW
+                while not (await asyncio.wait([check], timeout=limits.lease_s))[0]:
+                    self._publish(self._last if self._last.has_failed else late)
+                    late = _HUNG  # by then, the request to etcd has timed out
             finally:
                 await cancel_all(check)
             self._publish(check.result())

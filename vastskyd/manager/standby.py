@@ -9,6 +9,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
+from vastskyd.ports.peers import Peers
 from vastskyd.ports.shared_records import SharedRecords
 from vastskyd.ports.store import Store
 
@@ -25,12 +26,21 @@ class Standby:
     up the leadership and leaves the other managers that long to claim it."""
 
     def __init__(
-        self, node: NodeId, shared: SharedRecords, clock: Clock, *, yields_s: float = 0.0
+        self,
+        node: NodeId,
+        shared: SharedRecords,
+        peers: Peers,
+        clock: Clock,
+        *,
+        yields_s: float = 0.0,
     ) -> None:
         self._yields_s = yields_s
         self._node = node
         self._shared = shared
+        self._peers = peers
         self._clock = clock
+        self._incumbent = ""
+        self._slow_s, self._vacant_s = -math.inf, math.inf
         self.followed_s = -math.inf
         """When another manager was last seen as the leader."""
         self.leader = ""
@@ -45,7 +55,7 @@ class Standby:
         heard_s = self._clock.monotonic_s()
         while True:
             try:
-                self.leader = await self._shared.claim()
+                self.leader = await self._claim()
                 if self.leader == self._node:
                     self._why = None
                     return await self._shared.open()
@@ -57,6 +67,29 @@ class Standby:
                     log.warning("no manager can decide: %s", error.message)
                     self._is_overdue = True
             await self._clock.sleep(_INTERVAL_S)
+
+    async def _claim(self) -> NodeId:
+        """A lease that expires while etcd is slow here too shows no fault of the leader. If that is
+        still connected, it gets the time of another lease to claim the leadership again."""
+        if self._incumbent in self._peers.connected():
+            if leader := await self._timed_claim(if_vacant=False):
+                return leader
+            now_s = self._clock.monotonic_s()
+            self._vacant_s = min(self._vacant_s, now_s)
+            if now_s < min(self._slow_s, self._vacant_s) + self._shared.limits.lease_s:
+                return leader
+        return await self._timed_claim(if_vacant=True)
+
+    async def _timed_claim(self, *, if_vacant: bool) -> NodeId:
+        late_s = self._clock.monotonic_s() + self._shared.limits.election_s
+        try:
+            if leader := await self._shared.claim(if_vacant=if_vacant):
+                self._incumbent = "" if leader == self._node else leader
+                self._vacant_s = math.inf
+            return leader
+        finally:
+            if (now_s := self._clock.monotonic_s()) >= late_s:
+                self._slow_s = now_s
 
     def lacks_majority(self, *, most_are_connected: bool) -> bool:
         """Returns whether no leader can be elected. Connected managers get time to start etcd."""

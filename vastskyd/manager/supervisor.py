@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import logging
 import math
+from collections.abc import Callable
 
 import msgspec
 
@@ -75,9 +76,11 @@ class ManagerSupervisor:
         watchdog: Watchdog | None = None,
         shared: SharedRecords | None = None,
         ca: ClusterCa | None = None,
+        followed_generation: Callable[[], int] = lambda: 0,
     ) -> None:
         """`shared` is the replicated store, which replaces `database` if there are several
         managers. It is None on a host that cannot become one of several managers.
+        `followed_generation` returns the generation of the leader that this host obeys.
         """
         self._identity = identity
         self._database = database
@@ -95,6 +98,7 @@ class ManagerSupervisor:
         self._had_session: set[NodeId] = set()
         self._saved = database.access()
         self._ca = ca
+        self._followed_generation = followed_generation
         self.rivals = Rivals(identity, peers, clock)
         self._lease = Lease(identity.node, clock)
         self._unelected: RecoveryMode | None = None  # it runs without the lease
@@ -122,7 +126,7 @@ class ManagerSupervisor:
         With several managers that is a standby, which must be elected again.
         """
         if self._shared is not None and self._shares:
-            return Standby(self._identity.node, self._shared, self._clock)
+            return Standby(self._identity.node, self._shared, self._peers, self._clock)
         return self._open_service()
 
     def _open_service(self) -> Manager | RecoveryMode:
@@ -147,6 +151,12 @@ class ManagerSupervisor:
     def _most_are_connected(self) -> bool:
         managers = {each.node for each in self._identity.managers}
         return 2 * len(managers & self._peers.connected()) > len(managers)
+
+    def _is_unopposed(self) -> bool:
+        """Returns whether no successor has contacted this host, although one probably could."""
+        if self.records is None or not self._most_are_connected():
+            return False
+        return self._followed_generation() <= (self.records.term or 0)
 
     def _make_manager(self, store: Store) -> Manager:
         return Manager(
@@ -256,7 +266,9 @@ class ManagerSupervisor:
             await self._end_manager()
             yields_s = leases * self._shared.limits.lease_s
             self._replace_current(
-                Standby(self._identity.node, self._shared, self._clock, yields_s=yields_s)
+                Standby(
+                    self._identity.node, self._shared, self._peers, self._clock, yields_s=yields_s
+                )
             )
 
     def _restart_service(self) -> None:
@@ -313,6 +325,10 @@ class ManagerSupervisor:
             if running.done() and (store := running.result()) is not None:
                 self._current = await self._elected_service(store)
                 self._announce_sessions()
+        except asyncio.CancelledError:
+            if self._shared is not None:  # the manager ends only after its commit
+                self._shared.abandon()
+            raise
         finally:
             await cancel_all(running, *others, reopening)
             self._ended.set()
@@ -355,7 +371,8 @@ class ManagerSupervisor:
         elif current is self._unelected:
             await self._lease.await_majority(shared)
         else:
-            await self._lease.keep(shared)
+            await self._lease.keep(shared, self._is_unopposed)
+            shared.abandon()
             log.warning("this host's manager is no longer the leader")
         if self._current is current:
             self._current = self._next_service()

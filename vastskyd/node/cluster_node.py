@@ -316,6 +316,7 @@ class ClusterNode:
             self.progress,
             ports.shared,
             ports.ca,
+            lambda: self.managers.generation,
         )
 
     def tell(self, changed: Callable[[], None]) -> None:

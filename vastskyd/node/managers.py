@@ -43,6 +43,10 @@ class Managers:
     def are_several(self) -> bool:
         return len(self.hosts) > 1
 
+    @property
+    def generation(self) -> int:
+        return self._generation
+
     def follow(self, peer: NodeId, revision: int) -> None:
         """Records the leader. Raises ConflictError if a later generation has been seen: the peer
         does not know yet that it was replaced, and its desired state is stale."""

@@ -13,6 +13,9 @@ from vastskyd.ports.store import Store
 _DEAD_AFTER_ELECTIONS = 6
 # A commit with its retries must end before the watchdog considers the manager hung.
 _ELECTION_MAX_S = 20.0
+_STALL_MAX_S = 120.0
+# etcd itself gives a request this long, plus two elections (ReqTimeout in its source).
+_QUEUED_S = 5.0
 
 
 class SharedLimits(msgspec.Struct, frozen=True):
@@ -27,13 +30,27 @@ class SharedLimits(msgspec.Struct, frozen=True):
 
     @property
     def answer_s(self) -> float:
-        """The timeout of one request. etcd replaces its own leader within this time."""
+        """The usual timeout of a request. etcd replaces its own leader within this time."""
         return 2 * self.election_s
 
     @property
     def lease_s(self) -> float:
-        """The duration of the leader's lease, and of a commit's retries."""
+        """The duration of the leader's lease."""
         return 5 * self.election_s
+
+    @property
+    def stall_s(self) -> float:
+        """How long a leader without a successor waits for etcd, and repeats a commit."""
+        return min(_STALL_MAX_S, 6 * self.lease_s)
+
+    def timeout_after(self, took_s: float) -> float:
+        """Returns the timeout of a request if the last one of its kind took this long. A request
+        that was lost with etcd's leader must be repeated soon, but a slow one must not.
+
+        >>> [SharedLimits().timeout_after(took_s) for took_s in (0.1, 2.0, 4.0)]
+        [2.0, 6.0, 7.0]
+        """
+        return min(self.answer_s + _QUEUED_S, max(self.answer_s, 3 * took_s))
 
 
 class SharedRecords(Protocol):
@@ -62,8 +79,12 @@ class SharedRecords(Protocol):
     def archive(self, now_s: float) -> str:
         """Renames this host's copy, which is no longer updated, and returns its path."""
 
-    async def claim(self) -> NodeId:
-        """Acquires or renews the lease, unless another manager holds it. Returns the leader."""
+    async def claim(self, *, if_vacant: bool = True) -> NodeId:
+        """Renews the lease, or acquires it `if_vacant`. Returns the leader; empty if there is none,
+        or after a lost election."""
+
+    def abandon(self) -> None:
+        """Stops repeating the unanswered commits of the store that was opened last."""
 
     async def resign(self) -> None:
         """Releases the lease, so that another manager can lead immediately."""

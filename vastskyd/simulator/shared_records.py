@@ -21,6 +21,8 @@ from vastskyd.simulator.store import MemoryStore
 
 # The maximum delay with which a request whose reply was lost may still be executed.
 LATE_MAX_S = 10.0
+# Waiting requests notice within this time that a delay has ended.
+_DELAY_STEP_S = 0.25
 
 Puts = tuple[tuple[str, str, bytes], ...]
 Deletes = tuple[tuple[str, str], ...]
@@ -48,6 +50,7 @@ class SharedMembers:
         self.limits = SharedLimits()
         self.delay_s = 0.0
         """The additional time that each request takes."""
+        self._took_s: dict[str, float] = {}
         self.lost_answers = 0.01
         self.spawn = spawn
         self.network = network
@@ -93,11 +96,16 @@ class SharedMembers:
 
     async def ask(self, at: str) -> None:
         """Raises UnreachableError unless the member on that host answers in time."""
-        if not self.answers(at) or self.delay_s > self.limits.answer_s:
+        timeout_s = self.limits.timeout_after(self._took_s.get(at, 0.0))
+        now_s = asyncio.get_running_loop().time
+        began_s, answers = now_s(), self.answers(at)
+        if not answers:
             await asyncio.sleep(self.limits.answer_s)
+        while answers and now_s() - began_s < min(self.delay_s, timeout_s):
+            await asyncio.sleep(min(self.delay_s, _DELAY_STEP_S))
+        self._took_s[at] = now_s() - began_s
+        if not answers or self.delay_s > timeout_s:
             raise UnreachableError("etcd did not answer in time", hint="check the other managers")
-        if self.delay_s:
-            await asyncio.sleep(self.delay_s)
 
     def commit(self, opening: int, puts: Puts, deletes: Deletes) -> None:
         if opening != self.opening:
@@ -119,6 +127,7 @@ class FakeSharedRecords:
         self._own = own
         self._latest = members
         self._copied = -1
+        self._is_abandoned = False
         self._node = node
         self._door = door
         self._rng = rng
@@ -145,6 +154,19 @@ class FakeSharedRecords:
         await asyncio.sleep(self._rng.uniform(0.001, 0.02))
         await self.members.ask(self._node)
 
+    async def ask_repeatedly(self) -> None:
+        now_s = asyncio.get_running_loop().time
+        ends_s = now_s() + self.limits.stall_s
+        while True:
+            try:
+                return await self.ask()
+            except UnreachableError:
+                if self._is_abandoned or now_s() >= ends_s:
+                    raise
+
+    def abandon(self) -> None:
+        self._is_abandoned = True
+
     @property
     def are_used(self) -> bool:
         return not self._own.records
@@ -166,9 +188,11 @@ class FakeSharedRecords:
         self._own.copy = {}
         return f"kept-{len(self._own.kept)}"
 
-    async def claim(self) -> NodeId:
+    async def claim(self, *, if_vacant: bool = True) -> NodeId:
         await self.ask()
         members, now_s = self.members, asyncio.get_running_loop().time()
+        if now_s >= members.leads_until_s and not if_vacant:
+            return NodeId("")
         if members.leader == self._node or now_s >= members.leads_until_s:
             members.leader, members.leads_until_s = self._node, now_s + self.limits.lease_s
         self._update_copy()
@@ -182,6 +206,7 @@ class FakeSharedRecords:
     async def open(self) -> "SharedStore":
         await self.ask()
         self.members.opening += 1
+        self._is_abandoned = False
         return SharedStore(self, self.members, self._door, self._rng)
 
 
@@ -215,7 +240,7 @@ class SharedStore:
             raise UnreachableError("the records are closed: an answer is missing")
         self._door.point_now("store.commit")
         try:
-            await self._port.ask()
+            await self._port.ask_repeatedly()
             if self._rng.random() < self._members.lost_answers:
                 raise UnreachableError("the answer was lost")
         except UnreachableError:

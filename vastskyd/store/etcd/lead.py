@@ -28,19 +28,22 @@ class Lead:
         self._resigned = threading.Event()
         self._renewing: threading.Thread | None = None
 
-    def claim(self) -> NodeId:
-        """Becomes the leader if there is none. Returns the leader; empty after a lost election."""
+    def claim(self, if_vacant: bool) -> NodeId:
+        """See ports.shared_records.SharedRecords."""
         found = self._gateway.call("kv/range", {"key": encoded(LEADER)}).get("kvs", [])
         if found:
             leader = NodeId(decoded(found[0]["value"]).decode())
             if leader != self._node:
                 return leader
+        elif not if_vacant:
+            return NodeId("")
         if not found or found[0].get("lease") != self._lease:
             # There is no leader, or the key is this host's reservation or from before a restart.
-            lease = self._gateway.call("lease/grant", {"TTL": self._lease_s})["ID"]
-            if not self._put(lease, found[0]["mod_revision"] if found else "0"):
+            # The lease is noted first, because a put without an answer may still be applied.
+            self._lease = self._gateway.call("lease/grant", {"TTL": self._lease_s})["ID"]
+            if not self._put(self._lease, found[0]["mod_revision"] if found else "0"):
                 return NodeId("")
-            self._lease = lease
+            self._keep_alive()  # a slow put has used up much of the lease
         self._claimed_s = time.monotonic()
         if self._renewing is None or not self._renewing.is_alive():
             self._resigned.clear()
@@ -63,10 +66,20 @@ class Lead:
 
     def _renew(self) -> None:
         """Renews the lease, and stops if the manager hangs and no longer calls `claim`."""
-        while not self._resigned.wait(_RENEWAL_INTERVAL_S):
-            if time.monotonic() > self._claimed_s + _UNCLAIMED_LEASES * self._lease_s:
+        began_s = time.monotonic()
+        while not self._resigned.wait(began_s + _RENEWAL_INTERVAL_S - time.monotonic()):
+            if (began_s := time.monotonic()) > self._claimed_s + _UNCLAIMED_LEASES * self._lease_s:
                 return
             with contextlib.suppress(VastskyError):
                 # A member with a hung disk still renews leases, but cannot serve this read.
                 self._gateway.call("kv/range", {"key": encoded(LEADER)})
+                self._keep_alive()
+
+    def _keep_alive(self) -> None:
+        """Does not wait for the answer, whose delay would add to that of the next read."""
+
+        def send() -> None:
+            with contextlib.suppress(VastskyError):
                 self._gateway.call("lease/keepalive", {"ID": self._lease})
+
+        threading.Thread(target=send, name="keepalive", daemon=True).start()

@@ -8,6 +8,7 @@ network delays.
 import asyncio
 import contextlib
 import secrets
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -59,6 +60,7 @@ class EtcdRecords:
         # Separate threads, so that a large commit does not delay the renewal of the leadership.
         self._claims = ThreadPoolExecutor(1, "lead")
         self._commits = ThreadPoolExecutor(1, "records")
+        self._abandoned = threading.Event()
 
     @property
     def are_used(self) -> bool:
@@ -76,11 +78,14 @@ class EtcdRecords:
     def archive(self, now_s: float) -> str:
         return self._copy.archive(now_s)
 
-    async def claim(self) -> NodeId:
-        leader = await _run(self._claims, self._lead.claim)
+    async def claim(self, *, if_vacant: bool = True) -> NodeId:
+        leader = await _run(self._claims, partial(self._lead.claim, if_vacant))
         if leader not in ("", self._node):
             self._followed.start()
         return leader
+
+    def abandon(self) -> None:
+        self._abandoned.set()
 
     async def resign(self) -> None:
         await _run(self._claims, self._lead.resign)
@@ -89,6 +94,7 @@ class EtcdRecords:
         return await _run(self._commits, self._open)
 
     def close(self) -> None:
+        self.abandon()
         self._followed.stop()
         self._copy.close()
         for threads in (self._claims, self._commits):
@@ -126,7 +132,8 @@ class EtcdRecords:
         if rows is None:
             rows = list(read_records(self._gateway, head))
         self._copy.replace(rows)
-        return EtcdStore(self._gateway, self._commits, head, rows, self._copy)
+        self._abandoned = threading.Event()
+        return EtcdStore(self._gateway, self._commits, head, rows, self._copy, self._abandoned)
 
 
 class EtcdStore:
@@ -139,7 +146,9 @@ class EtcdStore:
         head: str,
         rows: list[tuple[str, str, bytes]],
         copy: LocalCopy,
+        abandoned: threading.Event,
     ) -> None:
+        self._abandoned = abandoned
         self._gateway = gateway
         self._thread = thread
         self._copy = copy
@@ -176,7 +185,7 @@ class EtcdStore:
         Only the mark shows whether a commit was applied: etcd also applies the one that it
         reports as exceeding its quota (quotaApplierV3 in its source).
         """
-        ends_s = time.monotonic() + self._gateway.limits.lease_s
+        ends_s = time.monotonic() + self._gateway.limits.stall_s
         while True:
             try:
                 answer = self._transact(request)
@@ -184,9 +193,8 @@ class EtcdStore:
                     return str(answer["header"]["revision"])
                 head = self._gateway.call("kv/range", {"key": encoded(HEAD)})["kvs"][0]
             except UnreachableError:
-                if time.monotonic() >= ends_s:
+                if time.monotonic() >= ends_s or self._abandoned.wait(_AGAIN_S):
                     raise
-                time.sleep(_AGAIN_S)
                 continue
             if decoded(head["value"]) == mark:
                 return str(head["mod_revision"])

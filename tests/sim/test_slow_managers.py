@@ -1,0 +1,61 @@
+"""A slow etcd does not cost the leadership, and does not delay the replacement of a dead leader."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import THREE_MANAGERS, SimCluster
+from tests.sim.fixtures.managers import leader
+from tests.sim.shapes import simulate, simulated
+from tests.tiers import long_except
+
+STALLED_S = 1000
+
+
+def three_managers(seed: int = 0) -> SimCluster:
+    cluster = SimCluster(seed, THREE_MANAGERS)
+    cluster.world.shared.lost_answers = 0
+    return cluster
+
+
+@pytest.mark.parametrize("seed", long_except(range(8), 0))
+@pytest.mark.parametrize(("delay_s", "lasts_s"), [(3, 60), (STALLED_S, 15)])
+def test_slow_commits_do_not_end_the_term(delay_s: int, lasts_s: int, seed: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        term = cluster.state().term
+        for name in "abc":
+            cluster.world.shared.delay_s = delay_s
+            creating = asyncio.create_task(cluster.create(name))
+            await asyncio.sleep(lasts_s)
+            cluster.world.shared.delay_s = 0
+            await creating
+            await asyncio.sleep(10)
+        assert cluster.state().term == term
+
+    simulate(body, lambda: three_managers(seed))
+
+
+@pytest.mark.parametrize("was_slow", long_except([False, True], True))
+@pytest.mark.parametrize("fault", ["power cut", "hung disk"])
+@simulated(three_managers)
+async def test_failed_leader_is_replaced_after_one_lease(
+    cluster: SimCluster, fault: str, was_slow: bool
+) -> None:
+    shared, old = cluster.world.shared, leader(cluster)
+    shared.delay_s = 3 * was_slow
+    await asyncio.sleep(20)
+    shared.delay_s = 0
+    await asyncio.sleep(3)
+    (cluster.world.power_cut if fault == "power cut" else shared.dead.add)(old)
+    await asyncio.sleep(shared.limits.lease_s + 0.5)
+    assert leader(cluster) != old
+    if fault == "hung disk":
+        await asyncio.sleep(2)
+        assert cluster.members[old].manager.records is None
+
+
+@simulated(three_managers)
+async def test_slow_standbys_wait_for_a_hung_leader_only_briefly(cluster: SimCluster) -> None:
+    old, cluster.world.shared.delay_s = leader(cluster), 1.5
+    cluster.world.shared.dead.add(old)
+    await cluster.until("another manager leads", 18, lambda: leader(cluster) != old)
