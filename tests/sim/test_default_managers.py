@@ -19,10 +19,12 @@ from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import all_roles, simulate, simulated
 from tests.tiers import long_except
+from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.route_faults import Symptom
 from vastskyd.model.units import MIB
 from vastskyd.simulator.shared_records import FakeManagerMembers
 
@@ -139,30 +141,100 @@ def test_the_change_waits_for_etcd(monkeypatch: pytest.MonkeyPatch) -> None:
     simulate(body, new_cluster)
 
 
-@pytest.mark.parametrize("fault", long_except(["firewall", "slow etcd"], "firewall"))
-def test_a_failed_change_is_reverted_and_not_repeated(
-    fault: str, monkeypatch: pytest.MonkeyPatch
+def set_obstacle(cluster: SimCluster, fault: str) -> None:
+    shared = cluster.world.shared
+    shared.delay_s = 10 if fault == "slow etcd" else 0
+    shared.outdated = {"n3"} if fault == "old etcd" else set()
+    shared.network.closed_ports = {("n1", 8887): Symptom.SILENT} if fault == "firewall" else {}
+
+
+async def fail_once(cluster: SimCluster, fault: str) -> None:
+    set_obstacle(cluster, fault)
+    await join(cluster)
+    await changes_end(cluster, 2)
+
+
+async def failure(cluster: SimCluster) -> str:
+    (problem,) = (await cluster.status()).worst_problems
+    assert (problem.kind, problem.severity) == ("managers-change-failed", "warning")
+    return f"{problem.message}; {problem.hint}"
+
+
+# The cause after the attempt, and after the checks.
+CAUSES = {
+    "old etcd": ("n3 (cannot start: incompatible with", "etcd 3.4 on n3 cannot join etcd 3.5"),
+    "firewall": ("etcd needs TCP port 8887", "open TCP port 8887 on n1"),
+    "slow etcd": ("on n1, etcd did not answer", "on n1, etcd did not answer"),
+}
+
+
+@pytest.mark.parametrize("fault", long_except(list(CAUSES), "old etcd"))
+@simulated(new_cluster)
+async def test_a_failed_change_is_repeated_once_its_obstacle_has_ended(
+    cluster: SimCluster, fault: str
 ) -> None:
-    async def never(*_: object) -> bool:
-        return False
+    await attached(cluster, head="n2")
+    await fail_once(cluster, fault)
+    for cause in CAUSES[fault]:
+        assert cause in await failure(cluster)
+        assert ("8887" in await failure(cluster)) == (fault == "firewall")
+        await asyncio.sleep(200)
+    assert (await managers(cluster), len(changes(cluster))) == ({"n1"}, 2)
+    assert set(cluster.world.shared.running) <= {"n1"}
+    set_obstacle(cluster, "")
+    await asyncio.sleep(600 if fault == "slow etcd" else 0)
+    await settle_on(cluster, *THREE)
+    assert "manager" not in await notes(cluster)
+    assert cluster.state().the_cluster().auto_managers
+    await cluster.checker.read_all("n2", "v")
+
+
+@pytest.mark.long
+@simulated(new_cluster)
+async def test_attempts_become_rare_if_no_check_finds_the_obstacle(cluster: SimCluster) -> None:
+    cluster.world.shared.dead.add("n2")
+    await join(cluster)
+    await asyncio.sleep(2400)
+    assert [job.state for job in changes(cluster)].count(JobState.FAILED) == 3
+    assert "the cluster retries in " in await failure(cluster)
+
+
+@pytest.mark.long
+@simulated(new_cluster)
+async def test_a_choice_during_the_checks_stands(cluster: SimCluster) -> None:
+    await fail_once(cluster, "slow etcd")
+    await asyncio.sleep(100)
+    await have(cluster, "n1")
+    set_obstacle(cluster, "")
+    await asyncio.sleep(100)
+    assert (await managers(cluster), cluster.world.shared.running) == ({"n1"}, {})
+    assert (await cluster.status()).health == "ok"
+
+
+@pytest.mark.long
+@simulated(new_cluster)
+async def test_a_slow_change_continues_while_it_makes_progress(cluster: SimCluster) -> None:
+    cluster.world.shared.dead, cluster.world.shared.delay_s = {*THREE}, 3
+    await cluster.join("n3", Role.HEAD, disk_bytes=0)
+    for name in THREE:
+        await asyncio.sleep(90)
+        cluster.world.shared.dead.remove(name)
+    await settle_on(cluster, *THREE)
+    assert len(changes(cluster)) == 1
+
+
+def test_a_change_that_an_earlier_release_gave_up_is_repeated(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def give_up(context: PlanningContext, *_: object) -> None:
+        context.records.update(context.records.the_cluster(), managers_error="etcd was slow")
 
     async def body(cluster: SimCluster) -> None:
-        with monkeypatch.context() as patch:
-            if fault == "firewall":
-                patch.setattr(FakeManagerMembers, "promote", never)
-            else:
-                patch.setattr(cluster.world.shared, "delay_s", 10.0)
-            await join(cluster)
-            await attached(cluster, head="n2", pause_s=10)
-            await changes_end(cluster, 2)
-        await asyncio.sleep(LONG_S)
-        assert (await managers(cluster), len(changes(cluster))) == ({"n1"}, 2)
-        assert set(cluster.world.shared.running) <= {"n1"}
-        assert "n1, n2, n3 could not become the managers" in await notes(cluster)
-        await have(cluster, *THREE)
+        await join(cluster)
+        await settle_on(cluster, *THREE)
         assert "manager" not in await notes(cluster)
-        await cluster.checker.read_all("n2", "v")
 
+    monkeypatch.setattr("vastskyd.manager.rules.hosts.managers.start_change", give_up)
     simulate(body, new_cluster)
 
 

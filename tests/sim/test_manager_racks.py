@@ -59,10 +59,18 @@ async def test_a_failed_move_keeps_three_managers(
         return False
 
     await settle_on(cluster, "n1", "n2", "n3")
+    promote = FakeManagerMembers.promote
     monkeypatch.setattr(FakeManagerMembers, "promote", never)
     await set_rack(cluster, "n2", "a")
     await cluster.until("the move is reverted", 300, lambda: len(changes(cluster)) == 3)
     await settle_on(cluster, "n1", "n2", "n3")
+    token = cluster.world.shared.token
+    monkeypatch.setattr(FakeManagerMembers, "promote", promote)
+    await cluster.until(
+        "it succeeds", 200, lambda: not cluster.state().the_cluster().managers_error
+    )
+    assert "n2" not in cluster.state().the_cluster().managers
+    assert cluster.world.shared.token == token
 
 
 @pytest.mark.parametrize("command", [requests.RemoveNode, requests.ReplaceNode])

@@ -12,6 +12,7 @@ _DEFAULT = "tests/sim/test_default_managers.py"
 _CHANGES = "tests/sim/test_manager_changes.py"
 _RACKS = "tests/sim/test_manager_racks.py"
 _MEMBERS = "tests/sim/test_manager_members.py"
+_SLOW = "tests/sim/test_slow_managers.py"
 _NEW = "tests/sim/test_new_manager.py"
 
 MUTANTS = (
@@ -110,8 +111,36 @@ MUTANTS = (
         "managers-failed-default-repeats",
         "a failed automatic change of managers is started again and again",
         "vastskyd/manager/rules/hosts/managers.py",
-        ("managers_error=error", 'managers_error=""'),
-        f"{_DEFAULT}::test_a_failed_change_is_reverted_and_not_repeated",
+        ("cluster.managers_failures + 1", "1"),
+        f"{_DEFAULT}::test_attempts_become_rare_if_no_check_finds_the_obstacle",
+    ),
+    mutant(
+        "managers-retry-ignores-obstacle",
+        "a change of managers is repeated although a port is still closed",
+        "vastskyd/manager/commands/managers.py",
+        ("if request.obstacle:", "if False:"),
+        f"{_DEFAULT}::test_a_failed_change_is_repeated_once_its_obstacle_has_ended",
+    ),
+    mutant(
+        "managers-check-deletes-member",
+        "the check before a retry replaces an etcd member that is in use",
+        "vastskyd/manager/manager_retries.py",
+        (" or self._supervisor.shares_records", ""),
+        f"{_RACKS}::test_a_failed_move_keeps_three_managers",
+    ),
+    mutant(
+        "managers-stalled-leader-ignores-successor",
+        "a leader with a hung disk keeps answering after it was replaced",
+        "vastskyd/manager/lease.py",
+        ("not is_unopposed()", "False"),
+        f"{_SLOW}::test_failed_leader_is_replaced_after_one_lease",
+    ),
+    mutant(
+        "managers-slow-standby-never-leads",
+        "slow standbys wait forever for a leader with a hung disk",
+        "vastskyd/manager/standby.py",
+        ("min(self._slow_s, self._vacant_s)", "self._slow_s"),
+        f"{_SLOW}::test_slow_standbys_wait_for_a_hung_leader_only_briefly",
     ),
     mutant(
         "managers-reinstalled-host-keeps-its-vote",

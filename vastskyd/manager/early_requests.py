@@ -9,7 +9,12 @@ from vastskyd.manager.state.context import NotYetError
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError, NoSpaceError, RefusedError
 from vastskyd.model.protocol.certificates import ChangeAddresses, IssueCertificate, NoteCertificates
-from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
+from vastskyd.model.protocol.manager_requests import (
+    KeepCa,
+    NoteManagers,
+    NoteManagerStep,
+    RetryManagers,
+)
 from vastskyd.model.record import Record
 from vastskyd.ports.host import Clock
 
@@ -37,6 +42,7 @@ _URGENT = (
     KeepCa,
     NoteManagers,
     NoteManagerStep,
+    RetryManagers,
 )
 
 

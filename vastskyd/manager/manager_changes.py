@@ -9,32 +9,39 @@ import asyncio
 import logging
 import math
 
+from vastskyd.manager.manager_retries import ManagerRetries
+from vastskyd.manager.rules.hosts.managers import CANCEL_HINT
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.supervisor import ManagerSupervisor
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Node
-from vastskyd.model.errors import VastskyError
+from vastskyd.model.errors import UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.manager_requests import NoteManagers, NoteManagerStep
 from vastskyd.model.protocol.peer_requests import Ping, StartMember
 from vastskyd.model.state.reported_state import MemberCondition
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Peers
-from vastskyd.ports.shared_records import ManagerMembers
+from vastskyd.ports.shared_records import MEMBER_PORT, ManagerMembers
 from vastskyd.ports.watchdog import Watchdog
 
 log = logging.getLogger(__name__)
 
 _NAME = "the change of managers"
 _START_TIMEOUT_S = 60.0
+# Each request runs systemctl, which takes CPU time from a member that is starting.
+_START_AGAIN_S = 10.0
 _TRIAL_PAUSE_S = 0.2
 # After a failure the trial is longer: each attempt to move the records pauses the manager.
 _RETRIAL_LEASES = 6
-# A change that takes longer is a problem in `vastskyctl status`, and its job gets a hint.
+# A step that takes longer is a problem in `vastskyctl status`, and its job gets a hint.
 _OVERDUE_LEASES = 12
 # Until then, a report of damage may concern the member's predecessor.
 _NEW_MEMBER_S = 60.0
-_HINT = "see `journalctl -u vastskyd -u vastsky-etcd` there; etcd needs TCP port 8887"
+_LOG_HINT = "see `journalctl -u vastskyd -u vastsky-etcd` there"
+_HINT = f"{_LOG_HINT}; etcd needs TCP port {MEMBER_PORT}"
+# Messages of a member that is silent, or cannot reach the others.
+_UNEXPLAINED = ("etcd", "cannot start: cannot fetch cluster info")
 
 
 class ManagerChanges:
@@ -58,6 +65,9 @@ class ManagerChanges:
         self._seen = self._founded = self._tried = ""
         self._overdue_s = 0.0
         self._added_s: dict[NodeId, float] = {}
+        self._started_s: dict[NodeId, float] = {}
+        self._reached: set[object] = set()
+        self._retries = ManagerRetries(supervisor, members, peers, clock)
 
     async def run(self) -> None:
         """Runs until cancelled. Does nothing while another host is the leader."""
@@ -67,6 +77,7 @@ class ManagerChanges:
                 if records is None or job is None:
                     self._watchdog.tell(_NAME, "")
                     await self._repair()
+                    await self._retries.step()
                 else:
                     await self._advance(records, job)
             await self._clock.sleep(self._limits.election_s)
@@ -96,8 +107,8 @@ class ManagerChanges:
 
     async def _advance(self, records: ClusterState, job: Job) -> None:
         if job.id != self._seen:
-            self._seen = job.id
-            self._overdue_s = self._clock.monotonic_s() + _OVERDUE_LEASES * self._limits.lease_s
+            self._seen, self._reached = job.id, set()
+            self._allow_next_step()
         try:
             await self._step(records, job)
         except VastskyError as error:
@@ -105,7 +116,28 @@ class ManagerChanges:
             cause = f"cannot reach {', '.join(lost)}; " if lost else ""
             if failed := list(filter(self._has_failed, records.the_cluster().managers)):
                 cause += f"etcd does not work on {', '.join(failed)}; "
-            await self._report(f"{cause}on {self._node}, {error.message}", error.hint)
+            if diagnosis := self._diagnosis(self._node):
+                await self._report(cause + diagnosis, _LOG_HINT)
+            else:
+                await self._report(f"{cause}on {self._node}, {error.message}", error.hint)
+
+    def _allow_next_step(self) -> None:
+        self._overdue_s = self._clock.monotonic_s() + _OVERDUE_LEASES * self._limits.lease_s
+
+    async def _reach(self, stage: object) -> None:
+        """Notes progress, unless the change has been at this stage before."""
+        if stage not in self._reached and (job := self._job()):
+            self._reached.add(stage)
+            self._allow_next_step()
+            await self._report(job.message)
+
+    def _diagnosis(self, node: NodeId) -> str:
+        """Describes the error with which the node's member exits, if that names a cause."""
+        member = self._supervisor.status_of(node).member
+        if member is None or member.condition is not MemberCondition.FAILED:
+            return ""
+        is_unexplained = member.message.startswith(_UNEXPLAINED)
+        return "" if is_unexplained else f"etcd fails on {node} ({member.message})"
 
     async def _report(self, message: str, hint: str = "") -> None:
         """Shows what the change waits for. Without a message, the job shows a derived one."""
@@ -113,8 +145,8 @@ class ManagerChanges:
         if job is None or job.id != self._seen:
             return
         is_overdue = bool(message) and self._clock.monotonic_s() > self._overdue_s
-        cancel = f"To give up: `vastskyctl job cancel {job.id}`"
-        hint = f"{hint or _HINT}. {cancel}" if is_overdue else ""
+        cancel = f"{CANCEL_HINT}`vastskyctl job cancel {job.id}`"
+        hint = f"{hint or _HINT}{cancel}" if is_overdue else ""
         self._watchdog.tell(_NAME, f"{message} (job {job.id})" if is_overdue else "")
         if (job.message, job.hint) != (message, hint):
             log.info("%s: %s", _NAME, message or "continuing")
@@ -149,6 +181,7 @@ class ManagerChanges:
             await self._report(f"starting etcd on {self._node}")
             await self._members.found(job.id)
             self._founded = job.id
+            await self._reach("founded")
             return
         await self._members.reserve()
         if await self._change_members(records, wanted) and await self._passes_trial(job):
@@ -166,9 +199,26 @@ class ManagerChanges:
         while (running := self._job()) is not None and running.id == job.id:
             if self._clock.monotonic_s() >= ends_s:
                 return True
-            await self._members.reserve()
+            await self._write_in_time()
             await self._clock.sleep(_TRIAL_PAUSE_S)
         return False
+
+    async def _write_in_time(self) -> None:
+        """Repeats the write once, as a leader would. It must take less than a lease."""
+        for is_last in (False, True):
+            began_s = self._clock.monotonic_s()
+            try:
+                await self._members.reserve()
+            except UnreachableError:
+                if is_last:
+                    raise
+            else:
+                if self._clock.monotonic_s() - began_s < self._limits.lease_s:
+                    return
+        raise UnreachableError(
+            f"etcd needs more than {self._limits.lease_s:.0f} s for a write",
+            hint="raise timeouts.dead_after_s on each of these hosts, and restart vastskyd",
+        )
 
     async def _become_single(self, records: ClusterState) -> None:
         """Moves the records to a local database, once this host has the CA's files. A new leader
@@ -188,6 +238,7 @@ class ManagerChanges:
         """
         nodes = {address: node.id for node in records.nodes.values() for address in node.addresses}
         listed = await self._members.members()
+        await self._reach(frozenset(listed.items()))
         votes = {nodes.get(address): is_voter for address, is_voter in listed.items()}
         names = {node.id for node in wanted}
         working = {node for node in self._peers.connected() if not self._has_failed(node)}
@@ -256,10 +307,16 @@ class ManagerChanges:
             return
         if is_new:
             self._added_s[node.id] = self._clock.monotonic_s()
+        elif self._clock.monotonic_s() < self._started_s.get(node.id, -math.inf) + _START_AGAIN_S:
+            return
         membership = await self._members.add(node)
         try:
             await self._peers.call(node.id, StartMember(membership=membership), _START_TIMEOUT_S)
         except VastskyError as error:
             await self._report(f"cannot start etcd on {node.id}: {error.message}", error.hint)
         else:
-            await self._report(f"waiting for etcd on {node.id} to start and join")
+            self._started_s[node.id] = self._clock.monotonic_s()
+            if diagnosis := self._diagnosis(node.id):
+                await self._report(diagnosis, _LOG_HINT)
+            else:
+                await self._report(f"waiting for etcd on {node.id} to start and join")

@@ -2,11 +2,17 @@
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 
+from vastskyd.model.cluster.identity import ManagerHost
+from vastskyd.model.ids import NodeId
+from vastskyd.model.protocol.peer_requests import CheckMember, MemberChecked
 from vastskyd.model.state.reported_state import MemberCondition, MemberReport
+from vastskyd.model.state.route_faults import RouteFault, Symptom
 from vastskyd.ports.host import Clock
-from vastskyd.ports.shared_records import ManagerMembers, SharedRecords
+from vastskyd.ports.peers import Peers
+from vastskyd.ports.shared_records import MEMBER_PORT, ManagerMembers, SharedRecords
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.watchdog import Watchdog
 
@@ -15,12 +21,34 @@ log = logging.getLogger(__name__)
 _INTERVAL_S = 2.0
 _STARTING_INTERVAL_S = 0.5
 _SPACE_INTERVAL_S = 30.0
+# Reading the journal takes CPU time from a member that is only slow.
+_SILENT_LOG_S = 10.0
 # A member restarts within this time, as it does for new certificates.
 _RESTART_LEASES = 4
 _COPY_HINT = " (check the system disk, then run `systemctl restart vastskyd` there)"
 _STARTING = MemberReport(condition=MemberCondition.STARTING)
 _SLOW = MemberReport(condition=MemberCondition.FAILED, message="etcd does not answer")
 _HUNG = MemberReport(condition=MemberCondition.FAILED, message="the system disk does not respond")
+
+
+async def check_member(
+    node: NodeId, request: CheckMember, members: ManagerMembers, peers: Peers
+) -> MemberChecked:
+    """Answers the request on a future manager."""
+
+    async def fault_to(host: ManagerHost) -> RouteFault | None:
+        fault = None
+        for address in reversed(host.addresses):
+            found = await peers.check_route("", address, MEMBER_PORT, large=False)
+            if found is None or found[0] is Symptom.REFUSED:  # no member listens yet
+                return None
+            fault = RouteFault(
+                source=node, target=host.node, address=address, port=MEMBER_PORT, symptom=found[0]
+            )
+        return fault
+
+    faults = await asyncio.gather(*(fault_to(each) for each in request.hosts if each.node != node))
+    return MemberChecked(version=await members.version(), faults=tuple(filter(None, faults)))
 
 
 class MemberMonitor:
@@ -31,6 +59,7 @@ class MemberMonitor:
         self._clock = clock
         self._report = report
         self._last = _STARTING
+        self._diagnose_s = -math.inf
         self._worked_s = clock.monotonic_s()
 
     async def follow_space(self) -> None:
@@ -64,8 +93,15 @@ class MemberMonitor:
     async def _check(self) -> MemberReport:
         found = await self._members.check()
         if found.condition is MemberCondition.FAILED and not self._may_be_restarting():
-            return await self._members.diagnose() or found
+            return await self._diagnose() or found
         return found
+
+    async def _diagnose(self) -> MemberReport | None:
+        if self._clock.monotonic_s() < self._diagnose_s:
+            return None
+        if (cause := await self._members.diagnose()) is None:
+            self._diagnose_s = self._clock.monotonic_s() + _SILENT_LOG_S
+        return cause
 
     def _may_be_restarting(self) -> bool:
         silent_s = self._clock.monotonic_s() - self._worked_s

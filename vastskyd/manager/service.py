@@ -36,7 +36,7 @@ from vastskyd.manager.rebuild.readmission import Hosts, readmit
 from vastskyd.manager.record_store import RecordStore
 from vastskyd.manager.restart_monitor import RestartMonitor
 from vastskyd.manager.returning_hosts import ReturningHosts
-from vastskyd.manager.rules.hosts.managers import displace
+from vastskyd.manager.rules.hosts.managers import displace, managers_to_retry
 from vastskyd.manager.rules.reconcile import BrokenRuleError, next_timeout_s, reconcile
 from vastskyd.manager.rules.rest import RestJudge
 from vastskyd.manager.state.absences import is_premature
@@ -179,6 +179,10 @@ class Manager:
         hosts = manager_hosts(self._state)
         online = sorted(node for node in self._state.nodes if self._node_status[node].online)
         return [node for node in online if self._sender.accepted_managers.get(node) != hosts]
+
+    def managers_to_retry(self) -> tuple[NodeId, ...]:
+        has_failed = any(each.managers_error for each in self._state.cluster.values())
+        return managers_to_retry(self._context()) if has_failed else ()
 
     async def end_changes(self) -> ClusterState:
         """Refuses further changes, and returns the final records."""

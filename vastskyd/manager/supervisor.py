@@ -229,6 +229,9 @@ class ManagerSupervisor:
         current = self._current
         return current.uninformed_nodes() if isinstance(current, Manager) else [self._identity.node]
 
+    def managers_to_retry(self) -> tuple[NodeId, ...]:
+        return self._current.managers_to_retry() if isinstance(self._current, Manager) else ()
+
     async def share_records(self) -> None:
         """Moves the records from the local database to the replicated store.
 

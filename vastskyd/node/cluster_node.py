@@ -11,7 +11,7 @@ import msgspec
 from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.head.service import DEAD_AFTER_S, HeadRole
 from vastskyd.manager.commands.join import Issuer
-from vastskyd.manager.member_monitor import MemberMonitor
+from vastskyd.manager.member_monitor import MemberMonitor, check_member
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import latest
@@ -67,6 +67,7 @@ _KEY_POLL_S = 0.1
 # Short, because all managers may be shutting down, and one of them must still lead.
 _YIELDED_LEASES = 0.5
 
+_MemberRequest = peer_requests.StartMember | peer_requests.CheckMember
 _PathRequest = peer_requests.EndPaths | peer_requests.FlushPaths
 _StorageRequest = (
     _PathRequest
@@ -478,8 +479,8 @@ class ClusterNode:
         return self._agent.local_disks()
 
     async def _route(self, peer: NodeId, request: Record) -> Record:
-        if isinstance(request, peer_requests.StartMember):
-            return await self._start_member(peer, request)
+        if isinstance(request, _MemberRequest):
+            return await self._route_to_member(peer, request)
         if isinstance(request, peer_requests.CompareHistory):
             return self._histories.answer(peer, request)
         if isinstance(request, _StorageRequest):
@@ -500,9 +501,11 @@ class ClusterNode:
             raise UnreachableError(f"{self.identity.node}{NO_MANAGER}{self.managers.leader} is")
         return await self.manager.route(peer, request)
 
-    async def _start_member(self, peer: NodeId, request: peer_requests.StartMember) -> Record:
+    async def _route_to_member(self, peer: NodeId, request: _MemberRequest) -> Record:
         if peer not in self.managers.hosts or self._members is None:
             raise DeniedError(f"{peer} cannot make {self.identity.node} a manager")
+        if isinstance(request, peer_requests.CheckMember):
+            return await check_member(self.identity.node, request, self._members, self._peers)
         await self._members.start(request.membership)
         return requests.Done()
 

@@ -10,6 +10,7 @@ from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import MemberReport
 from vastskyd.ports.store import Store
 
+MEMBER_PORT = 8887
 _DEAD_AFTER_ELECTIONS = 6
 # A commit with its retries must end before the watchdog considers the manager hung.
 _ELECTION_MAX_S = 20.0
@@ -103,6 +104,9 @@ class ManagerMembers(Protocol):
 
     def can_start(self) -> bool:
         """Whether this host has everything installed that a member needs."""
+
+    async def version(self) -> tuple[int, ...]:
+        """Returns the installed etcd's major and minor version; nothing if it cannot be run."""
 
     async def check(self) -> MemberReport:
         """Returns whether this host's member works, has lost its files, or does not answer."""

@@ -13,7 +13,7 @@ from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, NotLeadingError, UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import MemberCondition, MemberReport
-from vastskyd.ports.shared_records import SharedLimits
+from vastskyd.ports.shared_records import MEMBER_PORT, SharedLimits
 from vastskyd.ports.store import is_well_formed
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.network import FakeNetwork
@@ -42,6 +42,8 @@ class SharedMembers:
         self.unlinked: set[str] = set()
         """The hosts whose member still runs, although its files were deleted."""
         self.nearly_full: set[str] = set()
+        self.outdated: set[str] = set()
+        """The hosts whose etcd is too old to join."""
         self.records = MemoryStore()
         self.opening = 0
         self.leader = NodeId("")
@@ -72,7 +74,7 @@ class SharedMembers:
         self.former.pop(host, self).running.pop(host, None)
 
     def runs(self, at: str) -> bool:
-        return at in self.running and at not in self.dead and at not in self.damaged
+        return at in self.running and at not in self.dead | self.damaged | self.outdated
 
     def delete_data(self, at: str) -> None:
         self.damaged.discard(at)
@@ -101,7 +103,7 @@ class SharedMembers:
         began_s, answers = now_s(), self.answers(at)
         if not answers:
             await asyncio.sleep(self.limits.answer_s)
-        while answers and now_s() - began_s < min(self.delay_s, timeout_s):
+        while answers and now_s() - began_s < min(self.delay_s, timeout_s):  # noqa: ASYNC110
             await asyncio.sleep(min(self.delay_s, _DELAY_STEP_S))
         self._took_s[at] = now_s() - began_s
         if not answers or self.delay_s > timeout_s:
@@ -272,6 +274,9 @@ class FakeManagerMembers:
     def can_start(self) -> bool:
         return True
 
+    async def version(self) -> tuple[int, ...]:
+        return (3, 4) if self._host in self._members.outdated else (3, 5)
+
     async def check(self) -> MemberReport:
         members, host = self._members, self._host
         if host in members.unlinked:
@@ -284,6 +289,9 @@ class FakeManagerMembers:
         return MemberReport(condition=MemberCondition.FAILED, message=message)
 
     async def diagnose(self) -> MemberReport | None:
+        if self._host in self._members.outdated:
+            message = "cannot start: incompatible with current running cluster"
+            return MemberReport(condition=MemberCondition.FAILED, message=message)
         if self._host not in self._members.damaged - self._members.dead:
             return None
         message = "cannot start: walpb: crc mismatch"
@@ -328,6 +336,10 @@ class FakeManagerMembers:
         await self._ask("members.promote")
         name = self._name(address)
         if not self._members.runs(name) or not self._members.network.control_ok(self._host, name):
+            return False
+        if any(
+            (each, MEMBER_PORT) in self._members.network.closed_ports for each in (name, self._host)
+        ):
             return False
         self._members.votes[name] = True
         return True

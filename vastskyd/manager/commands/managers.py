@@ -3,7 +3,9 @@
 from vastskyd.manager.rules.hosts.managers import (
     has_failed,
     managers_of,
+    managers_to_retry,
     needs_repair,
+    note_obstacle,
     start_change,
     undo_change,
 )
@@ -16,7 +18,12 @@ from vastskyd.model.cluster.manager_records import KeptCa
 from vastskyd.model.cluster.records import Cluster, Severity, with_manager_role
 from vastskyd.model.errors import TEXT_LENGTH_MAX, CancelledError, ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
+from vastskyd.model.protocol.manager_requests import (
+    KeepCa,
+    NoteManagers,
+    NoteManagerStep,
+    RetryManagers,
+)
 
 _NUMBERS = (1, 3, 5)
 
@@ -46,7 +53,9 @@ def set_managers(context: PlanningContext, request: SetManagers, *, is_choice: b
 
 def _choose_manually(context: PlanningContext) -> Cluster:
     cluster = context.records.the_cluster()
-    return context.records.update(cluster, auto_managers=False, managers_error="")
+    return context.records.update(
+        cluster, auto_managers=False, managers_error="", managers_failures=0
+    )
 
 
 def cancel_change(context: PlanningContext, job: Job) -> None:
@@ -67,6 +76,15 @@ def note_step(context: PlanningContext, request: NoteManagerStep) -> None:
     if job is not None and job.state is JobState.RUNNING:
         message, hint = request.message[:TEXT_LENGTH_MAX], request.hint[:TEXT_LENGTH_MAX]
         context.records.update(job, message=message, hint=hint)
+
+
+def retry_change(context: PlanningContext, request: RetryManagers) -> None:
+    if request.managers != managers_to_retry(context):
+        return  # the hosts or the administrator's choice have changed during the checks
+    if request.obstacle:
+        note_obstacle(context, request.managers, request.obstacle)
+    else:
+        start_change(context, request.managers)
 
 
 def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
@@ -144,6 +162,8 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     former = former_managers(cluster, context.records.nodes, request.managers)
     cluster = context.records.update(cluster, former_managers=former)
     managers = request.managers if len(request.managers) > 1 else ()
+    if managers and {*managers} != {*cluster.managers}:
+        cluster = context.records.update(cluster, managers_error="", managers_failures=0)
     context.records.update(cluster, managers=managers, new_managers=(), abandoned_managers=())
     for node in list(context.records.nodes.values()):
         if (roles := with_manager_role(node.roles, node.id in request.managers)) != node.roles:

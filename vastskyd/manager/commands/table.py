@@ -29,7 +29,12 @@ from vastskyd.manager.rules.hosts import certificates
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api import requests
 from vastskyd.model.protocol.certificates import ChangeAddresses, IssueCertificate, NoteCertificates
-from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
+from vastskyd.model.protocol.manager_requests import (
+    KeepCa,
+    NoteManagers,
+    NoteManagerStep,
+    RetryManagers,
+)
 from vastskyd.model.record import Record
 
 Command = Callable[[PlanningContext, Any], Record | None]
@@ -93,6 +98,7 @@ _COMMANDS: Mapping[type[Record], Command] = {
     NoteCertificates: certificates.note_certificates,
     NoteManagers: managers.note_managers,
     NoteManagerStep: managers.note_step,
+    RetryManagers: managers.retry_change,
     KeepCa: managers.keep_ca,
 }
 

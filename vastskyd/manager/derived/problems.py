@@ -16,6 +16,7 @@ from vastskyd.manager.derived.health import (
 )
 from vastskyd.manager.derived.protection import (
     clock_skew,
+    failed_manager_change,
     indispensable_for,
     managers_in_one_rack,
     without_failover,
@@ -190,6 +191,8 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
             message += " and complete; they may have the last copy of a lost block"
         hint = f"only if a rebuild or a volume needs their space: {discard_command(names[0])}"
         yield problem("legs-kept", message, hint, Severity.INFO)
+    if failed := failed_manager_change(context):
+        yield problem("managers-change-failed", *failed)
     if crowded := managers_in_one_rack(context):
         yield problem("managers-share-rack", *crowded)
     if message := lack_of_space(context, spaces):

@@ -9,6 +9,7 @@ from vastskyd.manager.rules.hosts.managers import (
     able_candidates,
     best_managers,
     candidates,
+    retry_left_s,
 )
 from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unavailable_without
 from vastskyd.manager.state.absences import is_released, is_restarting
@@ -81,13 +82,27 @@ def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
     lacking = [node for node, report in reports.items() if report and not report.can_manage]
     if blocking:
         risk = f"{blocking} is the only manager and stores legs, so its failure blocks writes"
-        yield risk if cluster.new_managers else f"{risk}; choose three managers: {choose}"
-    if error := cluster.managers_error:
-        yield f"{error}; open TCP port 8887, see `journalctl -u vastsky-etcd`, and repeat: {choose}"
-    elif lacking and not cluster.managers and len(hosts) >= AUTO_MANAGERS:
+        is_pending = cluster.new_managers or cluster.managers_error
+        yield risk if is_pending else f"{risk}; choose three managers: {choose}"
+    if lacking and not cluster.managers and len(hosts) >= AUTO_MANAGERS:
         yield f"for three managers, install etcd (Debian: etcd-server) on {join_names(lacking)}"
     if (risk := _majority_rack(context, cluster.managers)) and not managers_in_one_rack(context):
         yield f"{risk}; avoiding that takes heads with etcd in more racks"
+
+
+def failed_manager_change(context: PlanningContext) -> tuple[str, str] | None:
+    """Returns a message and a hint until a failed automatic change of managers has succeeded."""
+    cluster = context.records.the_cluster()
+    if not cluster.managers_error:
+        return None
+    when = "once the hosts are ready"
+    if left_s := retry_left_s(context):
+        when = f"in {format_duration(left_s)} at the earliest"
+    elif cluster.new_managers:
+        when = "now"
+    choose = "`vastskyctl cluster set --manager NODE`"
+    hint = f"the cluster retries {when}, unless you choose the managers yourself with {choose}"
+    return cluster.managers_error, hint
 
 
 def _majority_rack(context: PlanningContext, managers: Sequence[NodeId]) -> str:

@@ -22,7 +22,12 @@ from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.errors import BusyError, ConflictError, VastskyError
 from vastskyd.model.protocol.certificates import ChangeAddresses, IssueCertificate, NoteCertificates
-from vastskyd.model.protocol.manager_requests import KeepCa, NoteManagers, NoteManagerStep
+from vastskyd.model.protocol.manager_requests import (
+    KeepCa,
+    NoteManagers,
+    NoteManagerStep,
+    RetryManagers,
+)
 
 # Only daemons send these, and they name no volume.
 INTERNAL: Final = (
@@ -32,6 +37,7 @@ INTERNAL: Final = (
     NoteCertificates,
     NoteManagers,
     NoteManagerStep,
+    RetryManagers,
 )
 
 _Allows = Callable[[r.ChangeRequest], bool]

@@ -120,6 +120,7 @@ class HostRecords:
                 abandoned_managers=(),
                 auto_managers=before.auto_managers or before.managers != source.managers,
                 managers_error="",
+                managers_failures=0,
                 encryption=found.encryption,
             )
         self._transaction.put(found)

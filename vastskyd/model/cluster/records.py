@@ -138,6 +138,8 @@ class Cluster(SparseRecord):
         "forced_attaches": 5,
         "allow_unencrypted": 6,
         "revoked_keys": 6,
+        "managers_failures": 7,
+        "managers_failed_s": 7,
     }
 
     id: ClusterId
@@ -159,6 +161,9 @@ class Cluster(SparseRecord):
     """The administrator has not chosen the managers; the cluster keeps three if it can."""
     managers_error: str = ""
     """Why that failed."""
+    managers_failures: int = 0
+    """How many attempts have failed in a row."""
+    managers_failed_s: PointInTime = 0.0
     former_managers: tuple[NodeId, ...] = ()
     """The nodes that have given up the role since the CA's key was last replaced."""
     departed_managers: tuple[NodeId, ...] = ()

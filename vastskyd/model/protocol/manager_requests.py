@@ -20,6 +20,13 @@ class NoteManagerStep(ChangeRequest):
     hint: str
 
 
+class RetryManagers(ChangeRequest):
+    """Repeats the automatic change to these managers, or records its obstacle. Answer: Done."""
+
+    managers: tuple[NodeId, ...]
+    obstacle: str
+
+
 class KeepCa(ChangeRequest):
     """Records the files of the cluster's CA, by name, for whichever manager leads next. Answer:
     Done."""

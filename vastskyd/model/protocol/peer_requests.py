@@ -25,6 +25,7 @@ from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.model.state.reliance import Reliance
 from vastskyd.model.state.reported_state import NodeReportedState
+from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.model.units import MIB, SECTOR_BYTES
 
 # --- requests to nodes -------------------------------------------------------------------
@@ -322,6 +323,19 @@ class StartMember(Record):
     membership: str
 
 
+class CheckMember(Record):
+    """Manager to node: could your etcd member work with these hosts? Answer: MemberChecked."""
+
+    hosts: tuple[ManagerHost, ...]
+
+
+class MemberChecked(Record):
+    """etcd's major and minor version, if known, and the hosts whose etcd port is unreachable."""
+
+    version: tuple[int, ...]
+    faults: tuple[RouteFault, ...]
+
+
 class Belonging(Record):
     """A cluster member. Its certificates issued before `from_s` are rejected, unless they are for
     its current `key`: the manager that renews one may have an earlier clock. `revoked` lists the
@@ -461,6 +475,7 @@ _NODE_METHODS: Methods = {
     "find_sessions": (FindSessions, ShareSessionList),
     "tell_trust": (TellTrust, Trusting),
     "start_member": (StartMember, Done),
+    "check_member": (CheckMember, MemberChecked),
 }
 _REPORT_METHODS: Methods = {
     "send_report": (SendReport, Done),

@@ -26,6 +26,7 @@ from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import MemberCondition, MemberReport
+from vastskyd.ports.shared_records import MEMBER_PORT
 from vastskyd.ports.transport import Runner
 from vastskyd.store.etcd.diagnosis import diagnose_log, has_data, lack_of_space
 from vastskyd.store.etcd.gateway import Gateway, Json, encoded
@@ -36,7 +37,7 @@ log = logging.getLogger(__name__)
 UNIT: Final = "vastsky-etcd.service"
 SOCKET: Final = Path("/run/vastsky-etcd/etcd:0")
 SETTINGS: Final = "etcd.env"
-PORT: Final = 8887
+PORT: Final = MEMBER_PORT
 DATA: Final = Path("/var/lib/vastsky-etcd")
 SEARCH_PATH: Final = "/usr/bin:/usr/local/bin"
 """The unit's ExecSearchPath."""
@@ -212,7 +213,7 @@ class EtcdMembers:
     async def _start_unit(self) -> None:
         """Restarts a running member only if it has other certificates or options. Does not wait,
         because a member without a majority is slow to stop."""
-        self._version = self._version or await self._read_version()
+        self._version = self._version or await self.version()
         options = _options(self._addresses, self.limits.election_s, self._version)
         found = options + self._certificates()
         if self._used.exists() and self._used.read_text("utf-8") == found:
@@ -222,8 +223,7 @@ class EtcdMembers:
             await self._systemctl("restart", "--no-block")
             _write(self._used, found)
 
-    async def _read_version(self) -> tuple[int, ...]:
-        """Returns etcd's major and minor version; nothing if it cannot be run."""
+    async def version(self) -> tuple[int, ...]:
         try:
             shown = await self._run((find_program() or "etcd", "--version"), _SYSTEMCTL_TIMEOUT_S)
         except DeviceError:  # the unit retries until etcd is installed

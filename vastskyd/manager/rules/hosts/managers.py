@@ -2,20 +2,32 @@
 
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
+from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
 from vastskyd.manager.state.space.racks import count_racks, spread
 from vastskyd.manager.state.waits import Waiting
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY
 from vastskyd.model.cluster.records import Cluster, Node, Role
-from vastskyd.model.errors import CancelledError, FailedError, NotLeadingError, VastskyError
+from vastskyd.model.errors import (
+    TEXT_LENGTH_MAX,
+    CancelledError,
+    FailedError,
+    NotLeadingError,
+    VastskyError,
+)
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import MemberCondition
 from vastskyd.model.times import has_passed
 
 AUTO_MANAGERS = 3
 OTHER_MANAGERS_HINT = "choose other managers first: `vastskyctl cluster set --manager NODE`"
-_GIVE_UP_S = 120.0
+CANCEL_HINT = ". To give up: "
+# How long a change may be overdue, by the number of failed ones: slow hosts get more time.
+_OVERDUE_S = (60.0, 120.0, 240.0)
+# For a manager that keeps restarting, which resets its timers.
+_CHANGE_MAX_S = 1800.0
+_RETRY_S = (0.0, 60.0, 300.0, 1800.0, 4 * 3600.0, 24 * 3600.0)
+_OBSOLETE_ERROR_S = 3600.0
 # Longer than a client repeats the request that displaced a manager.
 _SETTLE_S = 60.0
 
@@ -38,32 +50,87 @@ def undo_change(context: PlanningContext, job: Job, error: VastskyError, *to: No
 
 
 def add_managers(context: PlanningContext) -> None:
-    """A failed change restarts the services of all hosts twice, so it is repeated only if the cause
-    was an unreachable host."""
+    """Starts a change, and reverts one that is stuck. manager/manager_retries.py repeats it."""
     cluster = next(iter(context.records.cluster.values()), None)
-    if cluster is None or not cluster.auto_managers or cluster.managers_error:
+    if cluster is None or not cluster.auto_managers:
         return
     for job in context.all_running_jobs(JobKind.MANAGE):
-        # A job has a hint once it is overdue by the monotonic clock.
-        is_stuck = job.hint and has_passed(_GIVE_UP_S, job.started_s, context.wall_s)
-        if is_stuck and len(cluster.new_managers) > 1:
-            if all(_had_time(context, node) for node in cluster.new_managers):
-                error = f"{job.about} could not become the managers ({job.message})"
-                context.records.update(cluster, managers_error=error)
-            undo_change(context, job, FailedError(job.message), *_fallback(context))
+        if len(cluster.new_managers) > 1 and _is_stuck(context, job):
+            _give_up(context, job)
         return
-    if cluster.managers and not _could_improve(context):
-        return
-    wanted = _choose(context)
-    if len(wanted) > 1 and {*wanted} != {*cluster.managers}:
-        ends_s = (j.ended_s for j in context.records.jobs.values() if j.kind is JobKind.MANAGE)
-        if all(has_passed(_SETTLE_S, end_s, context.wall_s) for end_s in ends_s):
+    if not cluster.managers_error:
+        if wanted := _due_managers(context):
             start_change(context, wanted)
+    elif _is_error_obsolete(context):
+        context.records.update(cluster, managers_error="")
+
+
+def managers_to_retry(context: PlanningContext) -> tuple[NodeId, ...]:
+    """Returns the managers of the next attempt after a failure, once that is due."""
+    cluster = context.records.the_cluster()
+    is_idle = not (context.all_running_jobs(JobKind.MANAGE) or awaited_hosts(context))
+    may_retry = cluster.auto_managers and cluster.managers_error and is_idle
+    return _due_managers(context) if may_retry else ()
+
+
+def retry_left_s(context: PlanningContext) -> float:
+    cluster = context.records.the_cluster()
+    pause_s = _RETRY_S[min(cluster.managers_failures, len(_RETRY_S) - 1)]
+    if has_passed(pause_s, cluster.managers_failed_s, context.wall_s):
+        return 0.0
+    return cluster.managers_failed_s + pause_s - context.wall_s
+
+
+def note_obstacle(context: PlanningContext, wanted: tuple[NodeId, ...], cause: str) -> None:
+    cluster = context.records.the_cluster()
+    error = f"{', '.join(wanted)} could not become the managers: {cause}"[:TEXT_LENGTH_MAX]
+    if error != cluster.managers_error:
+        context.records.update(cluster, managers_error=error)
+
+
+def _due_managers(context: PlanningContext) -> tuple[NodeId, ...]:
+    cluster = context.records.the_cluster()
+    if retry_left_s(context) or (cluster.managers and not _could_improve(context)):
+        return ()
+    wanted = _choose(context)
+    if len(wanted) <= 1 or {*wanted} == {*cluster.managers}:
+        return ()
+    ends_s = (j.ended_s for j in context.records.jobs.values() if j.kind is JobKind.MANAGE)
+    return wanted if all(has_passed(_SETTLE_S, end_s, context.wall_s) for end_s in ends_s) else ()
+
+
+def _is_stuck(context: PlanningContext, job: Job) -> bool:
+    """A job has a hint while its next step is overdue."""
+    if not job.hint:
+        context.clear_job_timers(job.id)
+        return False
+    failures = context.records.the_cluster().managers_failures
+    is_late = context.job_waited_s(job, "step") >= _OVERDUE_S[min(failures, len(_OVERDUE_S) - 1)]
+    return is_late or has_passed(_CHANGE_MAX_S, job.started_s, context.wall_s)
+
+
+def _give_up(context: PlanningContext, job: Job) -> None:
+    cluster, fallback = context.records.the_cluster(), _fallback(context)
+    failures = cluster.managers_failures + 1
+    context.records.update(cluster, managers_failures=failures, managers_failed_s=context.wall_s)
+    if len(fallback) == 1 or all(_had_time(context, node) for node in cluster.new_managers):
+        advice = job.hint.partition(CANCEL_HINT)[0]
+        note_obstacle(context, cluster.new_managers, f"{job.message}; {advice}")
+    undo_change(context, job, FailedError(job.message), *fallback)
+
+
+def _is_error_obsolete(context: PlanningContext) -> bool:
+    """Returns whether the failed change is no longer wanted."""
+    cluster = context.records.the_cluster()
+    if not cluster.managers:
+        return len(candidates(context)) < AUTO_MANAGERS
+    is_old = has_passed(_OBSOLETE_ERROR_S, cluster.managers_failed_s, context.wall_s)
+    return is_old and not _could_improve(context)
 
 
 def _had_time(context: PlanningContext, node: NodeId) -> bool:
     status = context.node_status[node]
-    return status.online and context.monotonic_s - status.since_s > _GIVE_UP_S / 2
+    return status.online and context.monotonic_s - status.since_s > _OVERDUE_S[0]
 
 
 def _fallback(context: PlanningContext) -> tuple[NodeId, ...]:
@@ -152,7 +219,9 @@ def _choose(context: PlanningContext, leaving: str = "") -> tuple[NodeId, ...]:
     staying = [node for node in wanted if node in managers_of(cluster)]
     staying.sort(key=lambda node: context.node_status[node].is_member_down)
     is_upgrading = len({report.version for report in reports if report}) > 1
-    may_add = cluster.manager in wanted and not (is_upgrading or cluster.managers_error)
+    # A command that displaces a manager must not depend on an addition that has failed before.
+    is_doubtful = is_upgrading or (leaving and cluster.managers_error)
+    may_add = cluster.manager in wanted and not is_doubtful
     return tuple(three if may_add and len(three) == AUTO_MANAGERS else staying[:1])
 
 
