@@ -7,9 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from tools.demo.narrator import Narrator
+from tools.demo.scenario import Options, Scenario
 from tools.lab import preflight
+from tools.lab.guest import Result
 from tools.lab.host import LabError
-from tools.lab.progress import Usage, charged_s
+from tools.lab.progress import Usage, charged_s, poll
 from tools.lab.stock.template import INSTALL
 
 IDLE = Usage(0, 0)
@@ -49,6 +51,27 @@ def test_demo_output_fits_in_100_columns(capsys):
     printed = capsys.readouterr().out
     assert max(map(len, printed.splitlines())) <= 100
     assert "".join(printed.split()) == "".join(text.split())
+
+
+def test_demo_keeps_saying_what_it_waits_for(capsys):
+    narrator = Narrator()
+    with narrator.reporting(0.01):
+        for what in ("etcd", "the rebuild"):
+            narrator.awaited = what
+            assert poll(lambda: f"waiting for {narrator.awaited}" in capsys.readouterr().out, 30)
+
+
+def test_failed_demo_prints_the_status_of_a_host_that_answers(capsys, tmp_path):
+    def hang(*_, **__):
+        raise LabError("no answer")
+
+    guests = {
+        name: SimpleNamespace(name=name, is_running=bool(run), run=run)
+        for name, run in (("a", None), ("b", hang), ("c", lambda *_, **__: Result(1, "Health", "")))
+    }
+    lab = SimpleNamespace(guests=guests, save_evidence=lambda _: True)
+    Scenario(lab, Options([])).explain_failure(tmp_path)
+    assert "c# vastskyctl status\n    Health\n" in capsys.readouterr().out
 
 
 def test_the_stock_profile_installs_as_the_readme_does():

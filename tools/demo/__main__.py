@@ -7,6 +7,7 @@ from pathlib import Path
 
 from tools.cluster.checks import CheckError
 from tools.cluster.deviations import for_option
+from tools.demo.machine import is_busy
 from tools.demo.scenario import DEVICE, FOLDER, Options, Scenario
 from tools.lab import server
 from tools.lab.host import LabError, say
@@ -35,6 +36,11 @@ def parse_arguments() -> argparse.Namespace:
         default="nbd",
         help="data transport (default: nbd)",
     )
+    add(
+        "--timeouts",
+        choices=["default", "long"],
+        help="the hosts' timeouts (default: long if this machine is busy)",
+    )
     add("--disk-mib", type=int, default=Options.disk_mib, help="size of each host's disk")
     add("--volume-mib", type=int, default=Options.volume_mib, help="size of the volume")
     return parser.parse_args()
@@ -47,16 +53,19 @@ def run(arguments: argparse.Namespace) -> None:
         arguments.transport,
         arguments.disk_mib,
         arguments.volume_mib,
+        arguments.timeouts == "long" if arguments.timeouts else is_busy(),
     )
-    ensure_installed(ensure_template(), options.debs)
     with Lab(server.default_name() if arguments.hold else "") as lab:
         scenario = Scenario(lab, options)
-        try:
-            scenario.run()
-        except Exception:
-            lab.collect(LOGS)
-            scenario.narrator.heading(f"FAILED. The hosts' logs are in {LOGS}")
-            raise
+        with scenario.narrator.reporting():
+            scenario.narrator.awaited = "the guest image"
+            ensure_installed(ensure_template(), options.debs)
+            try:
+                scenario.run()
+            except Exception:
+                scenario.explain_failure(LOGS)
+                lab.down()  # or it would collect the logs again
+                raise
         scenario.narrator.summary()
         if arguments.hold:
             keep_running(scenario)

@@ -2,23 +2,53 @@
 
 import sys
 import textwrap
+import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 COLUMNS = 100
 INDENT = "    "
+SILENCE_MAX_S = 20.0
 
 
 class Narrator:
     def __init__(self) -> None:
-        self._begun = time.monotonic()
+        self.awaited = ""
+        self._begun = self._printed = time.monotonic()
         self._steps = 0
         self._verified: list[str] = []
         self._bold = ("\033[1m", "\033[0m") if sys.stdout.isatty() else ("", "")
 
-    def heading(self, title: str) -> None:
+    @contextmanager
+    def reporting(self, silence_s: float = SILENCE_MAX_S) -> Iterator[None]:
+        """Prints what is `awaited` whenever nothing else has been printed for `silence_s`."""
+        ended = threading.Event()
+
+        def report() -> None:
+            while not ended.wait(self._printed + silence_s - time.monotonic()):
+                if time.monotonic() >= self._printed + silence_s:
+                    self.lines(f"{self._elapsed()} waiting for {self.awaited}")
+
+        thread = threading.Thread(target=report, daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            ended.set()
+            thread.join()
+
+    def _elapsed(self) -> str:
         minutes, seconds = divmod(round(time.monotonic() - self._begun), 60)
+        return f"[{minutes}:{seconds:02}]"
+
+    def _print(self, text: str) -> None:
+        self._printed = time.monotonic()
+        print(f"{text}\n", end="", flush=True)  # one write, because two threads print
+
+    def heading(self, title: str) -> None:
         on, off = self._bold
-        print(f"\n[{minutes}:{seconds:02}] {on}{title}{off}", flush=True)
+        self._print(f"\n{self._elapsed()} {on}{title}{off}")
 
     def step(self, title: str) -> None:
         self._steps += 1
@@ -33,7 +63,7 @@ class Narrator:
                 subsequent_indent=2 * INDENT,
                 break_on_hyphens=False,
             )
-            print(wrapped, flush=True)
+            self._print(wrapped)
 
     def verified(self, fact: str) -> None:
         """Prints the result of a check, and keeps it for the summary."""

@@ -1,7 +1,8 @@
 """The steps of the demo. Each checks its result; the smoke test runs them too."""
 
 import tempfile
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -10,10 +11,14 @@ from tools.cluster.cluster import SETTINGS, Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
 from tools.cluster.deviations import DEFAULTS, Deviations
 from tools.cluster.hosts import MIB, Hosts
+from tools.cluster.leaders import make_leader
 from tools.cluster.writer import last_acknowledged
 from tools.demo.narrator import Narrator
 from tools.lab.guest import Disk, Guest
+from tools.lab.host import LabError
 from tools.lab.lab import Lab
+from vastskyd.model.api import views
+from vastskyd.model.cluster.jobs import JobKind, JobState
 
 HOSTS = ("host1", "host2", "host3")
 MANAGER = HOSTS[0]
@@ -23,6 +28,7 @@ FOLDER = "/srv"
 COPIES = 2
 REBUILD_DELAY_S = 5
 COMMAND_LIMIT_S = 180
+POLL_PAUSE_MAX_S = 10
 
 
 @dataclass(frozen=True)
@@ -51,8 +57,10 @@ class Scenario:
     def run(self) -> None:
         self.start_hosts()
         self.create_cluster()
+        self.await_managers()
         self.create_volume()
         self.start_writer()
+        self.restore_leader()
         self.cut_power()
         self.rebuild()
         self.verify()
@@ -60,10 +68,51 @@ class Scenario:
     def type(self, host: str, command: str) -> None:
         """Runs a command, and shows it with its output."""
         self.narrator.lines(f"{host}# {command}")
+        self.narrator.awaited = f"this command on {host}"
         self.narrator.lines(self.cluster[host].run(command, COMMAND_LIMIT_S).stdout)
+
+    def wait(self, what: str, check: Callable[[], object], limit_s: float) -> None:
+        """Polls less often if queries are slow, since they take the host's only core."""
+
+        def paced() -> object:
+            began_s = time.monotonic()
+            if not (result := check()):
+                time.sleep(min(POLL_PAUSE_MAX_S, 3 * (time.monotonic() - began_s)))
+            return result
+
+        self.narrator.awaited = what
+        eventually(what, paced, limit_s)
+
+    def await_writes(self, blocks: int = 10) -> None:
+        self.narrator.awaited = f"{blocks} more writes on {self.head}"
+        self.writer.goes_on(blocks)
+
+    def explain_failure(self, logs: Path) -> None:
+        """Prints the status from the first host that has one, and saves the logs."""
+        lab = self.cluster.lab
+        self.narrator.heading(f"FAILED while waiting for {self.narrator.awaited}")
+        self.narrator.awaited = "the hosts' status and logs"
+        for guest in (each for each in lab.guests.values() if each.is_running):
+            self.narrator.lines(f"{guest.name}# vastskyctl status")
+            try:
+                result = guest.run("vastskyctl status", 60, check=False)
+            except LabError as error:
+                self.narrator.lines(str(error))
+                continue
+            self.narrator.lines(result.stdout + result.stderr)
+            if result.stdout:
+                break
+        if lab.guests and lab.save_evidence(logs):
+            self.narrator.heading(f"The hosts' logs are in {logs}")
 
     def start_hosts(self) -> None:
         self.narrator.step("Start three Debian 13 hosts with the packages and one empty disk each")
+        self.narrator.awaited = "the hosts to start"
+        if self.options.generous_timeouts:
+            self.narrator.lines(
+                "The hosts get timeouts of 30 s, as suits a busy machine, so the power cut will"
+                " pause writes about five times as long as by default."
+            )
         settings = SETTINGS.format(rebuild_delay_s=REBUILD_DELAY_S)
 
         def prepare(guest: Guest) -> None:
@@ -73,12 +122,13 @@ class Scenario:
         self.cluster.lab.up(disks, self.options.debs, prepare)
 
     def create_cluster(self) -> None:
-        self.narrator.step("Create a cluster and enrol the disks")
+        self.narrator.step("Create a cluster")
         init = f"vastskyctl cluster init --name demo {self.hosts.addresses(MANAGER)}"
         self.type(MANAGER, " ".join((init, *self.options.deviations.options())))
         if self.options.transport != "nbd":
             allow = "vastskyctl cluster set --allow-unencrypted-transports"
             self.type(MANAGER, f"{allow} --transport {self.options.transport}")
+        self.narrator.awaited = "a join token"
         token = self.cluster.ctl("cluster token").stdout.strip()
         shown = f"{token[:12]}..."
         self.narrator.lines(f"{MANAGER}# vastskyctl cluster token\n{shown}")
@@ -89,9 +139,29 @@ class Scenario:
 
         for name in HOSTS[1:]:
             self.narrator.lines(f"{name}# vastskyctl join {shown} {self.hosts.addresses(name)}")
+        self.narrator.awaited = "the hosts to join"
         self.hosts.each(join, HOSTS[1:])
-        # The last disk is enrolled after the volume exists, so that the leader stores a replica.
-        self.enrol(HOSTS[:COPIES])
+
+    def await_managers(self) -> None:
+        """Commands work meanwhile, but on slow hosts they would compete with the start of etcd."""
+        what = "all three hosts to become managers"
+
+        def have_changed() -> bool:
+            for job in self.hosts.look(views.JobList, "ListJobs").jobs:
+                if job.kind is JobKind.MANAGE and job.state is JobState.RUNNING:
+                    self.narrator.awaited = f"{what}: {job.message}"
+                    return False
+            status = self.hosts.status()
+            self.narrator.awaited = ": ".join((what, *status.problems[:1]))
+            return len(status.managers) == len(HOSTS)
+
+        self.wait(what, have_changed, 300)
+        self.narrator.verified("all three hosts became managers automatically")
+
+    def restore_leader(self) -> None:
+        """On an overloaded machine, another manager may have taken over."""
+        self.narrator.awaited = f"{self.victim} to be the leading manager"
+        make_leader(self.cluster, self.victim)
 
     def enrol(self, names: Sequence[str]) -> None:
         first = self.cluster[MANAGER]
@@ -100,11 +170,14 @@ class Scenario:
         self.type(MANAGER, f"vastskyctl disk enrol {disks}")
 
     def create_volume(self) -> None:
-        self.narrator.step("Create a volume with two replicas, and mount it")
+        self.narrator.step("Enrol the disks, create a volume with two replicas, and mount it")
+        # The last disk is enrolled after the volume exists, so that the leader stores a replica.
+        self.enrol(HOSTS[:COPIES])
         self.type(MANAGER, f"vastskyctl volume create {VOLUME} {self.options.volume_mib}M")
         self.enrol([self.head])
         self.type(MANAGER, f"vastskyctl volume attach {VOLUME} {self.head}")
         self.type(self.head, f"mkfs.ext4 -q -b 4096 {DEVICE} && mount {DEVICE} {FOLDER}")
+        self.narrator.awaited = "the volume to be redundant"
         self.cluster.healthy(VOLUME)
         where = " and ".join(sorted(self.replica_hosts()))
         self.narrator.verified(f"the volume was mounted on {self.head}, with replicas on {where}")
@@ -116,17 +189,19 @@ class Scenario:
         self.narrator.step("Write checksummed blocks to a file, with fdatasync after each")
         size = self.options.volume_mib * MIB // 2
         self.writer = Writer(self.cluster[self.head], f"{FOLDER}/blocks", "demo", size)
-        self.writer.begin().goes_on()
+        self.writer.begin()
+        self.await_writes()
         self.narrator.lines(f"{self.writer.count()} writes acknowledged so far")
 
     def cut_power(self) -> None:
         self.narrator.step(f"Cut the power of {self.victim}, the leading manager")
+        self.narrator.awaited = "all three managers to work"
         require(self.cluster.await_managers() == self.victim, "another manager leads")
         self.hosts.manager = self.head
         self.cluster[self.victim].kill()
-        eventually("the host is reported unreachable", lambda: self.hosts.online() < len(HOSTS), 60)
+        self.wait("a new leader to report the host", lambda: self.hosts.online() < len(HOSTS), 60)
         self.type(self.hosts.manager, "vastskyctl status")
-        self.writer.goes_on()
+        self.await_writes()
         self.narrator.verified(f"{self.victim} lost power and was reported; writes continued")
 
     def rebuild(self) -> None:
@@ -142,26 +217,29 @@ class Scenario:
                 self.narrator.lines(shown := state)
             return view.health == "redundant" and self.victim not in self.replica_hosts()
 
-        eventually("the volume is redundant again", rebuilt, 150)
+        self.wait("the volume to be redundant again", rebuilt, 150)
         self.type(self.hosts.manager, f"vastskyctl volume show {VOLUME}")
-        self.writer.goes_on(3)
+        self.await_writes(3)
         where = " and ".join(sorted(self.replica_hosts()))
         self.narrator.verified(f"the lost replica was rebuilt online; replicas are on {where}")
 
     def verify(self) -> None:
         self.narrator.step("Stop writing, and verify the file and the disks")
+        self.narrator.awaited = "the writer to stop"
         written = self.writer.end()
         require(written["acknowledged"] == self.writer.count(), "the writer's log is incomplete")
         self.narrator.verified(
             f"{written['acknowledged']:.0f} writes were acknowledged and none failed;"
             f" the longest took {written['longest_stall_s']:.1f} s"
         )
+        self.narrator.awaited = "the verification of the file"
         self.writer.verify()
         self.narrator.verified("every block of the file holds its last acknowledged write")
         self.type(self.head, f"umount {FOLDER}")
         self.verify_replicas(self.head)
 
     def verify_replicas(self, head: str) -> None:
+        self.narrator.awaited = "the comparison of the replicas"
         with tempfile.NamedTemporaryFile() as log:
             Path(log.name).write_bytes(self.writer.guest.get(self.writer.notes))
             wanted = set(last_acknowledged(Path(log.name), self.writer.slots).values())
