@@ -97,7 +97,7 @@ MUTANTS = (
         "managers-failed-move-leaves-one",
         "a failed move to another rack reduces the cluster to one manager",
         "vastskyd/manager/rules/hosts/managers.py",
-        ("*_fallback(context)", "cluster.manager"),
+        ("*fallback)", "cluster.manager)"),
         f"{_RACKS}::test_a_failed_move_keeps_three_managers",
     ),
     mutant(

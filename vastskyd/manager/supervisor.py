@@ -80,8 +80,7 @@ class ManagerSupervisor:
     ) -> None:
         """`shared` is the replicated store, which replaces `database` if there are several
         managers. It is None on a host that cannot become one of several managers.
-        `followed_generation` returns the generation of the leader that this host obeys.
-        """
+        `followed_generation` returns the generation of the leader that this host obeys."""
         self._identity = identity
         self._database = database
         self._shared = shared
@@ -267,12 +266,9 @@ class ManagerSupervisor:
             raise TypeError("this host has no shared records")
         async with self._switching:
             await self._end_manager()
-            yields_s = leases * self._shared.limits.lease_s
-            self._replace_current(
-                Standby(
-                    self._identity.node, self._shared, self._peers, self._clock, yields_s=yields_s
-                )
-            )
+            node, yields_s = self._identity.node, leases * self._shared.limits.lease_s
+            standby = Standby(node, self._shared, self._peers, self._clock, yields_s=yields_s)
+            self._replace_current(standby)
 
     def _restart_service(self) -> None:
         self._current = self._next_service()
