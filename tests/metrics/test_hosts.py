@@ -12,7 +12,7 @@ from tests.sim.cluster import TOGETHER, SimCluster
 from tests.sim.fixtures.volumes import attached
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import CaChange
+from vastskyd.model.ca_change import CaChange
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import NoteCertificates, ShownCertificate, Validity
 from vastskyd.model.units import MIB

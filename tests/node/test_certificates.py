@@ -35,8 +35,9 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import EventList
+from vastskyd.model.ca_change import CaChange, CaStep
 from vastskyd.model.cluster.manager_records import Generation
-from vastskyd.model.cluster.records import CaChange, CaStep, Cluster, Role
+from vastskyd.model.cluster.records import Cluster, Role
 from vastskyd.model.cluster.records import Node as NodeRecord
 from vastskyd.model.errors import (
     BusyError,

@@ -13,7 +13,7 @@ from tests.sim.cluster import THREE_MANAGERS, TOGETHER
 from tests.sim.fixtures.fault_plans import RandomFaults
 from tests.tiers import long_except
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import CaStep
+from vastskyd.model.ca_change import CaStep
 from vastskyd.model.errors import NotLeadingError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import CA_LIFE_S, NODE_LIFE_S, ClusterCas

@@ -16,7 +16,7 @@ from vastskyd.manager.commands.managers import shares_ca
 from vastskyd.manager.rules.hosts.revocation import membership
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.records import CaChange, CaStep
+from vastskyd.model.ca_change import CaChange, CaStep
 from vastskyd.model.errors import (
     ConflictError,
     DamagedError,

@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.model.ca_change import CaStep
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY
-from vastskyd.model.cluster.records import CaStep, Cluster
+from vastskyd.model.cluster.records import Cluster
 from vastskyd.model.ids import NodeId
 
 _DEPARTED_MAX = 16

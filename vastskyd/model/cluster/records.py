@@ -9,6 +9,7 @@ from typing import ClassVar, Final, NamedTuple
 
 import msgspec
 
+from vastskyd.model.ca_change import CaChange
 from vastskyd.model.cluster.backups import BackupPlan, BackupSource, Origin
 from vastskyd.model.cluster.histories import ForcedAttach, History
 from vastskyd.model.cluster.keys import header_bytes
@@ -95,26 +96,6 @@ class FailureDomain(StrEnum):
 
     HOST = "host"
     DISK = "disk"  # copies may share a host, and are lost with it
-
-
-class CaStep(StrEnum):
-    NONE = "none"
-    MADE = "made"  # the new CA exists and is being distributed to hosts
-    SIGNS = "signs"  # the new CA issues certificates; the old one is still trusted
-
-
-class CaChange(SparseRecord):
-    """The state of the cluster's CA and its rotation."""
-
-    wanted: bool = False
-    """An administrator asked for a CA with a new key, which does not exist yet."""
-    ends_s: PointInTime = 0.0
-    """When the CA that signs certificates expires; 0 if not known."""
-    step: CaStep = CaStep.NONE
-    since_s: PointInTime = 0.0
-    """When the rotation reached this step."""
-    waits_for: tuple[NodeId, ...] = ()
-    """The hosts that have not completed this step."""
 
 
 class Cluster(SparseRecord):

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import ClassVar, Final
 
 from vastskyd.model.api.requests import ChangeRequest
-from vastskyd.model.cluster.records import CaChange, CaStep
+from vastskyd.model.ca_change import CaChange, CaStep
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import PointInTime, Record
 
