@@ -23,7 +23,6 @@ _SCAN_TIMEOUT_S = 30.0
 # An unmount first writes all cached data.
 _RELEASE_TIMEOUT_S = 300.0
 _SYNC_TIMEOUT_S = 90.0
-_TERMINAL_FIELD = 4  # tty_nr in proc_pid_stat(5), counted from the end of the name
 
 
 def phase_of(jobs: str) -> ShutdownPhase:
@@ -48,13 +47,14 @@ class SystemdShutdown:
     async def stop_programs(self, devices: tuple[str, ...], *, kill: bool) -> tuple[str, ...]:
         scan = partial(stack_users.programs, devices)
         found = await self._calls.call(scan, _SCAN_TIMEOUT_S, "find the programs that use volumes")
-        for pid in found:
+        exiting = set(self._signalled)
+        for pid in sorted(found):
             with suppress(ProcessLookupError):
                 if kill:
                     os.kill(pid, signal.SIGKILL)
                 elif pid not in self._signalled:
                     self._signalled.add(pid)
-                    _terminate(pid)
+                    _terminate(pid, exiting)
         return tuple(f"{name} (pid {pid})" for pid, name in found.items())
 
     async def release(self, devices: tuple[str, ...]) -> tuple[str, ...]:
@@ -87,10 +87,17 @@ def _flush(device: str) -> None:
         os.fsync(file)
 
 
-def _terminate(pid: int) -> None:
-    """Sends the signals of systemd's final shutdown step. An interactive shell ignores SIGTERM."""
-    fields = (sysfs.attribute(Path(f"/proc/{pid}/stat")) or "").rpartition(")")[2].split()
+def _terminate(pid: int, exiting: set[int]) -> None:
+    """Sends the signals of systemd's final shutdown step, unless an `exiting` process has started
+    this one to save its data. An interactive shell ignores SIGTERM."""
+    status = sysfs.attribute(Path(f"/proc/{pid}/stat"))
+    if not status:
+        return
+    _state, parent, _group, _session, terminal, *_ = status.rpartition(")")[2].split()
+    if int(parent) in exiting:
+        exiting.add(pid)
+        return
     os.kill(pid, signal.SIGTERM)
-    if fields and fields[_TERMINAL_FIELD] != "0":
+    if terminal != "0":
         os.kill(pid, signal.SIGHUP)
     os.kill(pid, signal.SIGCONT)

@@ -24,7 +24,7 @@ cd '/mnt/a $b'
 dd if=/dev/zero of=swap bs=1M count=1 && chmod 600 swap && mkswap swap && swapon swap
 mkfs.ext4 -q image 8M && mount -m -o loop image /mnt/loop && echo nested >/mnt/loop/file
 mount -m -t tmpfs none below
-stray sh -c 'trap "sleep 3; echo stray >file; exit" TERM; while :; do sleep 9 & wait; done'
+stray sh -c 'trap "sleep 3 && echo stray >file; exit" TERM; while :; do sleep 9 & wait; done'
 cd / && mkfs.ext4 -q /dev/vastsky/private
 stray unshare -m sh -c 'mount /dev/vastsky/private /opt; echo private | tee /opt/file >/run/ready
     exec sleep 999'
