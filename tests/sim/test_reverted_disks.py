@@ -353,3 +353,31 @@ async def test_volume_that_is_only_read_causes_no_commit_and_no_write(
         await site.get()
         await asyncio.sleep(ADVANCE_S)
     assert work() == before
+
+
+@pytest.mark.parametrize("is_reverted", [False, True])
+@machines(2)
+async def test_manager_that_cannot_record_generations_still_sends_them(
+    site: Machines, is_reverted: bool
+) -> None:
+    await site.fill(head="n1")
+    image, (disk,) = DiskImage(site, "n2"), site.state().disks_of("n2")
+    site.world.full_stores["n1"] = None
+    await site.overwrite()
+    sender = site.members["n1"].manager._current._sender
+    revision = sender.revision
+    if is_reverted:
+        await site.revert(["n2"], image, off_s=1)
+    else:
+        site.world.kill_daemon("n2")
+        await asyncio.sleep(20)
+        site.world.hosts["n2"].kill_export_server("n1")
+        await asyncio.wait_for(site.put(NEW), 60)
+    assert sender.revision == revision + 1, "changes that were not stored cause no new state"
+    assert site.state().disks[disk.id].generation == disk.generation
+    found = choose(tuple(site.world.hosts["n2"].media[0].slots))
+    assert bool(found.description.outdated) == is_reverted
+    site.world.full_stores.clear()
+    await site.heals()
+    assert await site.get() == {NEW}
+    assert ("disk-reverted" in site.event_kinds()) == is_reverted

@@ -112,4 +112,11 @@ MUTANTS = (
         ("return is_true and ", "return "),
         f"{_MANAGER}::test_only_a_real_and_unknown_stamp_proves_a_rollback",
     ),
+    mutant(
+        "age-needs-a-writable-database",
+        "a disk that is reverted while the database is full serves old data",
+        "vastskyd/manager/rules/hosts/ages.py",
+        ("context.unrecorded_generations.get(disk.id, 0)", "0"),
+        f"{_DISKS}::test_manager_that_cannot_record_generations_still_sends_them[True]",
+    ),
 )

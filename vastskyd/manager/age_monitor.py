@@ -8,7 +8,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.ages import Stamp
 from vastskyd.model.cluster.identity import Identity, leave_command
 from vastskyd.model.errors import ConflictError, DamagedError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.protocol.host_inventory import InventoriedHost
 
 
@@ -39,10 +39,12 @@ def rejoin_error(identity: Identity, hosts: Iterable[InventoriedHost]) -> Confli
 
 
 class AgeMonitor:
-    """`witness` is a host that has seen a commit which the database lacks."""
+    """`witness` is a host that has seen a commit which the database lacks. `unrecorded` has
+    the generations that desired states need even if the database is full."""
 
     def __init__(self) -> None:
         self.witness: NodeId | None = None
+        self.unrecorded: dict[DiskId, int] = {}
         self._interrupted: set[NodeId] = set()
         self._batch_s = 0.0
 
@@ -59,6 +61,7 @@ class AgeMonitor:
         records = context.records
         for node in sorted(self._interrupted):
             ages.record_generations(context, records.disks_of(node))
+            self.unrecorded |= {disk.id: disk.generation for disk in records.disks_of(node)}
         if context.monotonic_s >= self._batch_s:
             self._batch_s = context.monotonic_s + ages.BATCH_S
             ages.record_batch(context)
@@ -69,3 +72,4 @@ class AgeMonitor:
 
     def committed(self) -> None:
         self._interrupted.clear()
+        self.unrecorded.clear()

@@ -275,10 +275,15 @@ class Manager:
         context = self._apply_rules()
         self._probes.ping(sorted(context.to_ping))
         self._reported = report_absences(context, self._reported)
-        await self._commit(context)
-        self._pending.settle(context.records, RestJudge(context).rest_of)
-        if self._store.error:
-            await self._store.retry(self._state)
+        try:
+            await self._commit(context)
+            self._pending.settle(context.records, RestJudge(context).rest_of)
+            if self._store.error:
+                await self._store.retry(self._state)
+        except NoSpaceError:
+            if self._tells_nodes and not self._ages.witness:
+                self._sender.push_owed()  # a restarted host still needs the committed state
+            raise
         self._knows_all = self._knows_all or not self._pending.waiting
         self._push_changes()
         if self.is_behind:
@@ -392,6 +397,7 @@ class Manager:
             history=self._history,
             networks_down=self._networks.down,
             duplicates=self._peers.duplicates(),
+            unrecorded_generations=self._ages.unrecorded,
             rivals=self._peers.rivals(),
         )
 

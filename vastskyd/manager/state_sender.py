@@ -55,7 +55,12 @@ class StateSender:
         """Gives the desired states that have changed a new revision, and sends them."""
         context = self._context()
         outdated = self._desired.outdated(context, context.pending.take_unsent())
-        for node in sorted(outdated | self._outdated.keys()):
+        self._outdated.update(dict.fromkeys(outdated))
+        self.push_owed()
+
+    def push_owed(self) -> None:
+        """Sends the states that nodes are known to lack, as after they have connected."""
+        for node in sorted(self._outdated):
             if self._node_status[node].online and self._is_member(node):
                 self.revision += 1
                 self._node_status[node] = msgspec.structs.replace(

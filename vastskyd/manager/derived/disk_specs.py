@@ -1,6 +1,7 @@
 """Builds the parts of desired states that describe disks."""
 
 from vastskyd.manager.derived.health import smart_warnings
+from vastskyd.manager.rules.hosts.ages import required_generation
 from vastskyd.manager.rules.hosts.disk_discovery import what_is_on, why_not_enrolled
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.cluster.disks import Disk, DiskState, ExtentState
@@ -31,7 +32,7 @@ def disk_spec(context: PlanningContext, disk: Disk, names: VolumeNames) -> DiskS
         info=manager_disk_info(context, disk, names),
         disk_class=disk.disk_class,
         histories=(disk.history, context.records.the_cluster().history.number),
-        generation=disk.generation,
+        generation=required_generation(context, disk),
         copy_generation=disk.copy_generation,
         stamp=disk.stamp,
         undeleted=tuple(each for each in disk.undeleted if each in context.records.volumes),

@@ -42,7 +42,7 @@ from vastskyd.model.errors import (
     NotFoundError,
     VastskyError,
 )
-from vastskyd.model.ids import SHORT_ID_DIGITS, ExtentId, JobId, NodeId, VolumeId
+from vastskyd.model.ids import SHORT_ID_DIGITS, DiskId, ExtentId, JobId, NodeId, VolumeId
 from vastskyd.model.ranges import difference
 
 
@@ -130,6 +130,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     history: WorkHistory = msgspec.field(default_factory=WorkHistory)
     networks_down: Mapping[tuple[NodeId, int], float] = {}
     duplicates: Mapping[NodeId, tuple[str, str]] = {}
+    unrecorded_generations: Mapping[DiskId, int] = {}  # see AgeMonitor
     rivals: list[NodeId] = []
     warnings: list[str] = []
     new_volumes: list[VolumeId] = []  # those that have yet to get the settings of policies

@@ -65,9 +65,14 @@ def proves_rollback(records: ClusterState, node: NodeId, stamp: Stamp) -> bool:
 # --- disks ----------------------------------------------------------------------------------
 
 
+def required_generation(context: PlanningContext, disk: Disk) -> int:
+    """Returns the generation below which the disk's host must treat it as reverted."""
+    return max(disk.generation, context.unrecorded_generations.get(disk.id, 0))
+
+
 def _known_generation(context: PlanningContext, disk: Disk) -> int:
     status = context.node_status[disk.node].disks.get(disk.id)
-    return max(disk.generation, status.generation if status else 0)
+    return max(required_generation(context, disk), status.generation if status else 0)
 
 
 def record_generations(context: PlanningContext, disks: Iterable[Disk]) -> None:
