@@ -73,3 +73,8 @@ def connect(machine: Guest, served: dict[str, str]) -> str:
     machine.run(f"{record} --login", 60)
     link = f"/dev/disk/by-path/ip-{PORTAL}-iscsi-{served['target']}-lun-0"
     return machine.run(f"udevadm wait --timeout=30 {link} && echo {link}", 60).stdout.strip()
+
+
+def needs_recovery(guest, device: str) -> bool:
+    """Returns whether an ext4 file system is neither frozen nor cleanly unmounted."""
+    return "needs_recovery" in guest.run(f"dumpe2fs -h {device}").stdout

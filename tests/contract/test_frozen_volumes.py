@@ -4,12 +4,12 @@ freezes file systems."""
 import asyncio
 import os
 from functools import partial
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 
 from tests.contract.lab_world import aside
-from tests.contract.mirror_fixtures import leg_name
+from tests.contract.mirror_fixtures import held, leg_name
 from tests.contract.pool_fixtures import DATA, NAME, make_pooled, shown
 from tests.contract.world import World
 from vastskyd.kernel.call_client import CallClient
@@ -21,9 +21,8 @@ from vastskyd.model.errors import BusyError
 PLACE = "/run/contract-frozen"
 
 
-async def test_file_system_resumes_after_an_abandoned_freeze(world: World) -> None:
-    """No signal ends that wait. The kernel suspends the volume as soon as the legs answer, and then
-    it has to be resumed."""
+async def test_suspend_does_not_wait_for_the_file_system(world: World) -> None:
+    """No signal would end the wait of a freeze, so the second attempt would be refused."""
     pooled = await make_pooled(world)
     device = await pooled.pooled(8 << 20)
     await aside(f"mke2fs -q -t ext4 {device} && mkdir -p {PLACE} && mount {device} {PLACE}")
@@ -31,18 +30,17 @@ async def test_file_system_resumes_after_an_abandoned_freeze(world: World) -> No
         await aside(f"dd if=/dev/zero of={PLACE}/file bs=64k count=20 status=none")
         for disk in pooled.disks:
             await world.fail_path(disk)
+        write = asyncio.ensure_future(aside(f"sync {PLACE}/file"))
+        assert await held(write)
         async with CallClient(start()) as calls:
-            with pytest.raises(BusyError, match="have not completed"):
-                await calls.call(partial(pool_steps.suspend_in_time, DATA), 30, "suspend")
-            with pytest.raises(BusyError, match="earlier attempt"):
-                await calls.call(partial(pool_steps.suspend_in_time, DATA), 30, "suspend")
-            for number, disk in enumerate(pooled.disks):
-                await world.mend_path(disk)
-                await world.kernel.dm.retry_leg(leg_name(number))
-            await aside(f"timeout 60 dd if=/dev/zero of={PLACE}/more bs=4k count=1 conv=fsync")
-            async with asyncio.timeout(20):
-                while (await shown(world, DATA)).suspended:  # noqa: ASYNC110 - polled for a test
-                    await asyncio.sleep(0.05)
+            for _ in range(2):
+                with pytest.raises(BusyError, match="have not completed"):
+                    await calls.call(partial(pool_steps.suspend_in_time, DATA), 30, "suspend")
+        assert not (await shown(world, DATA)).suspended
+        for number, disk in enumerate(pooled.disks):
+            await world.mend_path(disk)
+            await world.kernel.dm.retry_leg(leg_name(number))
+        await asyncio.wait_for(write, 60)
         await pooled.copy(1)
     finally:
         await aside(f"umount {PLACE}")
@@ -78,7 +76,7 @@ async def test_pool_that_fills_during_the_freeze_can_be_extended(
     await aside(f"mke2fs -q -t ext4 -O ^has_journal {device}")
     await pooled.pooled()
     await pooled.copy(1)
-    monkeypatch.setattr(thin_pools, "subprocesses", Mock(BY_SYSTEMD=(), run=AsyncMock()))
+    monkeypatch.setattr(thin_pools.freeze, "sync", AsyncMock())
     if is_mounted:
         await aside(f"mkdir -p {PLACE} && mount {device} {PLACE}")
     descriptor = os.open(f"{PLACE}/file" if is_mounted else device, os.O_WRONLY | os.O_CREAT)

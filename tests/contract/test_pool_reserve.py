@@ -115,3 +115,14 @@ async def test_full_pool_of_an_earlier_release_gets_its_reserve_when_it_grows(wo
     assert await has_reserve(pooled)
     for at in range(FIRST_MIB + 2):
         assert await pooled.read(device, at) == BLOCK
+
+
+async def test_pool_gets_its_reserve_when_a_deletion_frees_space(world):
+    pooled, device = await make_volume(world)
+    await world.send_to_pool(NAME.dm_name(), f"delete {pool_tables.RESERVE_DEVICE}")
+    for at in range(FIRST_MIB):
+        await pooled.write(device, at, WHOLE)
+    await pooled.remove()
+    await pooled.pools.ensure_pool(NAME, table(pooled, FIRST_MIB), new=False)
+    await pooled.pools.take_step(NAME, PoolStep(2, StepKind.DELETE, 1), "")
+    assert await has_reserve(pooled)

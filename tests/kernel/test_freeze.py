@@ -3,31 +3,41 @@
 import asyncio
 import os
 from pathlib import Path
-from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from vastskyd.kernel import freeze, subprocesses
+from vastskyd.kernel.mount_search import Place
+from vastskyd.kernel.mounts import Mount, read_mounts
 
 FSFREEZE = """#!/bin/sh
 echo "$1" >>calls
 while [ -e blocked ]; do sleep 0.01; done
-[ ! -e refused ]
+[ ! -e refused ] || { echo busy >&2; exit 1; }
 """
 
 
 @pytest.fixture
 def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    for name, text in (("fsfreeze", FSFREEZE), ("mountpoint", "#!/bin/sh\necho 252:3\n")):
-        (tmp_path / name).write_text(text)
-        (tmp_path / name).chmod(0o755)
+    (tmp_path / "fsfreeze").write_text(FSFREEZE)
+    (tmp_path / "fsfreeze").chmod(0o755)
     (tmp_path / "calls").touch()
     monkeypatch.setattr(freeze, "_BY_SYSTEMD", ())
     monkeypatch.setattr(freeze, "_THAW_TIMEOUT_S", 600)
     monkeypatch.setattr(freeze, "HOLD_MAX_S", 600)
-    monkeypatch.setattr(os, "uname", lambda: Mock(release="6.12.117+deb13-amd64"))
     monkeypatch.setitem(subprocesses.ENVIRONMENT, "PATH", f"{tmp_path}:/usr/bin:/bin")
     return tmp_path
+
+
+def mounts() -> list[Mount]:
+    return read_mounts(Path("/proc/self/mountinfo").read_text())
+
+
+def mounted(place: Path, **changes: object) -> Place:
+    above = [each for each in mounts() if place.is_relative_to(each.point)]
+    mount = max(reversed(above), key=lambda each: len(each.point))
+    return Place(os.getpid(), replace(mount, point=str(place), **changes))
 
 
 def calls(place: Path) -> list[str]:
@@ -35,7 +45,7 @@ def calls(place: Path) -> list[str]:
 
 
 async def test_file_system_is_frozen_until_the_thaw(place: Path) -> None:
-    owner = await freeze.freeze(str(place), "252:3")
+    owner, _ = await freeze.freeze(mounted(place))
     assert calls(place) == ["--freeze"]
     await freeze.thaw(owner)
     assert calls(place) == ["--freeze", "--unfreeze"]
@@ -43,7 +53,7 @@ async def test_file_system_is_frozen_until_the_thaw(place: Path) -> None:
 
 async def test_forgotten_freeze_expires(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(freeze, "HOLD_MAX_S", 0.01)
-    owner = await freeze.freeze(str(place), "252:3")
+    owner, _ = await freeze.freeze(mounted(place))
     await owner.wait()
     assert calls(place) == ["--freeze", "--unfreeze"]
     await freeze.thaw(owner)
@@ -51,7 +61,7 @@ async def test_forgotten_freeze_expires(place: Path, monkeypatch: pytest.MonkeyP
 
 async def test_abandoned_freeze_is_thawed_when_it_completes(place: Path) -> None:
     (place / "blocked").touch()
-    task = asyncio.create_task(freeze.freeze(str(place), "252:3"))
+    task = asyncio.create_task(freeze.freeze(mounted(place)))
     while not calls(place):  # noqa: ASYNC110 - polled for a test
         await asyncio.sleep(0.01)
     task.cancel()
@@ -60,22 +70,19 @@ async def test_abandoned_freeze_is_thawed_when_it_completes(place: Path) -> None
     assert calls(place) == ["--freeze", "--unfreeze"]
 
 
-async def test_freeze_of_another_program_is_not_thawed(place: Path) -> None:
+async def test_freeze_of_another_program_is_not_thawed(
+    place: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     (place / "refused").touch()
-    assert await freeze.freeze(str(place), "252:3") is None
+    assert await freeze.freeze(mounted(place)) is None
     assert calls(place) == ["--freeze"]
+    assert caplog.messages == [f"cannot freeze '{place}' for a snapshot: busy"]
 
 
 async def test_other_file_system_on_the_mount_point_is_not_frozen(place: Path) -> None:
-    assert await freeze.freeze(str(place), "252:4") is None
-    assert calls(place) == []
-
-
-async def test_old_kernel_freezes_in_the_suspend(
-    place: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(os, "uname", lambda: Mock(release="6.1.0-40-amd64"))
-    assert await freeze.freeze(str(place), "252:3") is None
+    covered = next(each for each in mounts() if each.kind == "proc")
+    assert await freeze.freeze(mounted(place, id=covered.id, number=covered.number)) is None
+    assert await freeze.freeze(mounted(place, number=covered.number)) is None, "its ID was reused"
     assert calls(place) == []
 
 

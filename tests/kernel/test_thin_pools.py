@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import math
 from collections.abc import Callable, Iterator
 from typing import Any
 from unittest.mock import AsyncMock, Mock, patch
@@ -32,7 +33,9 @@ class InlineDm:
     async def ask(self, _what: str, act: Callable[[], Any], _timeout_s: float = 0) -> Any:
         return act()
 
-    async def change(self, _name: str, _verb: str, act: Callable[[], Any], timeout_s: float) -> Any:
+    async def change(
+        self, _name: str, _verb: str, act: Callable[[], Any], timeout_s: float = 0
+    ) -> Any:
         return act()
 
 
@@ -42,18 +45,16 @@ def kernel() -> Iterator[Mock]:
     mock = Mock()
     mock.call.return_value = Mock(flags=Flag.NONE, uuid="", minor=3)
     mock.read.return_value = pool_tables.thin("252:1", 0, 80 * GIB)
-    mock.sync = AsyncMock()
-    mock.freeze.freeze = AsyncMock(return_value=Mock(returncode=None))
+    mock.sync = mock.freeze.sync = AsyncMock()
+    mock.freeze.freeze = AsyncMock(return_value=Mock(until_s=math.inf))
     mock.freeze.thaw = AsyncMock()
     with (
         patch.object(pool_steps.ioctl, "call", mock.call),
         patch.object(pool_steps, "active_table", mock),
         patch.object(pool_steps, "state", mock.state),
-        patch.object(thin_pools.device_users, "mounted_at", return_value=("/mnt",)),
-        patch.object(thin_pools.subprocesses, "run", mock.sync),
-        patch.object(thin_pools.sysfs, "device_number", return_value="252:3"),
+        patch.object(thin_pools.mount_search, "find", return_value="/mnt"),
         patch.object(thin_pools, "freeze", mock.freeze),
-        patch.object(pool_steps, "freeze", mock.freeze),
+        patch.object(thin_pools, "pool_reserve", mock.reserve),
     ):
         yield mock
 
@@ -88,11 +89,11 @@ async def test_file_system_is_synced_and_frozen_with_space(kernel: Mock) -> None
 
 async def test_volume_is_not_suspended_while_its_freeze_waits_for_space(kernel: Mock) -> None:
     kernel.state.return_value = fill(80)
-    extended, owner = asyncio.Event(), Mock(returncode=None)
+    extended, frozen = asyncio.Event(), Mock(until_s=math.inf)
 
-    async def freeze(*_: str, nested: bool) -> Mock:
+    async def freeze(_: str) -> Mock:
         await extended.wait()
-        return owner
+        return frozen
 
     kernel.freeze.freeze.side_effect = freeze
     pools = thin_pools.LinuxThinPools(InlineDm())
@@ -104,25 +105,27 @@ async def test_volume_is_not_suspended_while_its_freeze_waits_for_space(kernel: 
         extended.set()
         await pools.take_step(NAME, STEP, "volume")
     assert was_suspended(kernel)
-    kernel.freeze.freeze.assert_awaited_once_with("/mnt", "252:3", nested=True)
-    kernel.freeze.thaw.assert_awaited_once_with(owner)
+    kernel.freeze.freeze.assert_awaited_once_with("/mnt")
+    kernel.freeze.thaw.assert_awaited_once_with(frozen.owner)
 
 
 async def test_page_cache_of_an_unmounted_volume_is_written_first(kernel: Mock) -> None:
     kernel.state.return_value = fill(80)
     suspended = []
     kernel.freeze.write_back.side_effect = lambda _: suspended.append(was_suspended(kernel))
-    with patch.object(thin_pools.device_users, "mounted_at", return_value=()):
+    with patch.object(thin_pools.mount_search, "find", return_value=None):
         await thin_pools.LinuxThinPools(InlineDm()).take_step(NAME, STEP, "volume")
     assert (*suspended, was_suspended(kernel)) == (False, True)
 
 
-async def test_expired_freeze_is_repeated(kernel: Mock) -> None:
-    kernel.state.return_value = fill(80)
-    kernel.freeze.freeze.return_value = Mock(returncode=0)
+async def test_expired_freeze_is_repeated(kernel: Mock, stages: list[str]) -> None:
+    kernel.freeze.freeze.side_effect = lambda _: Mock(until_s=0)
     with pytest.raises(BusyError, match="thawed before"):
         await thin_pools.LinuxThinPools(InlineDm()).take_step(NAME, STEP, "volume")
-    assert not was_suspended(kernel)
+    assert stages == ["suspend", "resume", "thaw"]
+    with pytest.raises(BusyError, match="thawed before"):
+        await take_in_group(stages)
+    assert "create_snap" not in stages
 
 
 async def test_step_is_reported_after_the_thaw(kernel: Mock) -> None:
@@ -154,13 +157,15 @@ async def test_late_status_is_kept_for_the_next_caller() -> None:
     await pools.pool_status(NAME)
 
 
-@pytest.mark.parametrize("is_unmounted", [True, False])
-def test_suspend_skips_the_freeze_only_without_a_file_system(
-    kernel: Mock, is_unmounted: bool
-) -> None:
-    kernel.freeze.may_be_mounted.return_value = not is_unmounted
+def test_suspend_never_freezes(kernel: Mock) -> None:
     pool_steps.suspend_in_time("volume")
-    assert bool(kernel.call.call_args.kwargs["flags"] & Flag.SKIP_LOCKFS) is is_unmounted
+    assert kernel.call.call_args.kwargs["flags"] == Flag.SUSPEND | Flag.SKIP_LOCKFS
+
+
+async def test_deletion_restores_the_reserve(kernel: Mock, stages: list[str]) -> None:
+    kernel.reserve.ensure.side_effect = lambda _: stages.append("reserve")
+    await thin_pools.LinuxThinPools(InlineDm()).take_step(NAME, PoolStep(2, StepKind.DELETE, 1), "")
+    assert stages == ["delete", "set_transaction_id", "reserve"]
 
 
 @pytest.mark.parametrize("is_full", [True, False])
@@ -232,7 +237,9 @@ def stages(kernel: Mock) -> list[str]:
 
     kernel.state.return_value = fill(80)
     kernel.call.side_effect = call
-    kernel.freeze.freeze.side_effect = lambda *_, **__: found.append("freeze") or Mock()
+    kernel.freeze.freeze.side_effect = lambda *_, **__: (
+        found.append("freeze") or Mock(until_s=math.inf)
+    )
     kernel.freeze.thaw.side_effect = lambda _: found.append("thaw")
     return found
 
@@ -249,16 +256,16 @@ async def take_in_group(stages: list[str], late: str = "") -> None:
 
 
 @pytest.mark.parametrize(
-    ("places", "order"),
+    ("place", "order"),
     [
-        (("/mnt",), "READY freeze suspend FROZEN SUSPENDED create_snap resume thaw"),
-        ((), "READY FROZEN suspend SUSPENDED create_snap resume"),
+        ("/mnt", "READY freeze FROZEN suspend SUSPENDED create_snap resume thaw"),
+        (None, "READY FROZEN suspend SUSPENDED create_snap resume"),
     ],
 )
 async def test_member_of_a_group_meets_the_others_at_each_stage(
-    stages: list[str], places: tuple[str, ...], order: str
+    stages: list[str], place: str | None, order: str
 ) -> None:
-    with patch.object(thin_pools.device_users, "mounted_at", return_value=places):
+    with patch.object(thin_pools.mount_search, "find", return_value=place):
         await take_in_group(stages)
     assert " ".join(stages) == f"{order} COPIED set_transaction_id"
 
@@ -269,7 +276,7 @@ async def test_member_of_a_failed_group_resumes_without_completing_its_step(
 ) -> None:
     with pytest.raises(TimeoutError):
         await take_in_group(stages, late)
-    assert stages[-2:] == ["resume", "thaw"]
+    assert stages[-2:] == ["freeze" if late == "frozen" else "resume", "thaw"]
 
 
 async def test_member_of_a_group_refuses_an_earlier_snapshot(stages: list[str]) -> None:

@@ -54,19 +54,22 @@ MUTANTS = (
     mutant(
         "progress-freeze-holds-suspend-lock",
         "a file system is frozen with the lock that an extension of its pool needs",
-        "vastskyd/kernel/devicemapper/thin_pools.py",
-        (
-            "await freeze.freeze(place, sysfs.device_number(device), nested=not is_base(volume))",
-            "None",
-        ),
-        "tests/kernel/test_thin_pools.py"
-        "::test_volume_is_not_suspended_while_its_freeze_waits_for_space",
+        "vastskyd/kernel/devicemapper/pool_steps.py",
+        (" | Flag.SKIP_LOCKFS", ""),
+        "tests/kernel/test_thin_pools.py::test_suspend_never_freezes",
+    ),
+    mutant(
+        "progress-snapshot-outlasts-freeze",
+        "a snapshot is taken after its freeze has expired",
+        "vastskyd/kernel/devicemapper/pool_steps.py",
+        ("time.monotonic() > frozen_until_s", "False"),
+        "tests/kernel/test_thin_pools.py::test_expired_freeze_is_repeated",
     ),
     mutant(
         "progress-freeze-of-covering-mount",
         "a file system that is mounted over the volume's is frozen",
         "vastskyd/kernel/freeze.py",
-        ("| grep -qx {number} &&", ">/dev/null &&"),
+        ("3<. &&", "3<.;"),
         "tests/kernel/test_freeze.py::test_other_file_system_on_the_mount_point_is_not_frozen",
     ),
     mutant(

@@ -1,6 +1,6 @@
 """Writes back a volume's cached data before a snapshot, without the device's suspend lock.
 
-A suspend does that too, but holds the lock meanwhile (lock_fs in drivers/md/dm.c). If the pool
+A suspend can do that too, but holds the lock meanwhile (lock_fs in drivers/md/dm.c). If the pool
 fills, the suspend waits for an extension, which needs the same lock (pool_presuspend in
 drivers/md/dm-thin.c).
 """
@@ -8,49 +8,75 @@ drivers/md/dm-thin.c).
 import asyncio
 import contextlib
 import ctypes
-import errno
+import logging
 import os
-from asyncio.subprocess import DEVNULL, PIPE, Process
+import time
+from asyncio.subprocess import PIPE, STDOUT, Process
+from typing import NamedTuple
 
-from vastskyd.kernel import modules, subprocesses
+from vastskyd.kernel import subprocesses
+from vastskyd.kernel.mount_search import Place
+from vastskyd.model.errors import DeviceError
+
+log = logging.getLogger(__name__)
 
 HOLD_MAX_S = 15
+_HOLD_MARGIN_S = 2  # the owner's timer starts before vastskyd learns of the freeze
 _THAW_TIMEOUT_S = 5.0
+_SYNC_TIMEOUT_S = 600.0
 
+# The path may lead elsewhere by now, and IDs of mounts are reused. The scripts avoid "$", which
+# systemd would expand. Nothing from a container is executed: only the directory is entered.
+_CHECK = """grep -qx 'mnt_id:.{place.mount.id}' /proc/self/fdinfo/3 3<. &&
+grep -q '^{place.mount.id} [0-9]* {place.mount.number} ' /proc/{place.pid}/mountinfo || exit
+"""
 # A process outside vastskyd's unit owns the freeze, so that the file system is thawed even if
-# vastskyd is killed. The script avoids "$", which systemd would expand.
-_SCRIPT = """trap '' PIPE TERM
-mountpoint --fs-devno . | grep -qx {number} && fsfreeze --freeze . || exit
-echo; timeout --signal=KILL {hold_s} cat; exec fsfreeze --unfreeze ."""
+# vastskyd is killed.
+_FREEZE = """trap '' PIPE TERM
+fsfreeze --freeze . || exit
+echo frozen; timeout --signal=KILL {hold_s} cat; exec fsfreeze --unfreeze ."""
 _BY_SYSTEMD = (*subprocesses.BY_SYSTEMD, "--pipe", "--")
 
-# From this version on, a suspend accepts a frozen file system (FREEZE_MAY_NEST in fs/super.c).
-_NESTS_FROM = (6, 8)
 _WRITE_AND_WAIT = 7  # SYNC_FILE_RANGE_WRITE_AND_WAIT in include/uapi/linux/fs.h
 
 
-async def freeze(place: str, number: str, *, nested: bool = True) -> Process | None:
-    """Freezes the file system of the device "major:minor" that is mounted at `place`, however long
-    that takes. It stays frozen until `thaw`, but at most for HOLD_MAX_S.
+class Frozen(NamedTuple):
+    """A freeze, which lasts until `thaw`, or at least until the monotonic time `until_s`."""
 
-    Returns the process that owns the freeze, or None if it is left to the suspend. `nested`: the
-    device that will be suspended is the mounted one, so the suspend freezes it too.
-    """
-    if nested and modules.kernel_version() < _NESTS_FROM:
-        return None
-    script = _SCRIPT.format(number=number, hold_s=HOLD_MAX_S)
+    owner: Process
+    until_s: float
+
+
+def _command(place: Place, script: str) -> tuple[str, ...]:
+    path = place.path.replace("$", "$$")
+    return (*_BY_SYSTEMD, "env", f"--chdir={path}", "sh", "-c", _CHECK.format(place=place) + script)
+
+
+async def sync(place: Place) -> None:
+    with contextlib.suppress(DeviceError):  # the freeze reports what is wrong
+        await subprocesses.run(_command(place, "exec sync --file-system ."), _SYNC_TIMEOUT_S)
+
+
+async def freeze(place: Place) -> Frozen | None:
+    """Freezes a file system, however long that takes. Returns None if it is frozen already, does
+    not support that, or is no longer mounted there."""
     owner = await asyncio.create_subprocess_exec(
-        *_BY_SYSTEMD, "env", f"--chdir={place}", "sh", "-c", script,
-        stdin=PIPE, stdout=PIPE, stderr=DEVNULL, env=subprocesses.ENVIRONMENT, cwd="/",
+        *_command(place, _FREEZE.format(hold_s=HOLD_MAX_S)),
+        stdin=PIPE, stdout=PIPE, stderr=STDOUT, env=subprocesses.ENVIRONMENT, cwd="/",
     )  # fmt: skip
     assert owner.stdout is not None  # noqa: S101  # it is a pipe
-    is_frozen = False
+    line = b"it is no longer mounted there"
     try:
-        is_frozen = bool(await owner.stdout.readline())
-    finally:
-        if not is_frozen:
-            await thaw(owner)
-    return owner if is_frozen else None
+        async for line in owner.stdout:
+            if line == b"frozen\n":
+                return Frozen(owner, time.monotonic() + HOLD_MAX_S - _HOLD_MARGIN_S)
+    except BaseException:
+        await thaw(owner)
+        raise
+    await thaw(owner)
+    reason = line.decode(errors="replace").strip()
+    log.warning("cannot freeze %r for a snapshot: %s", place.mount.point, reason)
+    return None
 
 
 async def thaw(owner: Process) -> None:
@@ -70,14 +96,3 @@ def write_back(device: str) -> None:
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     finally:
         os.close(descriptor)
-
-
-def may_be_mounted(device: str) -> bool:
-    """Returns whether the device is held exclusively, as a file system in any namespace would."""
-    try:
-        os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
-    except OSError as error:
-        if error.errno != errno.EBUSY:
-            raise
-        return True
-    return False

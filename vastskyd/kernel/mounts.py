@@ -25,8 +25,8 @@ def read_mounts(mountinfo: str) -> list[Mount]:
     (36, '98:0', '/mnt 2', '/mnt1', 'ext3', False, 35, '/dev/root')
     """
     mounts = []
-    for line in mountinfo.splitlines():
-        fields = line.split()
+    for line in mountinfo.split("\n"):  # the kernel does not escape other kinds of white space
+        fields = line.split(" ")
         if len(fields) > 5 and fields[0].isdigit():
             point, root = unescape(fields[4]), unescape(fields[3])
             kind, _, rest = line.partition(" - ")[2].partition(" ")

@@ -1,8 +1,9 @@
-"""Follows the documented remedies for thin pools that cannot be extended."""
+"""Fills thin pools, and follows the documented remedies for those that cannot be extended."""
 
 import pytest
 
-from tests.cluster.apart.remedy_fixtures import FIRST, HANG_S, SECOND, show, small_cluster
+from tests.cluster.apart.remedy_fixtures import FIRST, HANG_S, show, small_cluster
+from tests.cluster.volume_fixtures import needs_recovery
 from tools.cluster.cluster import enrol, eventually
 from tools.lab.progress import completes
 from vastskyd.kernel.devicemapper.pool_tables import RESERVE_DEVICE
@@ -40,41 +41,25 @@ def assert_deletion_releases_write(cluster, writes):
     cluster.healthy("one", limit_s=20)
 
 
-def freeze(cluster, head, name):
-    """Fills the pool in the snapshot of a container's file system. Returns a write to that."""
-    device = f"/dev/vastsky/{name}"
-    inside = f"nsenter -m -t $(systemctl show -P MainPID {name})"
-    cluster.ctl(f"volume create {name} 64M --attach {head.name}")
-    head.run(f"systemd-run --unit {name} -p Type=exec -p PrivateMounts=yes sleep {HANG_S}")
-    head.run(f"mkfs.ext4 -qb 4096 -N 64 -E nodiscard {device} && {inside} mount {device} /mnt")
-    head.run(f"{inside} sh -c 'echo kept >/mnt/synced && fallocate -l 40M /mnt/big; sync -f /mnt'")
-    cluster.ctl(f"snapshot create {name}@old")
-    head.run(f"{NO_WRITE_BACK} && {inside} {OVERFILL} of=/mnt/big conv=notrunc")
-    cluster.ctl(f"snapshot create {name}@new --no-wait")
-    await_full(head, cluster.volume(name).id)
-    return head.begin(f"{inside} touch /mnt/thawed", HANG_S, check=False)
-
-
-@pytest.fixture(scope="class")
-def frozen(debs):
-    with small_cluster(debs, {FIRST: 1, SECOND: 1}) as cluster:
-        cluster.lab.each(lambda guest: enrol(guest, "d0"))
-        writes = {name: freeze(cluster, cluster[SECOND], name) for name in NAMES}
-        await_stuck(cluster, cluster[SECOND], writes)
-        yield cluster, writes
-
-
-class TestFrozenFileSystem:
-    def test_deleting_a_snapshot_thaws_it(self, frozen):
-        assert_deletion_releases_write(*frozen)
-
-    def test_failover_makes_it_usable_on_another_head(self, frozen):
-        cluster, writes = frozen
-        assert not writes["two"].done()
-        cluster.ctl(f"volume failover two {FIRST} --yes")
-        mount = "mount /dev/vastsky/two /mnt && touch /mnt/new && sync -f /mnt && cat /mnt/synced"
-        assert show(cluster[FIRST], mount) == "kept\n"
-        assert completes(writes["two"], 30), "the former head is still frozen"
+def test_snapshot_of_a_container_mount_may_fill_the_pool(debs):
+    device, place = "/dev/vastsky/one", "'/mnt/${a} %i'"  # systemd must expand nothing
+    inside = "nsenter -m -t $(systemctl show -P MainPID container)"
+    with small_cluster(debs, {FIRST: 2}) as cluster:
+        head = cluster[FIRST]
+        enrol(head, "d0", "d1")
+        cluster.ctl("volume create one 64M --attach")
+        head.run(f"systemd-run --unit container -p Type=exec -p PrivateMounts=yes sleep {HANG_S}")
+        head.run(f"mkfs.ext4 -qb 4096 -N 64 -E nodiscard {device} && mkdir {place}")
+        head.run(f"{inside} mount {device} {place} && {inside} fallocate -l 40M {place}/big")
+        cluster.ctl("snapshot create one@old")
+        fill = OVERFILL.replace("zero", "urandom")
+        head.run(f"{NO_WRITE_BACK} && {inside} {fill} of={place}/big conv=notrunc")
+        cluster.ctl("snapshot create one@new")
+        head.run(f"{inside} touch {place}/thawed")
+        cluster.ctl("volume attach one@new")
+        assert needs_recovery(head, device)
+        assert not needs_recovery(head, f"{device}@new")
+        head.run(f"debugfs -R 'cat big' {device}@new | {inside} cmp - {place}/big", 60)
 
 
 def deadlock(head, name, volume_id):

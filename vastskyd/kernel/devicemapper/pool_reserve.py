@@ -56,7 +56,7 @@ def protected(name: PoolName) -> Iterator[None]:
 
 def ensure(name: PoolName) -> None:
     """Allocates the reserve if the pool can spare it. A failure does not keep the pool from
-    working, and its next growth tries again."""
+    working, and its next growth or deletion tries again."""
     if name in _reserved:
         return
     found = pool_steps.state(name)

@@ -4,10 +4,10 @@ The pool's transaction id is the number of the last completed step.
 """
 
 import errno
+import math
 import time
 from functools import partial
 
-from vastskyd.kernel import freeze
 from vastskyd.kernel.devicemapper import active_table, ioctl, pool_tables, tables, timeouts
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.kernel.devicemapper.pool_tables import PoolState
@@ -34,7 +34,9 @@ def block_bytes(name: PoolName) -> int:
     return pool_tables.read_block_bytes(active_table.read(name.dm_name()))
 
 
-def take(name: PoolName, step: PoolStep, volume: str) -> float | None:
+def take(
+    name: PoolName, step: PoolStep, volume: str, frozen_until_s: float = math.inf
+) -> float | None:
     """Runs the step unless the pool has completed it, and resumes `volume` if it was left
     suspended. Returns the time at which a snapshot of the volume was created, if one was."""
     active_table.own(name.dm_name(), name.dm_uuid())
@@ -48,7 +50,7 @@ def take(name: PoolName, step: PoolStep, volume: str) -> float | None:
         case StepKind.CREATE:
             _change(name, f"create_thin {step.number}", errno.EEXIST)
         case StepKind.SNAPSHOT if volume and is_origin(step, volume):
-            created_s = _snapshot_volume(name, step, volume)
+            created_s = _snapshot_volume(name, step, volume, frozen_until_s)
         case StepKind.SNAPSHOT:
             _change(name, f"create_snap {step.number} {step.device}", errno.EEXIST)
         case StepKind.DELETE:
@@ -121,14 +123,16 @@ def check_space(name: PoolName, volume: str) -> PoolState:
     return found
 
 
-def _snapshot_volume(name: PoolName, step: PoolStep, volume: str) -> float | None:
+def _snapshot_volume(
+    name: PoolName, step: PoolStep, volume: str, frozen_until_s: float
+) -> float | None:
     """Creates the snapshot while the volume is suspended, as the kernel requires.
 
-    The suspend freezes a file system (lockfs) unless freeze.py has, and waits for all writes. Of an
-    encrypted volume only the dm-crypt device is suspended, which is the thin device's only writer.
+    The suspend waits for all writes. Of an encrypted volume only the dm-crypt device is suspended,
+    which is the thin device's only writer.
     """
     prepare_snapshot(name, volume)
-    suspend_in_time(volume)
+    suspend_in_time(volume, frozen_until_s)
     try:
         return create_snapshot(name, step)
     finally:
@@ -150,15 +154,16 @@ def create_snapshot(name: PoolName, step: PoolStep) -> float | None:
     return time.time() if is_new else None
 
 
-def suspend_in_time(volume: str) -> None:
-    """Suspends the volume, or raises BusyError and leaves it running."""
-    timeouts.within(WRITES_TIMEOUT_S, volume, partial(_suspend, volume), partial(resume, volume))
-
-
-def _suspend(volume: str) -> None:
-    device = f"/dev/dm-{ioctl.call(Command.DEV_STATUS, volume).minor}"
-    lockfs = Flag.NONE if freeze.may_be_mounted(device) else Flag.SKIP_LOCKFS
-    ioctl.call(Command.DEV_SUSPEND, volume, flags=Flag.SUSPEND | lockfs)
+def suspend_in_time(volume: str, frozen_until_s: float = math.inf) -> None:
+    """Suspends the volume, or raises BusyError and leaves it running. It must not freeze a file
+    system: see freeze.py."""
+    suspend = partial(
+        ioctl.call, Command.DEV_SUSPEND, volume, flags=Flag.SUSPEND | Flag.SKIP_LOCKFS
+    )
+    timeouts.within(WRITES_TIMEOUT_S, volume, suspend, partial(resume, volume))
+    if time.monotonic() > frozen_until_s:
+        resume(volume)
+        raise BusyError(f"the file system on {volume} was thawed before the snapshot")
 
 
 def resume(volume: str) -> None:

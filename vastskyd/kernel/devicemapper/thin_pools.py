@@ -6,9 +6,9 @@ A pool has a metadata device and a data device, named `map` and `space`: see poo
 import asyncio
 import contextlib
 import errno
+import math
 import os
 import subprocess
-from asyncio.subprocess import Process
 from collections.abc import Callable, Coroutine, Hashable
 from functools import partial
 from pathlib import Path
@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from vastskyd.kernel import device_users, direct_io, freeze, subprocesses, sysfs
+from vastskyd.kernel import direct_io, freeze, mount_search, sysfs
 from vastskyd.kernel.devicemapper import (
     active_table,
     ioctl,
@@ -29,13 +29,14 @@ from vastskyd.kernel.devicemapper import (
 )
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
+from vastskyd.kernel.mount_search import Place
 from vastskyd.kernel.queries import QUERY_TIMEOUT_S, Queries
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.views import ChangedRange
 from vastskyd.model.cluster.lost_ranges import Located
 from vastskyd.model.cluster.pools import PoolCondition, PoolStep, StepKind
-from vastskyd.model.device_names import LinkName, PoolName, is_base
-from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError
+from vastskyd.model.device_names import LinkName, PoolName
+from vastskyd.model.errors import BusyError, DeviceError, LateError, NotFoundError, VastskyError
 from vastskyd.model.ranges import Range
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import (
@@ -53,7 +54,6 @@ T = TypeVar("T")
 # Only a backstop: the thin tools take longer for larger volumes, and a retry would start again.
 TOOL_TIMEOUT_S = 86_400.0
 STEP_TIMEOUT_S = 30.0
-WRITE_BACK_TIMEOUT_S = 600.0
 _COLLISIONS_MAX = 2
 _PARTS = ("space", "map")
 # By default a full pool answers writes with "No space left on device" after 60 s.
@@ -142,21 +142,23 @@ class LinuxThinPools:
         self._abandon(name, lambda other: isinstance(other, PoolStep) and other != step)
         if step.kind is StepKind.DELETE:
             self._mapped.get(name, {}).pop(step.device, None)
-        owner = None
+        frozen = None
         if volume and step.kind is StepKind.SNAPSHOT:
             what = f"write back the cached data of {volume}"
             start = partial(self._freeze, name, step, volume)
-            owner = await self._in_background(what, (name, step), start)
-        if owner is None:
+            frozen = await self._in_background(what, (name, step), start)
+        if frozen is None:
             await self._take(name, step, volume)
+            if step.kind is StepKind.DELETE:  # a full pool may have space for its reserve again
+                with contextlib.suppress(VastskyError):
+                    reserve = partial(pool_reserve.ensure, name)
+                    await self._dm.change(name.dm_name(), "reserve a block in", reserve)
             return
         self._frozen[name] = step.number
         try:
-            if owner.returncode is not None:
-                raise BusyError(f"the file system on {volume} was thawed before the snapshot")
-            await self._take(name, step, volume)
+            await self._take(name, step, volume, frozen.until_s)
         finally:
-            await freeze.thaw(owner)
+            await freeze.thaw(frozen.owner)
             del self._frozen[name]
 
     async def write_back(self, name: PoolName, step: PoolStep, volume: str) -> None:
@@ -166,20 +168,20 @@ class LinuxThinPools:
         await self._dm.ask(f"status of {name.dm_name()}", check)
 
     async def take_in_group(self, name: PoolName, step: PoolStep, volume: str, meet: Meet) -> None:
-        device, place = await self._dm.ask(f"mounts of {volume}", partial(_origin, step, volume))
+        _, place = await self._origin(step, volume)
         change = partial(self._dm.change, volume, "take a snapshot of", timeout_s=STEP_TIMEOUT_S)
         await change(partial(pool_steps.prepare_snapshot, name, volume))
         await meet("ready")
         async with contextlib.AsyncExitStack() as undo:
+            until_s = math.inf
             async with asyncio.timeout(pool_steps.WRITES_TIMEOUT_S):
-                if owner := await _freeze_mount(volume, device, place):
-                    undo.push_async_callback(freeze.thaw, owner)
+                if place and (frozen := await freeze.freeze(place)):
+                    undo.push_async_callback(freeze.thaw, frozen.owner)
+                    until_s = frozen.until_s
+            await meet("frozen")  # a file system may have its log or further data on other members
             undo.push_async_callback(change, partial(pool_steps.resume, volume))
-            # Mounted members come first: their freeze may write to a log on another member.
-            for stage, is_due in (("frozen", bool(place)), ("suspended", not place)):
-                if is_due:
-                    await change(partial(pool_steps.suspend_in_time, volume))
-                await meet(stage)
+            await change(partial(pool_steps.suspend_in_time, volume, until_s))
+            await meet("suspended")
             created_s = await change(partial(pool_steps.create_snapshot, name, step))
         if not created_s:
             raise DeviceError("an earlier attempt was interrupted")
@@ -187,8 +189,10 @@ class LinuxThinPools:
         await meet("copied")
         await self._take(name, step, "")
 
-    async def _take(self, name: PoolName, step: PoolStep, volume: str) -> None:
-        act = partial(pool_steps.take, name, step, volume)
+    async def _take(
+        self, name: PoolName, step: PoolStep, volume: str, frozen_until_s: float = math.inf
+    ) -> None:
+        act = partial(pool_steps.take, name, step, volume, frozen_until_s)
         lane = volume or name.dm_name()
         created_s = await self._dm.change(lane, "change the pool of", act, STEP_TIMEOUT_S)
         self._note_time(name, step, created_s)
@@ -199,31 +203,33 @@ class LinuxThinPools:
             times = (*self._times.get(name, ()), (step.number, created_s))
             self._times[name] = times[-SNAPSHOT_TIMES_MAX:]
 
-    async def _freeze(self, name: PoolName, step: PoolStep, volume: str) -> Process | None:
-        return await _freeze_mount(volume, *await self._write_back(name, step, volume))
+    async def _origin(self, step: PoolStep, volume: str) -> tuple[str, Place | None]:
+        return await self._dm.ask(f"mounts of {volume}", partial(_origin, step, volume))
 
-    async def _write_back(self, name: PoolName, step: PoolStep, volume: str) -> tuple[str, str]:
+    async def _freeze(self, name: PoolName, step: PoolStep, volume: str) -> freeze.Frozen | None:
+        await self._write_back(name, step, volume)
+        _, place = await self._origin(step, volume)  # mounts may have changed in a long sync
+        return await freeze.freeze(place) if place else None
+
+    async def _write_back(self, name: PoolName, step: PoolStep, volume: str) -> None:
         """Syncs the volume's file system, which keeps its freeze short, or else the page cache of
-        its device. Returns the device and the mount point.
+        its device.
 
         The freeze writes what has become dirty during the sync, which under a steady load is about
         as much again. Raises BusyError if that may fill the pool.
         """
-        device, place = await self._dm.ask(f"mounts of {volume}", partial(_origin, step, volume))
+        device, place = await self._origin(step, volume)
         if not place:
             if device:
                 act = partial(freeze.write_back, device)
                 await self._dm.ask(f"write back {volume}", act, TOOL_TIMEOUT_S)
-            return device, place
+            return
         what, check = f"status of {name.dm_name()}", partial(pool_steps.check_space, name, volume)
         before = await self._dm.ask(what, check)
-        sync = ("--", "sync", "--file-system", "--", place)
-        with contextlib.suppress(DeviceError):  # the freeze reports what is wrong
-            await subprocesses.run((*subprocesses.BY_SYSTEMD, *sync), WRITE_BACK_TIMEOUT_S)
+        await freeze.sync(place)
         after = await self._dm.ask(what, check)
         if after.size_bytes - after.used_bytes < 2 * (after.used_bytes - before.used_bytes):
             raise BusyError("the snapshot waits, because its pool is filling up")
-        return device, place
 
     async def delete_thin(self, name: PoolName, device: int) -> None:
         # Calls on the pool and on the volume may be blocked by the lack of the space that it frees.
@@ -292,18 +298,12 @@ class LinuxThinPools:
                 task.exception()  # or asyncio would log it
 
 
-async def _freeze_mount(volume: str, device: str, place: str) -> Process | None:
-    if not place:
-        return None
-    return await freeze.freeze(place, sysfs.device_number(device), nested=not is_base(volume))
-
-
-def _origin(step: PoolStep, volume: str) -> tuple[str, str]:
-    """Returns the device that the step will suspend and a mount point of it, or empty strings."""
+def _origin(step: PoolStep, volume: str) -> tuple[str, Place | None]:
+    """Returns the device that the step will suspend, if any, and a mount of it."""
     if not pool_steps.is_origin(step, volume):
-        return "", ""
-    kernel_name = _top_of(f"dm-{ioctl.call(Command.DEV_STATUS, volume).minor}")
-    return f"/dev/{kernel_name}", next(iter(device_users.mounted_at(kernel_name)), "")
+        return "", None
+    device = "/dev/" + _top_of(f"dm-{ioctl.call(Command.DEV_STATUS, volume).minor}")
+    return device, mount_search.find(device)
 
 
 def _top_of(kernel_name: str) -> str:

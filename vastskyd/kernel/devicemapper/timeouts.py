@@ -1,9 +1,8 @@
 """Times out device-mapper calls that wait too long for I/O.
 
 Each call runs in its own thread. A signal interrupts the wait of a suspend, which the kernel then
-rolls back (drivers/md/dm.c, __dm_suspend). The file system flush before that wait cannot be
-interrupted, and neither can a commit of a pool's metadata. Such a call is abandoned, and undone if
-it succeeds later.
+rolls back (drivers/md/dm.c, __dm_suspend). A commit of a pool's metadata cannot be interrupted.
+Such a call is abandoned, and undone if it succeeds later.
 """
 
 import signal

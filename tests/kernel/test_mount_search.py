@@ -1,0 +1,62 @@
+"""Finds and freezes real file systems that are mounted only in another namespace."""
+
+from contextlib import ExitStack
+
+import pytest
+
+from tests.kernel.loops import loop_device
+from tests.requirements import require_program
+from tests.transports.served.namespace import namespace
+from vastskyd.kernel import freeze, mount_search
+from vastskyd.model.units import MIB
+
+
+@pytest.fixture
+def devices(tmp_path_factory):
+    with ExitStack() as stack:
+        folders = (tmp_path_factory.mktemp("loop") for _ in range(3))
+        yield [stack.enter_context(loop_device(each, 128 * MIB)) for each in folders]
+
+
+@pytest.fixture
+def container(devices, monkeypatch):
+    monkeypatch.setattr(freeze, "_BY_SYSTEMD", ())
+    with namespace() as made:
+        made.sh("mount -t tmpfs none /mnt; mkdir /mnt/a /mnt/b")
+        yield made
+
+
+async def assert_freezes(container, device, point):
+    place = mount_search.find(device)
+    assert place.mount.point == point
+    frozen = await freeze.freeze(place)
+    try:
+        container.run("fsfreeze", "--unfreeze", point)  # it fails unless that one is frozen
+    finally:
+        await freeze.thaw(frozen.owner)
+
+
+async def test_covered_mounts_and_mounted_files_are_skipped(container, devices):
+    device, point = devices[0], "/mnt/two words\u00a0and\u2028more"
+    assert mount_search.find(device) is None
+    container.sh(f"""
+        mkfs.ext4 -q {device}; mount {device} /mnt/a
+        touch /mnt/a/file /mnt/file; mount --bind /mnt/a/file /mnt/file
+        mkdir '{point}'; mount --bind -o ro /mnt/a '{point}'
+        mount -t tmpfs none /mnt/a""")
+    await assert_freezes(container, device, point)
+    container.run("umount", point)
+    assert mount_search.find(device) is None
+
+
+@pytest.mark.long
+async def test_btrfs_is_found_by_each_of_its_devices(container, devices):
+    require_program("mkfs.btrfs", "btrfs-progs")
+    other, first, second = devices
+    container.sh(f"""
+        mkfs.btrfs -q {other}; mount {other} /mnt/a
+        mkfs.btrfs -q {first} {second}; mount -o device={second} {first} /mnt/b
+        btrfs subvolume create /mnt/b/sub; umount /mnt/b
+        mount -o device={second},subvol=sub {first} /mnt/b""")
+    for device, point in ((other, "/mnt/a"), (first, "/mnt/b"), (second, "/mnt/b")):
+        await assert_freezes(container, device, point)
