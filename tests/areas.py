@@ -44,7 +44,8 @@ AREAS = {
         "/test_placement_",
     ),
     "snapshots": Area(
-        "pool snapshot clone volume/export volume/import vastskyd/stream/",
+        "freeze.py mount_search.py"
+        " pool snapshot clone volume/export volume/import vastskyd/stream/",
         "kernel[thin] /test_snapshots_ /test_thin_ /test_clones_ /test_exports_ /test_database_"
         " /test_matrix_change_ /test_snapshot_groups_ /test_remedies_pools_",
     ),
@@ -106,7 +107,7 @@ AREAS = {
     "packages": Area("packaging/ pyproject.toml vastskyd/install/", "tests/packages/"),
     "upgrade": Area("vastskyd/model/ vastskyd/peers/ tools/releases/", "/test_upgrade_"),
     "cockpit": Area("cockpit/ vastskyd/dbus/", "/test_cockpit_"),
-    "lab": Area("tools/lab/", "tests/lab/"),
+    "lab": Area("tools/lab/", "tests/lab/ /test_log_searches_"),
     "smoke": Area("vastskyd/ tools/demo/ tools/cluster/", "tests/smoke/"),
 }
 

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.cluster.matrix import HEAD, row
+from tests.cluster.volume_fixtures import replayed_journal
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.hosts import MANAGER
 from tools.cluster.leaders import make_etcd_leader
@@ -143,6 +144,6 @@ def test_head_reboot_with_a_mount(cluster: Cluster) -> None:
         head.run("mkdir -p /mnt/r && mount /dev/vastsky/two /mnt/r")
         assert head.run("sha256sum < /mnt/r/file").stdout == wanted
         head.run("umount /mnt/r")
-        assert "recovering journal" not in head.run("journalctl -k -b -q -o cat").stdout
+        assert not replayed_journal(head, "/dev/vastsky/two")
         it.begin_again()
         cluster.power_on(victim)

@@ -12,7 +12,7 @@ import pytest
 
 from tests.cluster.conftest import lent
 from tests.cluster.matrix import HEAD
-from tests.cluster.volume_fixtures import ROOT, fstab_entry
+from tests.cluster.volume_fixtures import ROOT, fstab_entry, replayed_journal
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.hosts import MANAGER
 from tools.lab.guest import Guest
@@ -92,8 +92,7 @@ def test_a_mount_comes_at_boot_and_goes_at_shutdown(
     print(f"boot {number}: {time.monotonic() - begun_s:.0f} s")
     eventually("it is mounted", lambda: is_mounted(mounted), 120)
     assert mounted.run(f"sha256sum < {MOUNT}/file").stdout == wanted
-    kernel = mounted.run("journalctl -k -b -q -o cat").stdout
-    assert "recovering journal" not in kernel
+    assert not replayed_journal(mounted, "/dev/vastsky/vol-1")
     assert mounted.run(f"systemctl is-active {UNIT}").stdout.strip() == "active"
 
 

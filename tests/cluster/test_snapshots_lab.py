@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.cluster.volume_fixtures import CHECK, DATABASE
+from tests.cluster.volume_fixtures import CHECK, DATABASE, needs_recovery
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
 from tools.lab.guest import Guest
@@ -39,7 +39,8 @@ def test_a_deleted_file_is_brought_back(cluster: Cluster) -> None:
         head.run("rm /mnt/precious && sync -f /mnt")
         writer.goes_on()
         with snapshot_mounted(cluster, head, "data@monday"):
-            assert "recovering journal" not in head.run("journalctl -k -b -q -o cat").stdout
+            assert needs_recovery(head, device)
+            assert not needs_recovery(head, f"{device}@monday")
             head.run(f"cp {OLD}/precious /mnt")
         assert head.run("sha256sum < /mnt/precious").stdout == wanted
         writer.end()

@@ -78,3 +78,10 @@ def connect(machine: Guest, served: dict[str, str]) -> str:
 def needs_recovery(guest, device: str) -> bool:
     """Returns whether an ext4 file system is neither frozen nor cleanly unmounted."""
     return "needs_recovery" in guest.run(f"dumpe2fs -h {device}").stdout
+
+
+def replayed_journal(guest, device: str) -> bool:
+    """Returns whether the last mount of an ext4 file system had to recover it."""
+    log = guest.run(f'dmesg | grep -F "EXT4-fs ($(basename $(realpath {device})))"').stdout
+    *_, last_mount, _ = log.split(": mounted filesystem")
+    return "recovery complete" in last_mount

@@ -354,7 +354,7 @@ def test_snapshot_is_deleted_right_after_its_detach(caplog: pytest.LogCaptureFix
         assert sum("cipher" in name for name in cluster.stacks(HEAD)) == 1
 
     simulate(body)
-    assert "in use" not in caplog.text
+    assert "is in use" not in caplog.text
 
 
 @simulated()

@@ -47,7 +47,8 @@ def unnoticed(office, step):
         yield outcome
     assert not outcome.failed_requests
     assert not outcome.logged(TIMED_OUT)
-    assert not outcome.logged("Traceback.*|.*ordering cycle.*|.*stopping anyway|.* --force.*")
+    assert not outcome.logged("Traceback.*|.*ordering cycle.*|.* --force.*")
+    assert not outcome.logged(".*stopping anyway|.*have not taken over.*")
     assert not list(outcome.floods())
 
 

@@ -4,6 +4,7 @@ The tests share one cluster and its writers, whose data the last test verifies.
 """
 
 import json
+import re
 
 import pytest
 
@@ -155,7 +156,8 @@ def test_reboot(site):
     assert [line.split()[0] for line in stops.splitlines()] == ["Unmounted", "Stopping"]
     site.run(f"mdadm --detail --test {HOST_ARRAY}")
     assert not site.run("systemctl --failed --no-legend")
-    assert not site.run("journalctl -q -g 'ordering cycle|apparmor=.DENIED|^Traceback' || true")
+    journal = site[SERVER].run("journalctl -q -o cat", LIMIT_S).stdout
+    assert not re.findall(".*(?:ordering cycle|apparmor=.DENIED|Traceback).*", journal)
 
 
 def test_no_acknowledged_write_was_lost(shared_site):
