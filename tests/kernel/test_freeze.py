@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from vastskyd.kernel import freeze, subprocesses
-from vastskyd.kernel.mount_search import Place
+from vastskyd.kernel import subprocesses
+from vastskyd.kernel.devicemapper import freeze
+from vastskyd.kernel.devicemapper.mount_search import Place
 from vastskyd.kernel.mounts import Mount, read_mounts
 
 FSFREEZE = """#!/bin/sh

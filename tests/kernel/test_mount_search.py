@@ -7,7 +7,7 @@ import pytest
 from tests.kernel.loops import loop_device
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
-from vastskyd.kernel import freeze, mount_search
+from vastskyd.kernel.devicemapper import freeze, mount_search
 from vastskyd.model.units import MIB
 
 

@@ -68,7 +68,7 @@ MUTANTS = (
     mutant(
         "progress-freeze-of-covering-mount",
         "a file system that is mounted over the volume's is frozen",
-        "vastskyd/kernel/freeze.py",
+        "vastskyd/kernel/devicemapper/freeze.py",
         ("3<. &&", "3<.;"),
         "tests/kernel/test_freeze.py::test_other_file_system_on_the_mount_point_is_not_frozen",
     ),

@@ -16,11 +16,13 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from vastskyd.kernel import direct_io, freeze, mount_search, sysfs
+from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.devicemapper import (
     active_table,
+    freeze,
     ioctl,
     links,
+    mount_search,
     pool_changes,
     pool_reserve,
     pool_steps,
@@ -29,7 +31,7 @@ from vastskyd.kernel.devicemapper import (
 )
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
-from vastskyd.kernel.mount_search import Place
+from vastskyd.kernel.devicemapper.mount_search import Place
 from vastskyd.kernel.queries import QUERY_TIMEOUT_S, Queries
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.views import ChangedRange

@@ -15,7 +15,7 @@ from asyncio.subprocess import PIPE, STDOUT, Process
 from typing import NamedTuple
 
 from vastskyd.kernel import subprocesses
-from vastskyd.kernel.mount_search import Place
+from vastskyd.kernel.devicemapper.mount_search import Place
 from vastskyd.model.errors import DeviceError
 
 log = logging.getLogger(__name__)
