@@ -155,7 +155,8 @@ async def fail_once(cluster: SimCluster, fault: str) -> None:
 
 
 async def failure(cluster: SimCluster) -> str:
-    (problem,) = (await cluster.status()).worst_problems
+    problem, *others = (await cluster.status()).worst_problems
+    assert not others
     assert (problem.kind, problem.severity) == ("managers-change-failed", "warning")
     return f"{problem.message}; {problem.hint}"
 
