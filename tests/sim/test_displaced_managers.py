@@ -82,7 +82,7 @@ def test_a_dead_manager_is_removed_with_its_disks(count: int, victim: NodeId) ->
         cluster.world.power_cut(victim)
         await cluster.checker.write("n2", "v", 0)
         await asyncio.sleep(45)
-        await cluster.ask(requests.RemoveNode(node=victim))
+        await cluster.ask(requests.RemoveNode(node=victim, idempotency_key="k"))
         assert victim not in cluster.state().nodes
         await cluster.status()
         await cluster.checker.write("n2", "v", 1)
