@@ -109,7 +109,8 @@ def _health(
     legs = {leg.extent: leg for segment in spec.active_segments() for leg in segment.legs}
     needed = {each.index: each.parity.data_legs for each in spec.segments if each.parity}
     held: dict[str, str] = {}
-    gone: dict[str, str] = {}
+    gone: dict[str, None] = {}
+    destinations: dict[str, None] = {}
     can_continue = True
     for segment in status.segments:
         for leg in segment.legs:
@@ -118,7 +119,7 @@ def _health(
                 held.setdefault(_where(spec_of), leg.message)
                 can_continue &= _reachable_legs(segment, legs) >= needed.get(segment.index, 1)
             elif leg.condition is not LegCondition.ACTIVE:
-                gone.setdefault(_where(spec_of), leg.message)
+                (destinations if _is_destination(spec_of, leg) else gone)[_where(spec_of)] = None
     if held:
         reasons = " and ".join(f"{where} ({why})" if why else where for where, why in held.items())
         if not can_continue:
@@ -129,10 +130,17 @@ def _health(
         else:
             then = "continuing without it requires the manager, which is unreachable"
         return STALLED, f"writes wait for {reasons}; {then}"
-    if gone:
+    if gone or destinations:
         state = REBUILDING if _rebuilding(status) else DEGRADED
-        return state, f"without {', '.join(gone)}"
+        parts = {"without": gone, "waits for the rebuild of": destinations}
+        return state, "; ".join(f"{how} {', '.join(each)}" for how, each in parts.items() if each)
     return state, ""
+
+
+def _is_destination(spec: LegSpec | None, status: LegStatus) -> bool:
+    """Returns whether the leg lacks only its rebuild, as far as the head knows."""
+    is_new = spec is not None and spec.state is LegState.REBUILDING and not spec.condemned
+    return (is_new or status.condition is LegCondition.RECOVERING) and not status.message
 
 
 def _reachable_legs(segment: SegmentStatus, legs: dict[ExtentId, LegSpec]) -> int:

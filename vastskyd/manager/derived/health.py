@@ -8,7 +8,7 @@ from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_health import disk_warnings
 from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
 from vastskyd.manager.rules.legs.hung_disks import blocking_legs, can_leave_head
-from vastskyd.manager.rules.legs.redundancy import is_lost, unstable_disks
+from vastskyd.manager.rules.legs.redundancy import is_gone, is_lost, unstable_disks
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.state.absences import absent_nodes, awaits_start, describe_absences
 from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
@@ -39,6 +39,7 @@ from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.leg_placement import replacement_shortage
 from vastskyd.manager.state.space.pool_growth import stall_note
 from vastskyd.manager.state.uses import stalled_users
+from vastskyd.manager.state.waits import Waiting, joined
 from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.pools import PoolCondition
@@ -107,7 +108,7 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
     found += (_own_disk_health(context, volume), _pool_health(context, volume))
     if stalled := stalled_users(context, volume):
         found.append((Health.STALLED, stalled))
-    worst, why = max(found, key=lambda each: _ORDER.index(each[0]), default=(Health.REDUNDANT, ""))
+    worst, why = max(found, key=lambda each: _rank(*each))
     if worst is Health.REDUNDANT and _may_be_behind(volume):
         worst = Health.UNKNOWN
         why = "its last head was fenced; the next attach will detect any stale legs"
@@ -123,7 +124,7 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
     if worst not in CRITICAL and (move := _unfinished_move(context, volume)):
         worst, why = Health.UNAVAILABLE, f"{move}; {why}" if why else move
     repair = detached_repair.repair_note(context, volume)
-    return worst, "; ".join(filter(None, (why, repair)))
+    return worst, "; ".join(filter(None, (str(why), repair)))
 
 
 def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
@@ -190,6 +191,11 @@ def _leg_statuses(context: PlanningContext, volume: Volume) -> dict[ExtentId, Le
 _ORDER = [Health.REDUNDANT, Health.REBUILDING, Health.DEGRADED, Health.STALLED, Health.UNAVAILABLE]
 
 
+def _rank(health: Health, why: str) -> tuple[int, bool]:
+    """A segment that only waits for its turn must not hide one that needs the administrator."""
+    return _ORDER.index(health), not isinstance(why, Waiting)
+
+
 def _segment_health(
     context: PlanningContext, volume: Volume, segment: Segment, statuses: dict[ExtentId, LegStatus]
 ) -> tuple[Health, str]:
@@ -211,7 +217,7 @@ def _segment_health(
     if not good:
         return Health.UNAVAILABLE, f"{where}: no in-sync leg is reachable"
     if len(good) < (needed := needed_legs(segment)):
-        without = f"; without {_names(context, missing)}" if missing else ""
+        without = f"; {_describe_missing(context, segment, missing, own)}" if missing else ""
         has = f"{len(good)} of {volume.copies_of(segment)} legs, and it needs {needed}"
         return Health.UNAVAILABLE, f"{where}: {has}{without}"
     if advice := _only_suspect_legs(context, volume, segment):
@@ -238,11 +244,31 @@ def _segment_health(
     spare = f"; {_rebuild_obstacle(context, volume, segment)}" if lost else ""
     if obstacle := mirror_obstacle(context, volume, segment):
         spare += f"; {obstacle}"
-    return (
-        Health.DEGRADED,
-        f"{where}: {len(good)} of {len(of_segment)} legs;"
-        f" without {_names(context, missing)}{spare}",
-    )
+    lack = _describe_missing(context, segment, missing, own)
+    why = joined(f"{where}: {len(good)} of {len(of_segment)} legs; ", lack)
+    return Health.DEGRADED, f"{why}{spare}" if spare else why
+
+
+def _describe_missing(
+    context: PlanningContext,
+    segment: Segment,
+    missing: list[ExtentId],
+    statuses: dict[ExtentId, LegStatus],
+) -> str:
+    """Separates faulty disks from the healthy destinations of rebuilds. An administrator who
+    unplugs one of those may remove the last copy of another segment."""
+    queued = [
+        extent
+        for extent in segment.in_state(LegState.BEHIND, LegState.REBUILDING)
+        if reachable(context, extent)
+        and not is_gone(context, extent)
+        and context.records.extents[extent].disk not in context.records.indexes.hung
+        and not (extent in statuses and statuses[extent].message)
+    ]
+    waits = f"waits for its rebuild on {_names(context, queued)}" if queued else ""
+    if faulty := [extent for extent in missing if extent not in queued]:
+        return f"without {_names(context, faulty)}" + (waits and f"; {waits}")
+    return Waiting(waits)
 
 
 def _salvage_advice(context: PlanningContext, volume: Volume, segment: Segment) -> str:
