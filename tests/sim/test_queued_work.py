@@ -2,13 +2,16 @@
 
 import asyncio
 import re
+import time
 
 import pytest
 from msgspec.structs import replace
 
-from tests.sim.cluster import POLICY, SimCluster
+from tests.sim.cluster import POLICY, TUNING, SimCluster
+from tests.sim.fixtures.hosts import skip
 from tests.sim.shapes import all_roles, simulated
 from tests.tiers import long_except
+from vastskyd.manager.rules.legs import scrub
 from vastskyd.model.api import requests
 from vastskyd.model.units import MIB
 
@@ -35,3 +38,64 @@ async def test_the_destination_of_a_rebuild_is_not_blamed(cluster: SimCluster, c
             said += f"{view.message};"
     assert not re.search("without [^;]*n[12]" if cause == "pulled" else "without", said)
     assert "waits for its rebuild on n" in said
+
+
+async def two_volumes(cluster: SimCluster) -> None:
+    for name in "vw":
+        await cluster.create(name, 16 * MIB)
+        await cluster.attach(name, "n1")
+
+
+async def problems(cluster: SimCluster) -> dict[str, str]:
+    return {each.kind: each.message for each in (await cluster.status()).worst_problems}
+
+
+@simulated(slow)
+async def test_a_scrub_queues_for_hours(cluster: SimCluster) -> None:
+    await two_volumes(cluster)
+    _, job = [await cluster.start_job(requests.ScrubVolume(volume=name)) for name in "vw"]
+    for host in cluster.world.hosts.values():
+        host.skew_s += 2 * scrub.WAIT_MAX_S
+    await asyncio.sleep(8)
+    (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
+    assert shown.message.startswith("waits: its disks are busy")
+    cluster.world.kill_daemon("n1")  # a short obstacle after the long wait
+    await cluster.until("it is scrubbed", 120, lambda: cluster.state_of("w").scrubbed)
+
+
+@pytest.mark.long
+@simulated(slow)
+async def test_scrubs_do_not_queue_beyond_their_hours(cluster: SimCluster) -> None:
+    await two_volumes(cluster)
+    hour = time.localtime(cluster.state_of("v").created_s).tm_hour
+    policy = replace(SLOW, scrub_start_hours=(hour, (hour + 1) % 24))
+    for host in cluster.world.hosts.values():
+        host.skew_s += SLOW.scrub_interval_s
+    cluster.members["n1"].retune(policy, TUNING)
+    await cluster.until("it begins", 400, lambda: cluster.state_of("v").scrub)
+    await skip(cluster, 3 * 3600)
+    assert [bool(cluster.state_of(name).scrubbed) for name in "vw"] == [True, False]
+    assert not cluster.state_of("w").scrub_order
+    await skip(cluster, 21 * 3600)
+    await cluster.until("it has its turn", 400, lambda: cluster.state_of("w").scrubbed)
+
+
+@pytest.fixture
+def frequent_scans(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scrub, "_OVERDUE_SCAN_S", 5)
+
+
+@pytest.mark.usefixtures("frequent_scans")
+@simulated(slow)
+async def test_an_overdue_scrub_is_reported(cluster: SimCluster) -> None:
+    for name, copies in (("v", 2), ("single", 1)):
+        await cluster.create(name, 8 * MIB, copies)
+        await cluster.attach(name, "n1")
+    await cluster.create("unused", 8 * MIB)
+    hour = time.localtime(cluster.state_of("v").created_s).tm_hour
+    cluster.members["n1"].retune(replace(SLOW, scrub_start_hours=((hour + 12) % 24,)), TUNING)
+    await skip(cluster, 2 * SLOW.scrub_interval_s)
+    await asyncio.sleep(30)
+    assert (await problems(cluster))["scrub-overdue"].startswith("no scrub of v has")
+    await cluster.do(requests.ScrubVolume(volume="v"))
+    assert "scrub-overdue" not in await problems(cluster)

@@ -22,7 +22,7 @@ from vastskyd.manager.derived.protection import (
     without_failover,
 )
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
-from vastskyd.manager.derived.stalls import stalled_jobs, unstable_legs
+from vastskyd.manager.derived.stalls import stalled_jobs, unscrubbed_volumes, unstable_legs
 from vastskyd.manager.derived.volume_errors import volume_errors
 from vastskyd.manager.rules.hosts.ages import copies_on, describe_copy
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
@@ -96,7 +96,7 @@ def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) ->
             found += _of_disk(context, disk)
     for volume_id, (health, why) in healths.items():
         found += volume_problems(context, context.records.volumes[volume_id], health, why)
-    found += (*unstable_legs(context), *stalled_jobs(context))
+    found += (*unstable_legs(context), *stalled_jobs(context), *unscrubbed_volumes(context))
     for extension in context.extensions:
         found += extension.problems(context)
     found += _of_protection(context, spaces)

@@ -1,8 +1,10 @@
-"""Reports work that does not end: jobs without progress, and legs that keep dropping out."""
+"""Reports work that does not end: stalled jobs, overdue scrubs, and legs that keep dropping out."""
 
 from collections.abc import Iterator
 
+from vastskyd.manager.rules.legs.scrub import overdue_scrubs
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.work_history import DROPOUT_WINDOW_S, DROPOUTS_MAX
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.cluster.jobs import KINDS, Job, JobState, Trait
@@ -39,6 +41,19 @@ def stalled_jobs(context: PlanningContext) -> Iterator[Problem]:
         f" {format_duration(sample.idle_s)}: {sample.progress[1] or 'finishing'}",
         hint="check `journalctl -u vastskyd` and the kernel's log on the hosts involved",
     )
+
+
+def unscrubbed_volumes(context: PlanningContext) -> Iterator[Problem]:
+    ids = (each for each, has_lasted in context.history.unscrubbed.items() if has_lasted)
+    if overdue := overdue_scrubs(context, filter(None, map(context.records.volumes.get, ids))):
+        names = sorted(volume.name for volume in overdue)
+        yield Problem(
+            kind="scrub-overdue",
+            severity=Severity.WARNING,
+            message=f"no scrub of {join_names(names)} has completed for two intervals",
+            hint="`vastskyctl job list` shows running and failed scrubs; if they lack time, extend"
+            " scrub.start_hours or scrub.interval_h",
+        )
 
 
 def unstable_legs(context: PlanningContext) -> Iterator[Problem]:

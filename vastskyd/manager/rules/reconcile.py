@@ -30,7 +30,12 @@ from vastskyd.manager.rules.legs.layout_changes import change_layouts, follow_la
 from vastskyd.manager.rules.legs.migration import migrate_legs, note_read_errors
 from vastskyd.manager.rules.legs.moves import follow_marks
 from vastskyd.manager.rules.legs.redundancy import follow_head, replace_lost_legs
-from vastskyd.manager.rules.legs.scrub import follow_scrubs, scrub_wait_left_s, start_due_scrubs
+from vastskyd.manager.rules.legs.scrub import (
+    find_overdue_scrubs,
+    follow_scrubs,
+    scrub_wait_left_s,
+    start_due_scrubs,
+)
 from vastskyd.manager.rules.legs.stuck_legs import replace_stuck_legs
 from vastskyd.manager.rules.legs.transport_changes import change_transports
 from vastskyd.manager.rules.legs.widening import widen_volumes
@@ -200,6 +205,6 @@ _RULES: _Table = {
         follow_unreadable_clones,
         repair_detached,
     ),
-    Phase.SCRUBS: (follow_scrubs, start_due_scrubs),
+    Phase.SCRUBS: (follow_scrubs, start_due_scrubs, find_overdue_scrubs),
     Phase.JOBS: (finish_manager_changes, add_managers, watch_work),
 }

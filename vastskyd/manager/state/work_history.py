@@ -32,6 +32,9 @@ class WorkHistory:
 
     `dropouts` holds when a segment's leg on a disk last dropped out. `stuck` holds how far a leg
     that may be stuck has ever been copied, and since when it waits.
+
+    `unscrubbed` holds the volumes whose scrub is overdue, and whether the previous scan found them
+    too. One that was just attached for the first time has had no chance yet.
     """
 
     next_s: float = 0.0
@@ -40,3 +43,5 @@ class WorkHistory:
     moved_s: float = 0.0
     dropouts: dict[tuple[VolumeId, int, DiskId], _Times] = field(default_factory=dict)
     stuck: dict[ExtentId, tuple[int, float]] = field(default_factory=dict)
+    next_scrub_scan_s: float = 0.0
+    unscrubbed: dict[VolumeId, bool] = field(default_factory=dict)

@@ -20,7 +20,8 @@ class Scrub(SparseRecord):
     tries: int = 0
     """How often this segment failed."""
     waits_since_s: PointInTime = 0.0
-    """Since when this segment has been too unhealthy to compare; 0 if it is healthy."""
+    """Since when this segment has been too unhealthy to compare. A recent time while it is queued,
+    and 0 while it is compared."""
     checked_bytes: int = 0
     repaired_bytes: int = 0
     undecided_bytes: int = 0

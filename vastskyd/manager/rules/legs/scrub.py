@@ -4,7 +4,7 @@ The manager requests the next segment with a sequence number. The volume's head 
 reports the result under that number.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from datetime import UTC, datetime
 
 import msgspec
@@ -12,7 +12,7 @@ import msgspec
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
-from vastskyd.manager.state.leg_status import active_legs
+from vastskyd.manager.state.leg_status import active_legs, is_attached
 from vastskyd.manager.state.node_status import host_error
 from vastskyd.manager.state.support import check_hosts
 from vastskyd.manager.state.waits import Obstacle
@@ -43,6 +43,9 @@ from vastskyd.model.units import format_size
 
 # A segment that cannot be scrubbed for this long is skipped.
 WAIT_MAX_S = 3600.0
+# The wait of a queued scrub begins again this often, so that only obstacles reach WAIT_MAX_S.
+_REQUEUE_S = 600.0
+_OVERDUE_SCAN_S = 600.0
 TRIES_MAX = 3
 # The shortest time between a scrub that failed or skipped a segment, and the next.
 AGAIN_S = 86_400.0
@@ -108,14 +111,15 @@ def _order_scrub(context: PlanningContext, volume: Volume, scrub: Scrub) -> None
 
 def start_due_scrubs(context: PlanningContext) -> None:
     """Scrubs attached volumes whose last scrub is too old and whose legs are all in sync."""
-    for volume in context.volumes():
-        on = volume.attachment
-        if (
-            on is not None
-            and on.state is AttachmentState.ATTACHED
-            and is_scrub_due(context, volume)
-        ):
-            begin_scrub(context, volume, on)
+    due = [each for each in context.volumes() if is_attached(each) and is_scrub_due(context, each)]
+    if due and context.policy.scrub_start_hours:  # a queue would run long after these hours
+        scrubs = (_disks(context, each) for each in _ready_scrubs(context))
+        budget = CopyBudget(context, [*admitted_rebuilds(context).values(), *scrubs])
+        due.sort(key=lambda each: (_last_scrub_s(each), each.id))
+        due = [each for each in due if budget.take(_disks(context, each))]
+    for volume in due:
+        if volume.attachment is not None:
+            begin_scrub(context, volume, volume.attachment)
 
 
 def is_scrub_due(context: PlanningContext, volume: Volume) -> bool:
@@ -150,11 +154,40 @@ def _is_due(context: PlanningContext, volume: Volume) -> bool:
     if not interval_s:
         return False
     last = volume.scrubbed
-    last_s = volume.created_s if last is None else last.ended_s
     if last is not None and last.skipped:
         interval_s = min(interval_s, AGAIN_S)
     may_retry = has_passed(min(interval_s, AGAIN_S), volume.scrub_failed_s, context.wall_s)
-    return may_retry and has_passed(interval_s, last_s, context.wall_s)
+    return may_retry and has_passed(interval_s, _last_scrub_s(volume), context.wall_s)
+
+
+def _last_scrub_s(volume: Volume) -> float:
+    return volume.created_s if volume.scrubbed is None else volume.scrubbed.ended_s
+
+
+def overdue_scrubs(context: PlanningContext, volumes: Iterable[Volume]) -> list[Volume]:
+    """Returns those of the volumes that have missed two scheduled scrubs."""
+    if not (interval_s := context.policy.scrub_interval_s):
+        return []
+    oldest_s = context.wall_s - interval_s - max(interval_s, AGAIN_S)
+    return [
+        volume
+        for volume in volumes
+        if _last_scrub_s(volume) < oldest_s
+        and volume.copies > 1
+        and LAYOUTS[volume.layout].comparable
+        and volume.state is VolumeState.AVAILABLE
+        and not volume.restoring
+        and all(segment.initialised for segment in volume.segments)
+    ]
+
+
+def find_overdue_scrubs(context: PlanningContext) -> None:
+    """Scans all volumes occasionally, because `status` does not examine those at rest."""
+    history = context.history
+    if context.monotonic_s >= history.next_scrub_scan_s:
+        history.next_scrub_scan_s = context.monotonic_s + _OVERDUE_SCAN_S
+        found = overdue_scrubs(context, context.records.volumes.values())
+        history.unscrubbed = {each.id: each.id in history.unscrubbed for each in found}
 
 
 def _is_start_hour(context: PlanningContext) -> bool:
@@ -181,20 +214,24 @@ def admitted_scrubs(
 ) -> frozenset[VolumeId]:
     """Returns the volumes whose next segment may be scrubbed now. A scrub counts as a rebuild of
     its disks, and rebuilds have priority. Running scrubs continue as long as no rebuild needs their
-    disks."""
-    waiting = [
-        (_scrub_status(context, volume) is None, volume.id, _disks(context, volume))
-        for volume in context.volumes()
-        if volume.scrub is not None and not _obstacle(context, volume, volume.scrub)
-    ]
+    disks. Next come those that a user has started, and then the oldest."""
+
+    def order(volume: Volume) -> tuple[bool, bool, float, VolumeId]:
+        job = None if volume.scrub is None else context.records.jobs.get(volume.scrub.job)
+        user, started_s = ("", 0.0) if job is None else (job.started_by, job.started_s)
+        return _scrub_status(context, volume) is None, not user, started_s, volume.id
+
     budget = CopyBudget(context, rebuilds.values())
-    return frozenset(volume_id for _, volume_id, disks in sorted(waiting) if budget.take(disks))
+    queue = sorted(_ready_scrubs(context), key=order)
+    return frozenset(volume.id for volume in queue if budget.take(_disks(context, volume)))
+
+
+def _ready_scrubs(context: PlanningContext) -> list[Volume]:
+    return [v for v in context.volumes() if v.scrub and not _obstacle(context, v, v.scrub)]
 
 
 def _disks(context: PlanningContext, volume: Volume) -> set[DiskId]:
-    if volume.scrub is None:
-        return set()
-    segment = volume.segments[volume.scrub.segment]
+    segment = volume.segments[0 if volume.scrub is None else volume.scrub.segment]
     return disks_of(context, (leg.extent for leg in segment.legs))
 
 
@@ -334,13 +371,14 @@ def _try_again(context: PlanningContext, volume: Volume, scrub: Scrub, error: Va
 
 
 def _wait(context: PlanningContext, volume: Volume, scrub: Scrub, *, waits: bool) -> None:
-    if waits != bool(scrub.waits_since_s):
+    why = _obstacle(context, volume, scrub) if waits else ""
+    is_requeued = waits and not why and has_passed(_REQUEUE_S, scrub.waits_since_s, context.wall_s)
+    if is_requeued or waits != bool(scrub.waits_since_s):
         since_s = context.wall_s if waits else 0.0
         changed = msgspec.structs.replace(scrub, waits_since_s=since_s)
         context.records.update(volume, scrub=changed)
-    elif waits and has_passed(WAIT_MAX_S, scrub.waits_since_s, context.wall_s):
+    elif why and has_passed(WAIT_MAX_S, scrub.waits_since_s, context.wall_s):
         if volume.attachment is None or context.node_status[volume.attachment.head].online:
-            why = _obstacle(context, volume, scrub) or _DISKS_BUSY
             _skip(context, volume, scrub, ConflictError(why))
         else:
             why = f"its head {volume.attachment.head} is unreachable"
