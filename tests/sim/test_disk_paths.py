@@ -8,9 +8,10 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.parity import fill
 from tests.sim.shapes import converged, simulated
+from tests.tiers import long_except
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
-from vastskyd.model.errors import ConflictError, DeviceError
+from vastskyd.model.errors import ConflictError, DeviceError, ExistsError, InvalidError
 from vastskyd.model.units import MIB
 from vastskyd.simulator.kernel.disks import DiskBlock, FakeDisks, FakeMedia
 
@@ -119,3 +120,41 @@ async def test_a_second_path_to_a_foreign_disk_in_use_is_not_wiped(cluster: SimC
     await connect(cluster, "n2", media)
     assert "vg-root" in await wipe(cluster, "n2")
     assert media.found == "LVM"
+
+
+async def swap(cluster: SimCluster, host: str) -> requests.EnrolDisk:
+    """Replaces the host's disk by an empty one with the same path and serial number."""
+    cluster.world.hosts[host].pull(f"{host}-0")
+    await asyncio.sleep(15)
+    cluster.world.hosts[host].insert(FakeMedia(f"{host}-0", 512 * MIB))
+    await asyncio.sleep(5)
+    return requests.EnrolDisk(node=host, path=f"/dev/disk/by-id/{host}-0", wipe=True)
+
+
+@pytest.mark.parametrize("state", long_except(("attached", "detached"), "attached"))
+@simulated(pair)
+async def test_a_replacement_may_have_the_same_path(cluster: SimCluster, state: str) -> None:
+    await cluster.create("v", 8 * MIB)
+    await cluster.attach("v", "n1")
+    if state == "detached":
+        await cluster.detach()
+    (old,) = cluster.state().disks_of("n2")
+    await cluster.do(enrol := await swap(cluster, "n2"))
+    assert "nothing was wiped" in (await cluster.start_job(enrol)).message
+    await cluster.until("it is rebuilt", 120, lambda: cluster.redundant("v"))
+    assert f"disk retire {old.id}" in (await cluster.status()).worst_problems[0].hint
+    for request in (requests.RetireDisk, requests.ListDisks):
+        with pytest.raises(InvalidError, match="2 disks have the name"):
+            await cluster.ask(request(disk=f"n2:{old.path}"))
+    await cluster.do(requests.RetireDisk(disk=old.id))
+    assert not (await cluster.status()).problems
+
+
+@simulated(pair)
+async def test_a_last_copy_without_metadata_is_no_replacement(cluster: SimCluster) -> None:
+    await cluster.create("v", 8 * MIB, copies=1)
+    (host,) = (leg.node for leg in (await cluster.volume("v")).segments[0].legs)
+    await cluster.attach("v", "n1")
+    await cluster.detach()
+    with pytest.raises(ExistsError, match="may still be disk"):
+        await cluster.ask(await swap(cluster, host))

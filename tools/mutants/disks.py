@@ -30,6 +30,13 @@ _HUNG = "tests/sim/test_hung_disks.py"
 
 MUTANTS = (
     mutant(
+        "last-copy-enrolled-as-replacement",
+        "a disk with damaged metadata is overwritten although it has a last copy",
+        "vastskyd/manager/commands/disks.py",
+        ("if is_needed or ", "if "),
+        "tests/sim/test_disk_paths.py::test_a_last_copy_without_metadata_is_no_replacement",
+    ),
+    mutant(
         "hung-disk-fenced",
         "a disk records a new epoch while old requests are in flight",
         "vastskyd/storage/service.py",

@@ -5,13 +5,18 @@ import shlex
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, begin_enrolment, was_missed
 from vastskyd.manager.rules.hosts.disk_health import follow_verdict
 from vastskyd.manager.rules.hosts.disk_retirement import retire
+from vastskyd.manager.rules.legs.migration import legs_on
 from vastskyd.manager.state.context import (
     NotYetError,
     PlanningContext,
     disk_name,
     find_disk,
     names_of,
+    node_paths,
 )
+from vastskyd.manager.state.kept_legs import last_copy_error
+from vastskyd.manager.state.leg_status import is_readable
+from vastskyd.manager.state.lost_legs import lost_with
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.api.requests import EnrolDisk, RetireDisk, SetSmartIgnored
 from vastskyd.model.cluster.disks import Disk, DiskState
@@ -23,6 +28,7 @@ from vastskyd.model.ids import DiskId
 from vastskyd.model.state.reported_state import CandidateStatus
 
 _REPORT_S = 5.0
+_ABSENT = (DiskState.MISSING, DiskState.FAILED, DiskState.UNSEEN)
 
 
 def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
@@ -33,11 +39,12 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
     node_status = context.node_status[node.id]
     if not node_status.online or node_status.report is None:
         raise UnreachableError(f"node {node.id} is unreachable", hint=unreachable_hint(node.id))
-    for known in context.records.disks.values():
-        if f"{request.node}:{request.path}" in names_of(context, known):
+    name, candidates = f"{request.node}:{request.path}", node_status.report.storage.candidates
+    for known in sorted(context.records.disks_of(node.id), key=lambda disk: disk.state in _ABSENT):
+        if name in names_of(context, known) and not _is_replaced(context, known, candidates):
             return _enrolled_already(context, known, wipe=request.wipe)
     try:
-        candidate = _candidate(node_status.report.storage.candidates, request)
+        candidate = _candidate(candidates, request)
     except NotFoundError:
         if context.may_wait and _has_just_retired(context, request):
             raise NotYetError from None
@@ -52,6 +59,28 @@ def enrol_disk(context: PlanningContext, request: EnrolDisk) -> Job:
     claimed = candidate.claim.disk if candidate.claim else DiskId("")
     overwrites = claimed if request.wipe else None
     return begin_enrolment(context, node.id, candidate, overwrites=overwrites, **flags)
+
+
+def _is_replaced(
+    context: PlanningContext, disk: Disk, candidates: tuple[CandidateStatus, ...]
+) -> bool:
+    """Returns whether another device has the path of a lost disk. Unless the serial numbers differ,
+    it may be that disk with damaged metadata, whose data must then exist elsewhere."""
+    names = names_of(context, disk)
+    there = (c for c in candidates if names & node_paths(disk.node, (c.path, *c.aliases)))
+    found = next(there, None) if disk.state in _ABSENT else None
+    if found is None or (found.claim and found.claim.disk == disk.id):
+        return False
+    if disk.serial and found.serial and disk.serial != found.serial:
+        return True
+    is_needed = any(not is_readable(context, segment) for _, segment, _ in legs_on(context, disk))
+    if is_needed or last_copy_error(context, disk) or lost_with(context.records, disk):
+        raise ExistsError(
+            f"{disk_name(disk)} may still be disk {disk.id}, which is {disk.state} and has data"
+            " that no reachable disk has",
+            hint="first restore or delete the volumes that `vastskyctl status` reports",
+        )
+    return True
 
 
 def _has_just_retired(context: PlanningContext, request: EnrolDisk) -> bool:

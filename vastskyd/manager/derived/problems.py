@@ -36,7 +36,7 @@ from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
 from vastskyd.manager.state import alignment
 from vastskyd.manager.state.absences import has_rebooted, stopped_nodes
-from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
+from vastskyd.manager.state.context import PlanningContext, disk_name, names_of, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
 from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs, last_copy_note
@@ -365,6 +365,11 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
         found = problem(f"disk-{disk.state}", Severity.ERROR, f" is {disk.state}: {disk.reason}")
         is_gone = disk.state is DiskState.UNSEEN and context.node_status[disk.node].online
         hint = f"connect it; or, if it is lost permanently: `vastskyctl disk retire {disk.id}`"
+        serving = (each for each in context.records.disks_of(disk.node) if each.state in SERVING)
+        if any(name in names_of(context, each) for each in serving):
+            message = f"disk {disk.id} is {disk.state}; its replacement is at its path {name}"
+            found, is_gone = msgspec.structs.replace(found, message=message), True
+            hint = f"retire the old disk: `vastskyctl disk retire {disk.id}`"
         hint = str(last_copy_note(context, disk)) or (hint if is_gone else "")
         yield msgspec.structs.replace(found, hint=hint)
         return

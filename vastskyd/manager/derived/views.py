@@ -36,7 +36,13 @@ from vastskyd.manager.rules.hosts.disks import flush_notes
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenance_notes
 from vastskyd.manager.rules.legs.transport_changes import count_transports
 from vastskyd.manager.state import alignment
-from vastskyd.manager.state.context import PlanningContext, names_of, node_paths, placement_policy
+from vastskyd.manager.state.context import (
+    PlanningContext,
+    disk_named,
+    names_of,
+    node_paths,
+    placement_policy,
+)
 from vastskyd.manager.state.encryption import allows_transport
 from vastskyd.manager.state.space.capacity import explain_volume
 from vastskyd.manager.state.space.disk_classes import check_class
@@ -314,9 +320,8 @@ def _disks_named(context: PlanningContext, request: ListDisks) -> list[_Found]:
     """Returns the enrolled disk with this name, or else the candidate."""
     nodes = [node for node in context.records.nodes if request.node in ("", node)]
     for node in nodes:
-        for disk in context.records.disks_of(node):
-            if request.disk in names_of(context, disk):
-                return [_found_disk(context, disk)]
+        if disk := disk_named(context, request.disk, context.records.disks_of(node)):
+            return [_found_disk(context, disk)]
     for node in nodes:
         report = context.node_status[node].report
         for each in () if report is None else report.storage.candidates:

@@ -39,6 +39,7 @@ from vastskyd.model.errors import (
     TEXT_LENGTH_MAX,
     ConflictError,
     FailedError,
+    InvalidError,
     NotFoundError,
     VastskyError,
 )
@@ -438,11 +439,20 @@ def node_paths(node: NodeId, paths: Iterable[str]) -> set[str]:
     return {f"{node}:{path}" for path in paths if path}
 
 
+def disk_named(context: PlanningContext, text: str, disks: Iterable[Disk]) -> Disk | None:
+    """Returns the disk with this id or NODE:PATH. Raises InvalidError if there are several: a lost
+    disk keeps its path, which its replacement may have too."""
+    found = [disk for disk in disks if text in names_of(context, disk)]
+    if len(found) > 1:
+        ids = " or ".join(sorted(f"{disk.id} ({disk.state})" for disk in found))
+        raise InvalidError(f"{len(found)} disks have the name {text}", hint=f"use an id: {ids}")
+    return found[0] if found else None
+
+
 def find_disk(context: PlanningContext, text: str) -> Disk:
     """Returns the enrolled disk with this id or NODE:PATH, or raises NotFoundError."""
-    for disk in context.records.disks.values():
-        if text in names_of(context, disk):
-            return disk
+    if disk := disk_named(context, text, context.records.disks.values()):
+        return disk
     raise NotFoundError(
         f"there is no enrolled disk {text}", hint="`vastskyctl disk list` shows them"
     )

@@ -67,7 +67,7 @@ def retire(context: PlanningContext, disk: Disk) -> Job:
             f"{disk_name(disk)} holds legs of {', '.join(names)}",
             hint=(
                 "they are rebuilt elsewhere if there is space (`vastskyctl status` reports a "
-                "shortage); retire the disk afterwards"
+                "shortage), or else on a replacement that you enrol; retire the disk afterwards"
             ),
         )
     if disk.state not in SERVING or context.is_dead(disk.node):
