@@ -189,3 +189,35 @@ def test_a_stopped_vastskyd_is_reported(hook: Hook) -> None:
 def test_another_file_is_not_overwritten_with_the_cursor(run: Run, hook: Hook) -> None:
     done = run("events", "--exec", str(hook.program), "--cursor-file", str(hook.program))
     assert (done.exit_code, hook.program.read_text()) == (2, PROGRAM)
+
+
+def test_lost_legs_share_a_notification(cluster: FakeCluster, hook: Hook) -> None:
+    hook.poll()
+    kinds = ["leg-lost", "disk-failed"] * 2
+    cluster.events = [event(number, kind) for number, kind in enumerate(kinds, 1000)]
+    assert hook.poll(10) == ["leg-lost", "disk-failed", "disk-failed"]
+    for number, name in enumerate("aab", 2000):
+        cluster.events += [replace(event(number, "leg-lost"), subject=name, message=name)]
+        assert hook.poll(number) == []
+    assert [hook.poll(now_s) for now_s in (3610, 9000)] == [["leg-lost"], []]
+    sent = json.loads(hook.program.with_suffix(".json").read_text())
+    assert sent["message"].startswith("a | b | 1 more")
+    hook.restart()
+    assert hook.poll() == []
+
+
+@pytest.mark.parametrize(("kind", "delay_s"), [("volume-degraded", 3600), ("volume-stalled", 0)])
+def test_volumes_share_a_notification_and_its_all_clear(
+    cluster: FakeCluster, hook: Hook, monkeypatch: pytest.MonkeyPatch, kind: str, delay_s: float
+) -> None:
+    def sent(names: str, now_s: float) -> list[str]:
+        one = views.Problem(kind=kind, severity=Severity.WARNING, message="")
+        found = tuple(replace(one, subject_type=views.SubjectType.VOLUME, subject=n) for n in names)
+        status = replace(fake_cluster.STATUS, worst_problems=found)
+        monkeypatch.setattr(fake_cluster, "STATUS", status)
+        return hook.poll(now_s) + hook.poll(now_s + 60)
+
+    assert (sent("abc", 0), sent("c", 100), sent("", 200)) == ([kind], [], [f"{kind}-resolved"])
+    assert json.loads(hook.program.with_suffix(".json").read_text())["subject"] == "a"
+    early, late = sent("b", 300), sent("b", 400 + delay_s)
+    assert (early, late) == (([], [kind]) if delay_s else ([kind], []))

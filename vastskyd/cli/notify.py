@@ -23,6 +23,16 @@ ATTEMPT_DELAYS_S = (0.0, 10.0, 60.0, 300.0)
 _CURSOR_MAX_BYTES = 4096
 # These events begin the problem of the same kind, which may end before the next poll.
 _BEGINNINGS = ("node-unreachable", "disk-missing", "disk-slow", "disk-hung")
+# One failure causes these for hours, as writes or repairs reach further segments and volumes.
+_PACED = ("leg-lost", "head-fenced", "mending-ended", "volume-degraded")
+PACE_S = 3600.0
+# One failure causes these events for many segments or volumes at once.
+_COMBINED = (
+    *_PACED, "attach-failed", "backup-failed", "cache-lost", "leg-damaged", "mending-failed",
+    "move-failed", "sector-repaired", "snapshot-failed", "standby-failed", "use-revoked",
+)  # fmt: skip
+_QUOTED_MAX = 20
+_HELD_MAX = 10_000
 
 _Cursor = tuple[int, float]
 """An event's number and time. Numbers are reused after the database was restored or rebuilt."""
@@ -33,10 +43,13 @@ class Notifier:
         self._program, self._wanted, self._file = program.absolute(), wanted, file
         self._cursor: _Cursor | None = None
         # All are keyed by kind and subject. `_open` has the messages of the problems that were
-        # sent, and when each was last seen.
+        # sent, and when each was last seen. `_reported` has the subject of their notification.
         self._since_s: dict[tuple[str, str], float] = {}
-        self._reported: set[tuple[str, str]] = set()
+        self._reported: dict[tuple[str, str], str] = {}
         self._open: dict[tuple[str, str], tuple[str, float]] = {}
+        # By kind: when the next notification may be sent, and the events that wait for it.
+        self._next_s: dict[str, float] = {}
+        self._held: dict[str, list[Event]] = {}
         with suppress(OSError), program.open("rb") as script:
             if (first := script.readline(256)).startswith(b"#!") and first.endswith(b"\r\n"):
                 hint = f"convert it: `sed -i 's/\\r$//' {program}`"
@@ -75,10 +88,11 @@ class Notifier:
         levels = list(Severity)[list(Severity).index(self._wanted.severity) :]
         problems = {(each.kind, each.subject): each for each in found if each.severity in levels}
         self._since_s = {key: self._since_s.get(key, now_s) for key in problems}
-        self._reported.intersection_update(problems.keys() | self._open.keys())
+        self._send_held(now_s)
+        for key in self._reported.keys() - problems.keys() - self._open.keys():
+            del self._reported[key]
+        self._send_problems(problems, now_s)
         for key, problem in problems.items():
-            if key not in self._reported and now_s - self._since_s[key] >= LASTING_S:
-                self._send(_event(problem.severity, *key, problem.message))
             if key in self._reported:
                 self._open[key] = self._open.get(key, (problem.message,))[0], now_s
         for (kind, subject), (message, seen_s) in list(self._open.items()):
@@ -86,10 +100,26 @@ class Notifier:
             if is_grouped or not (is_complete or kind == "cluster-unreachable"):
                 self._open[kind, subject] = message, now_s
             elif now_s - seen_s >= LASTING_S:
-                del self._open[kind, subject]
-                self._reported.remove((kind, subject))
-                resolved = f"{kind}-resolved", subject, f"resolved: {message}"
-                self._send(_event(Severity.INFO, *resolved))
+                self._resolve(kind, subject)
+
+    def _send_problems(self, problems: dict[tuple[str, str], views.Problem], now_s: float) -> None:
+        groups: dict[tuple[str, Severity, str], list[Event]] = {}
+        for key, each in problems.items():
+            has_lasted = now_s - self._since_s[key] >= LASTING_S
+            if has_lasted and key not in self._reported and self._may_send(each.kind, now_s):
+                own = "" if each.subject_type is views.SubjectType.VOLUME else each.subject
+                group = groups.setdefault((each.kind, each.severity, own), [])
+                group.append(_event(each.severity, *key, each.message))
+        for group in groups.values():
+            message = self._report(group, now_s)
+            self._open |= {(each.kind, each.subject): (message, now_s) for each in group}
+
+    def _resolve(self, kind: str, subject: str) -> None:
+        """Problems that were sent together get one all-clear, when the last of them has ended."""
+        message, _ = self._open.pop((kind, subject))
+        sent_as = self._reported.pop((kind, subject))
+        if not any(key[0] == kind and self._reported[key] == sent_as for key in self._open):
+            self._send(_event(Severity.INFO, f"{kind}-resolved", sent_as, f"resolved: {message}"))
 
     def _send_events(self, client: Client, now_s: float) -> None:
         last = client.ask(msgspec.structs.replace(self._wanted, limit=1), views.EventList).events
@@ -100,12 +130,44 @@ class Notifier:
             number, time_s = self._cursor
             events = client.ask(self._wanted, views.EventList).events
             is_same_log = any((each.number, each.time_s) == self._cursor for each in events)
-            for event in events:
-                if event.number > number or (not is_same_log and event.time_s > time_s):
-                    self._send(event)
-                    self._advance((event.number, event.time_s))
-                    if event.kind in _BEGINNINGS:
-                        self._open[event.kind, event.subject] = event.message, now_s
+            new = [
+                e for e in events if e.number > number or (not is_same_log and e.time_s > time_s)
+            ]
+            groups: dict[tuple[str, Severity], list[Event]] = {}
+            for event in new:
+                groups.setdefault((event.kind, event.severity), []).append(event)
+            for event in new:
+                if event.kind not in _COMBINED:
+                    self._report([event], now_s)
+                elif group := groups.pop((event.kind, event.severity), []):
+                    self._held.setdefault(event.kind, []).extend(group)
+                    self._send_held(now_s)
+                self._advance((event.number, event.time_s))
+                if event.kind in _BEGINNINGS:
+                    self._open[event.kind, event.subject] = event.message, now_s
+
+    def _send_held(self, now_s: float) -> None:
+        for kind, held in list(self._held.items()):
+            if self._may_send(kind, now_s) or len(held) >= _HELD_MAX:
+                self._report(self._held.pop(kind), now_s)
+
+    def _may_send(self, kind: str, now_s: float) -> bool:
+        return now_s >= self._next_s.get(kind, now_s)
+
+    def _report(self, events: list[Event], now_s: float) -> str:
+        """Sends one notification for events of one kind, and returns its message."""
+        first = events[0]
+        by_subject: dict[str, str] = {}
+        for each in events:
+            by_subject.setdefault(each.subject, each.message)
+            self._reported[each.kind, each.subject] = first.subject
+        quoted = list(by_subject.values())[:_QUOTED_MAX]
+        if more := len(events) - len(quoted):
+            quoted.append(f"{more} more: see `vastskyctl events`")
+        if first.kind in _PACED:
+            self._next_s[first.kind] = now_s + PACE_S
+        self._send(msgspec.structs.replace(first, message=(message := " | ".join(quoted))))
+        return message
 
     def _advance(self, cursor: _Cursor) -> None:
         self._cursor = cursor
@@ -116,7 +178,6 @@ class Notifier:
             say(f"cannot write {self._file}: {error.strerror}", err=True)
 
     def _send(self, event: Event) -> None:
-        self._reported.add((event.kind, event.subject))
         for delay_s in ATTEMPT_DELAYS_S:
             time.sleep(delay_s)
             if (status := self._run(event)) == 0:
