@@ -13,6 +13,7 @@ from tests.sim.shapes import all_roles, simulated
 from tests.tiers import long_except
 from vastskyd.manager.rules.legs import scrub
 from vastskyd.model.api import requests
+from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.units import MIB
 
 SLOW = replace(POLICY, sync_rate_max_kib_s=1024, rebuilds_per_disk=1)
@@ -99,3 +100,18 @@ async def test_an_overdue_scrub_is_reported(cluster: SimCluster) -> None:
     assert (await problems(cluster))["scrub-overdue"].startswith("no scrub of v has")
     await cluster.do(requests.ScrubVolume(volume="v"))
     assert "scrub-overdue" not in await problems(cluster)
+
+
+@simulated(
+    lambda: SimCluster(1, all_roles(2, 1), policy=replace(POLICY, segment_max_bytes=1 << 30))
+)
+async def test_a_lack_of_space_mentions_the_wipe(cluster: SimCluster) -> None:
+    size_bytes = (await cluster.status()).free_bytes // 2 - 10 * MIB
+    await cluster.create("v", size_bytes)
+    assert "wiped" not in (await problems(cluster))["cluster-lacks-space"]
+    for host in cluster.world.hosts.values():
+        host.media[0].zero_bytes_s = 1e6
+    await cluster.delete("v")
+    assert "MiB are being wiped" in (await problems(cluster))["cluster-lacks-space"]
+    with pytest.raises(NoSpaceError, match="MiB are being wiped"):
+        await cluster.create("v", size_bytes)

@@ -10,7 +10,12 @@ from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
 from vastskyd.manager.rules.legs.hung_disks import blocking_legs, can_leave_head
 from vastskyd.manager.rules.legs.redundancy import is_gone, is_lost, unstable_disks
 from vastskyd.manager.rules.legs.scrub import undecided
-from vastskyd.manager.state.absences import absent_nodes, awaits_start, describe_absences
+from vastskyd.manager.state.absences import (
+    absent_nodes,
+    awaits_start,
+    describe_absences,
+    wiping_note,
+)
 from vastskyd.manager.state.clones import has_clones, is_pending, lost_snapshot_advice, source_of
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
 from vastskyd.manager.state.kept_legs import (
@@ -291,7 +296,7 @@ def _rebuild_obstacle(context: PlanningContext, volume: Volume, segment: Segment
         name = disk_name(context.records.disks[min(unstable)])
         return f"new legs keep failing on {name}, which may be full; it is tried once a minute"
     other = "disk of another node" if context.failure_domain is FailureDomain.HOST else "other disk"
-    note = sector_sizes.sector_size_note(context, volume)
+    note = sector_sizes.sector_size_note(context, volume) + wiping_note(context)
     if has_kept_legs(context, volume.id) and not volume.lost_ranges:
         note += f"; enrol a disk, or wipe its kept legs with {discard_command(volume.name)}"
     return f"no {other} has space for a rebuild{note}"

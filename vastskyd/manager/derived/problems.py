@@ -35,7 +35,7 @@ from vastskyd.manager.rules.legs.hung_disks import hung_s
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
 from vastskyd.manager.state import alignment
-from vastskyd.manager.state.absences import has_rebooted, stopped_nodes
+from vastskyd.manager.state.absences import has_rebooted, stopped_nodes, wiping_note
 from vastskyd.manager.state.context import PlanningContext, disk_name, names_of, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
@@ -197,8 +197,9 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
         yield problem("managers-share-rack", *crowded)
     if message := lack_of_space(context, spaces):
         hint = "enrol disks, delete volumes, or rebalance: snapshots and rebuilds need free space"
-        yield problem("cluster-lacks-space", message, hint)
+        yield problem("cluster-lacks-space", message + wiping_note(context), hint)
     if message := lack_of_reserve(context, spaces):
+        message += wiping_note(context)
         yield problem("rebuild-lacks-space", message, "enrol disks elsewhere, or delete volumes")
     if message := clock_skew(context):
         yield problem("clock-skew", message, "synchronize all hosts: `timedatectl set-ntp true`")

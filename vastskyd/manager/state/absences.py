@@ -13,11 +13,12 @@ from vastskyd.manager.state.first_reports import (
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Lack
-from vastskyd.model.cluster.disks import SERVING, DiskState
+from vastskyd.model.cluster.disks import SERVING, DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, Node, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.units import format_size
 
 
 def absent_spaces(context: PlanningContext) -> list[FreeSpace]:
@@ -126,8 +127,26 @@ def absence_hint(context: PlanningContext, nodes: list[NodeId]) -> str:
     return f"bring {join_names(nodes)} back online"
 
 
+def wiping_note(context: PlanningContext) -> str:
+    """Returns the suffix for a message about a lack of space. Wiping takes hours, during which the
+    administrator would otherwise delete more volumes."""
+    records = context.records
+    size_bytes = sum(
+        extent.length_bytes
+        for each in records.indexes.in_work
+        if (extent := records.extents[each]).state is ExtentState.RELEASED
+        and extent.disk in records.indexes.online
+        and context.takes_extents(records.disks[extent.disk].node)
+    )
+    note = f" ({format_size(size_bytes)} are being wiped, and will then be free)"
+    return note if size_bytes else ""
+
+
 def with_absences(context: PlanningContext, error: NoSpaceError) -> NoSpaceError:
-    """Returns the error with the hosts, or else the disks, whose free space was not counted."""
+    """Returns the error with the space that was not counted: what is being wiped, and what is on
+    absent hosts, or else on missing disks."""
+    if note := wiping_note(context):
+        error = NoSpaceError(error.message + note, hint=f"wait for the wipe; or {error.hint}")
     nodes = absent_nodes(context)
     if not nodes:
         return _with_missing_disk(context, error)

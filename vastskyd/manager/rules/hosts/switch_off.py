@@ -23,6 +23,7 @@ from vastskyd.manager.state.absences import (
     stopped_nodes,
     waiting_for_disks,
     waiting_for_nodes,
+    wiping_note,
 )
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
@@ -253,7 +254,7 @@ def _remaining_data(context: PlanningContext, node: Node) -> Iterator[str]:
         stuck -= names
         yield Lack(f"{shortage} for {list_names(names)}{cause}")
     if stuck:
-        advice = cause or "; enrol disks or delete volumes"
+        advice = wiping_note(context) + (cause or "; enrol disks or delete volumes")
         yield Lack(f"no other host has space for {list_names(stuck)}{advice}")
     copied = (v for v, s, _ in legs if s.parity or is_unmirrored(v, s))
     yield from sorted({Lack(copy_obstacle(context, volume)) for volume in copied} - {""})

@@ -15,7 +15,7 @@ from vastskyd.manager.rules.legs.redundancy import (
     remove_leg,
     report_removal,
 )
-from vastskyd.manager.state.absences import absent_nodes, describe_absences
+from vastskyd.manager.state.absences import absent_nodes, describe_absences, wiping_note
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.context import PlanningContext, disk_name, placement_policy
 from vastskyd.manager.state.leg_status import (
@@ -158,7 +158,7 @@ def wait_for_space(context: PlanningContext, volume: Volume) -> str:
             journal = format_size(policy.journal_bytes(segment.length_bytes))
             wait += f", and for {journal} more on {policy.journal_copies} {apart}s for a journal"
         wait += sector_size_note(context, volume) + class_note(volume.disk_class)
-        return wait + (cause or "; delete volumes or enrol disks")
+        return wait + wiping_note(context) + (cause or "; delete volumes or enrol disks")
     return ""
 
 

@@ -14,7 +14,7 @@ from vastskyd.manager.rules.legs.bad_sectors import lost_advice
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
 from vastskyd.manager.rules.legs.layout_changes import begin_moves, is_copied, new_legs_fit
 from vastskyd.manager.rules.legs.redundancy import add_leg, remove_leg
-from vastskyd.manager.state.absences import waiting_for_disks, waiting_for_nodes
+from vastskyd.manager.state.absences import waiting_for_disks, waiting_for_nodes, wiping_note
 from vastskyd.manager.state.alignment import copy_obstacle
 from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.clones import is_on_source
@@ -187,7 +187,7 @@ def outlook(context: PlanningContext, disk: Disk) -> str:
         sectors = "".join(sorted({sector_size_note(context, volume) for volume in full}))
         messages.append(
             f"no other disk has space for the legs of {listed(full)}{sectors}, which continue to "
-            "use it"
+            f"use it{wiping_note(context)}"
         )
     messages += sorted({copy_obstacle(context, v) for v, s, _ in legs if s.parity} - {""})
     if idle:

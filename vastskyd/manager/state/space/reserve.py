@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from vastskyd.manager.state.absences import wiping_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.model.cluster.records import Leg, Segment, Volume
@@ -12,7 +13,8 @@ _Legs = Iterable[tuple[Volume, Segment, Leg]]
 
 def evacuation_shortage(context: PlanningContext, legs: _Legs) -> str:
     size_bytes = unplaced_bytes(context, legs, context.free_spaces())
-    return f"the other disks lack space for {format_size(size_bytes)} of legs" if size_bytes else ""
+    message = f"the other disks lack space for {format_size(size_bytes)} of legs"
+    return message + wiping_note(context) if size_bytes else ""
 
 
 def unplaced_bytes(context: PlanningContext, legs: _Legs, spaces: Iterable[FreeSpace]) -> int:
