@@ -112,3 +112,22 @@ async def test_listing_reports_what_it_cannot_read(cluster: SimCluster) -> None:
     target.password = "changed"
     with pytest.raises(ConflictError, match="password"):  # Denied would concern the caller
         await cluster.ask(requests.ListBackups())
+
+
+@simulated()
+async def test_slow_target_does_not_delay_another(cluster: SimCluster) -> None:
+    nas = await backups.prepare(cluster, "n1")
+    far = await backups.add_target(cluster, "far", "/mnt/far")
+    far.grain_s = 600
+    slow = []
+    for name in "ab":
+        await cluster.create(name, 8 * MIB)
+        await cluster.attach(name, "n1")
+        await backups.write(cluster, 0, volume=name)
+        slow.append(await cluster.start_job(requests.CreateBackup(volume=name, target="far")))
+    await cluster.ask(requests.SetBackupSchedule(volume="v", target="nas", every_s=3600))
+    await skip(cluster, 3600)
+    await cluster.until("v is backed up", 120, lambda: nas.backups)
+    assert f"queued behind job {slow[0].id}" in (await backups.shown(cluster, slow[1])).message
+    for job in slow:
+        await cluster.ask(requests.CancelJob(job=job.id))

@@ -20,6 +20,7 @@ from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import NodeId
 
 # A backup holds a snapshot while it is queued, so further ones that are due wait without a job.
+# These limits apply to each target.
 _PER_HEAD = 2
 _DETACHED_MAX = 8
 
@@ -48,7 +49,9 @@ def start_due_backups(context: PlanningContext) -> None:
         volume = context.records.volumes[volume_id]
         head = _head_of(volume)
         # The snapshots of an object store's volumes are consistent only in order, within an hour.
-        has_place = part_of(volume) or started[head] < (_PER_HEAD if head else _DETACHED_MAX)
+        has_place = part_of(volume) or started[head, target] < (
+            _PER_HEAD if head else _DETACHED_MAX
+        )
         if (
             has_place
             and INCOMPLETE_IMPORT not in volume.labels
@@ -59,7 +62,7 @@ def start_due_backups(context: PlanningContext) -> None:
             and not context.has_started_enough(volume_id)
         ):
             context.started.add(f"backup of {volume_id}")
-            started[head] += 1
+            started[head, target] += 1
             _start(context, volume, plan, schedule)
 
 
@@ -91,12 +94,15 @@ def _head_of(volume: Volume) -> NodeId:
     return NodeId("") if on is None else on.head
 
 
-def _backups_by_head(context: PlanningContext) -> Counter[NodeId]:
+def _backups_by_head(context: PlanningContext) -> Counter[tuple[NodeId, str]]:
+    """Counts the backups by head and target, except those that wait while their volume is read for
+    another task, whose target may be slow."""
     volumes = context.records.volumes
     return Counter(
-        _head_of(volumes[task.volume])
+        (_head_of(volumes[task.volume]), task.work.target)
         for task in context.records.backup_tasks.values()
         if task.work.operation is Operation.BACK_UP and task.volume in volumes
+        if task.head or volumes[task.volume].backup_source is None
     )
 
 

@@ -1,9 +1,9 @@
 """Assigns backup tasks to heads, and follows their runs.
 
 A task is queued, then has a head, and gets a run once that head has its devices. It is queued again
-if its volume moves or its head is lost. A head runs one restore and one other task at a time. In a
-repository, restores run beside each other and beside a backup, interrupt a check, and go before all
-other tasks. Opening a target is short, and does not wait for other tasks.
+if its volume moves or its head is lost. For each target, a head runs one restore and one other task
+at a time. In a repository, restores run beside each other and beside a backup, interrupt a check,
+and go before all other tasks. Opening a target is short, and does not wait for other tasks.
 """
 
 import msgspec
@@ -137,12 +137,13 @@ def possible_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
 
 
 def rival_on(context: PlanningContext, task: BackupTask, head: NodeId) -> BackupTask | None:
-    """Returns the task that occupies the head's place for restores, or that for other tasks."""
+    """Returns the task that occupies the head's place for the target's restores, or that for its
+    other tasks. A slow target must not delay the others."""
     if task.work.operation is Operation.OPEN:
         return None
     is_restore = task.work.operation in RESTORE_STEPS
     rivals = (t for t in _active(context) if (t.work.operation in RESTORE_STEPS) == is_restore)
-    return next((other for other in rivals if other.head == head), None)
+    return next((t for t in rivals if (t.head, t.work.target) == (head, task.work.target)), None)
 
 
 def free_heads(context: PlanningContext, task: BackupTask) -> list[NodeId]:
