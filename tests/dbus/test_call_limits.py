@@ -28,12 +28,12 @@ from vastskyd.model.api import requests
 
 
 def let_in(calls: CallLimits, stack: ExitStack, uid: int, times: int) -> None:
-    for _ in range(times):
-        stack.enter_context(calls.user_call(uid, is_root=uid == 0))
+    for number in range(times):
+        stack.enter_context(calls.user_call(f":{uid}.{number}", uid, is_root=uid == 0))
 
 
 def refused(calls: CallLimits, uid: int) -> str:
-    with pytest.raises(ProtocolError) as caught, calls.user_call(uid, is_root=uid == 0):
+    with pytest.raises(ProtocolError) as caught, calls.user_call(":1.7", uid, is_root=uid == 0):
         pass
     assert caught.value.name == "org.freedesktop.DBus.Error.LimitsExceeded"
     return caught.value.message
@@ -69,7 +69,11 @@ def test_root_may_use_all_calls() -> None:
 
 def test_limit_of_a_connection() -> None:
     calls = CallLimits()
-    for _ in range(MAX_CALLS_EACH):
+    with ExitStack() as stack:
+        for _ in range(MAX_CALLS_EACH):
+            stack.enter_context(calls.user_call(":1.7", 1000, is_root=False))
+        assert "from this connection" in refused(calls, 1000)
+    for _ in range(MAX_CALLS):
         calls.begin(":1.7")
     with pytest.raises(ProtocolError, match="from this connection; wait"):
         calls.begin(":1.7")

@@ -354,3 +354,35 @@ async def _managed_by(bus: MessageBus) -> dict[str, Any]:
     assert reply is not None
     found: dict[str, Any] = unwrap(reply.body[0])
     return found
+
+
+@pytest.mark.parametrize("steps", [[DONE], [job(), DONE]], ids=["instant", "running"])
+@pytest.mark.parametrize("exported_max", [0, 1])
+async def test_objects_change_before_their_job_ends(
+    call: Call,
+    cluster: FakeCluster,
+    listener: Listener,
+    monkeypatch: pytest.MonkeyPatch,
+    steps: list[Job],
+    exported_max: int,
+) -> None:
+    monkeypatch.setattr(job_objects, "OWN_MAX", exported_max)
+    monkeypatch.setattr(object_sync, "PAUSE_S", HANG_LIMIT_S)
+    cluster.change(connected=False)
+    await listener.until(ROOT, "PropertiesChanged")
+    cluster.change(volumes=())
+    cluster.steps = list(steps)
+    await call("Detach", "a{sv}", [{}], OF_KIND[Kind.ATTACHMENT].name, ATTACHMENT)
+    cluster.steps = [DONE]
+    await call("Wait", "da{sv}", [20.0, {}], OF_KIND[Kind.JOB].name, JOB)
+    assert ATTACHMENT not in await managed(call)
+
+
+async def test_attachment_by_name(call: Call, cluster: FakeCluster) -> None:
+    path, interface = ObjectRef(Kind.ATTACHMENT, "data").path, OF_KIND[Kind.ATTACHMENT].name
+    reply = await call("Get", "ss", [interface, "State"], "org.freedesktop.DBus.Properties", path)
+    assert unwrap(reply.body[0]) == "active"
+    await call("Detach", "a{sv}", [{}], interface, path)
+    assert [request.volume for request in cluster.changes()] == ["v1"]
+    reply = await call("Detach", "a{sv}", [{}], interface, f"{path}2")
+    assert reply.error_name == "org.freedesktop.DBus.Error.UnknownObject"

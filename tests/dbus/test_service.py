@@ -16,8 +16,8 @@ from dbus_next.signature import Variant
 from tests.dbus.client_bus import ClientBus
 from tests.dbus.conftest import Call
 from tests.dbus.fake_cluster import DISKS, JOIN, NODES, STATUS, VOLUMES, FakeCluster, job
-from tests.waiting import HANG_LIMIT_S
-from vastskyd.dbus.call_limits import MAX_CALLS_EACH
+from tests.waiting import HANG_LIMIT_S, until
+from vastskyd.dbus.call_limits import MAX_CALLS, MAX_CALLS_EACH
 from vastskyd.dbus.interfaces import MANAGER, OF_KIND
 from vastskyd.dbus.object_paths import BUS_NAME, ROOT, Kind, ObjectRef
 from vastskyd.dbus.server import DbusServer, keep_serving, serve
@@ -331,10 +331,14 @@ async def test_peer(call: Call) -> None:
     assert error(await call("Pong", "", [], peer))[0] == DBUS_ERROR + "UnknownMethod"
 
 
-async def test_number_of_running_calls_is_limited(call: Call, cluster: FakeCluster) -> None:
+async def test_number_of_running_calls_is_limited(
+    call: Call, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The caller is trusted, so only the total applies."""
+    monkeypatch.setattr("vastskyd.dbus.call_limits.MAX_CALLS", total := MAX_CALLS_EACH + 8)
     cluster.gate = asyncio.Event()
-    calls = [asyncio.ensure_future(call("Status")) for _ in range(MAX_CALLS_EACH)]
-    await cluster.has_been_asked(requests.ShowStatus, MAX_CALLS_EACH)
+    calls = [asyncio.ensure_future(call("Status")) for _ in range(total)]
+    await cluster.has_been_asked(requests.ShowStatus, total)
     name, said = error(await call("Status"))
     assert name == DBUS_ERROR + "LimitsExceeded"
     assert said.endswith("wait for their replies")
@@ -350,11 +354,12 @@ async def test_full_socket_does_not_close_the_connection(
     cluster.gate = asyncio.Event()
     buses = [await ClientBus(bus_address).connect() for _ in range(8)]
     calls = [asyncio.ensure_future(bus.call(status_call())) for bus in buses for _ in range(100)]
-    await cluster.has_been_asked(requests.ShowStatus, 8 * MAX_CALLS_EACH)
+    await cluster.has_been_asked(requests.ShowStatus, MAX_CALLS)
+    await until(lambda: sum(each.done() for each in calls) >= len(calls) - MAX_CALLS)
     cluster.gate.set()
     replies = await asyncio.wait_for(asyncio.gather(*calls), HANG_LIMIT_S)
     names = [reply.error_name for reply in replies if reply is not None]
-    assert names.count(DBUS_ERROR + "LimitsExceeded") >= len(calls) - 8 * MAX_CALLS_EACH
+    assert names.count(DBUS_ERROR + "LimitsExceeded") >= len(calls) - MAX_CALLS
     assert set(names) == {None, DBUS_ERROR + "LimitsExceeded"}
     assert value(await call("Status"))
     for bus in buses:

@@ -3,6 +3,7 @@
 from vastskyd.dbus.authorization import POLKIT_TIMEOUT_S, PROMPT_TIMEOUT_S
 from vastskyd.dbus.call_limits import (
     LENGTH_MAX_BYTES,
+    MAX_CALLS,
     MAX_CALLS_EACH,
     MAX_CALLS_USER,
     MAX_CALLS_USERS,
@@ -25,8 +26,8 @@ OBJECTS = """\
 **Local objects** are this host's disks and attachments, the jobs that were started through this
 host, and the jobs that rebuild or scrub a volume attached here. GetManagedObjects of the root lists
 them. InterfacesAdded, InterfacesRemoved and PropertiesChanged report their changes, at most twice a
-second. They are available while the manager is unreachable. A job is kept for ten minutes after it
-ends, and a host exports at most 200 jobs.
+second, and also before a job's end is reported. They are available while the manager is
+unreachable. A job is kept for ten minutes after it ends, and a host exports at most 200 jobs.
 
 **All other objects**, for example nodes and volumes, can be accessed by path, but are not listed
 and emit no signals. Each access queries the manager. Their introspection has EmitsChangedSignal
@@ -64,6 +65,9 @@ Methods that start a longer operation return the path of its Job at once. The si
 reports the result. **Wait** returns the job's record when the job has ended, when it differs from
 the option *seen*, or after *wait\\_s* seconds. Use one of these instead of polling.
 
+Subscribe to **Completed** before the call, and read *State* after it: a call that is repeated with
+its *idempotency\\_key* may return a job that has ended, without another signal.
+
 **Cancel** ends a job with the error *Cancelled*. **vastskyctl**(1) describes the effects under
 **job cancel**.
 
@@ -88,7 +92,7 @@ Calls that do not match the interface return the errors of *org.freedesktop.DBus
 property is writable) and *InvalidArgs* (wrong signature). *LimitsExceeded* means a call
 of more than {LENGTH_MAX_BYTES // 1024} KiB, or too many concurrent calls: more than
 {MAX_CALLS_EACH} on one connection, {MAX_CALLS_USER} per user or {MAX_CALLS_USERS} in total.
-The last two limits do not apply to root.
+Root is limited only by {MAX_CALLS} calls in total.
 """
 
 ACTIONS = f"""\

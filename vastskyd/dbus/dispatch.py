@@ -85,7 +85,7 @@ class Service:
             _check_signature(call, "")
             return "a{oa{sa{sv}}}", [self.exported.managed()]
         elif interface == ours.name and (method := ours.method(call.member)) is not None:
-            return await self._answer_method(method, ref, call)
+            return await self._answer_method(method, ref and self.exported.by_id(ref), call)
         raise ProtocolError("UnknownMethod", f"{call.path} has no method {interface}.{call.member}")
 
     # --- objects ------------------------------------------------------------------------
@@ -104,7 +104,7 @@ class Service:
 
     async def _record(self, ref: ObjectRef) -> Record:
         """Returns the object's record. Asks the manager if this host does not export the object."""
-        exported = self.exported.get(ref)
+        exported = self.exported.get(self.exported.by_id(ref))
         if exported is not None:
             return exported
         request = show_request(ref)

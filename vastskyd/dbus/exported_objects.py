@@ -7,7 +7,7 @@ from typing import Any
 from vastskyd.dbus.interface_types import Interface
 from vastskyd.dbus.interfaces import MANAGER, OF_KIND
 from vastskyd.dbus.message_bus import Message, Variant
-from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef
+from vastskyd.dbus.object_paths import ROOT, Kind, ObjectRef, display_name
 from vastskyd.dbus.variants import clean_text
 from vastskyd.model.api.views import LocalView
 from vastskyd.model.record import Record
@@ -35,6 +35,14 @@ class ExportedObjects:
     def get(self, ref: ObjectRef) -> Record | None:
         exported = self._objects.get(ref)
         return None if exported is None else exported.record
+
+    def by_id(self, ref: ObjectRef) -> ObjectRef:
+        """Resolves the name of an attachment. The manager resolves those of other objects."""
+        if ref.kind is Kind.ATTACHMENT and ref not in self._objects:
+            for known, exported in self._objects.items():
+                if known.kind is ref.kind and display_name(exported.record) == ref.name:
+                    return known
+        return ref
 
     def paths(self) -> list[str]:
         return [ref.path for ref in self._objects]

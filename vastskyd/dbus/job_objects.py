@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import time
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -30,9 +31,18 @@ POLL_S = 1.0  # polling interval of requests above WAITS_MAX
 
 
 class JobTracker:
-    """Tracks exported jobs with one task for each. `close` ends the tasks, but not the jobs."""
+    """Tracks exported jobs with one task for each. `close` ends the tasks, but not the jobs.
 
-    def __init__(self, cluster: Cluster, exported: ExportedObjects) -> None:
+    `before_end` is called before a client can see a job's end, to update the job's objects.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        exported: ExportedObjects,
+        before_end: Callable[[], object] = lambda: None,
+    ) -> None:
+        self._before_end = before_end
         self._cluster = cluster
         self._exported = exported
         self._tasks: dict[JobId, asyncio.Task[None]] = {}
@@ -45,6 +55,8 @@ class JobTracker:
         """Exports the job, unless it is exported already or there are too many running jobs."""
         if isinstance(request, requests.ReplaceNode) and job.subject == self._cluster.local().node:
             self._replacement = job.id
+        if job.state is not JobState.RUNNING:
+            self._before_end()
         if job.id in self._tasks or not self._free_slot():
             return
         self._exported.put(_ref(job.id), job)
@@ -166,7 +178,10 @@ class JobTracker:
 
     async def _ask_once(self, request: requests.ShowJob) -> views.JobList:
         answer = await self._cluster.forward(request)
-        return answer if isinstance(answer, views.JobList) else views.JobList(jobs=())
+        shown = answer if isinstance(answer, views.JobList) else views.JobList(jobs=())
+        if any(job.state is not JobState.RUNNING for job in shown.jobs):
+            self._before_end()
+        return shown
 
 
 def _ref(job: JobId) -> ObjectRef:

@@ -50,7 +50,7 @@ class DbusServer:
     ) -> None:
         self._bus = bus
         exported = ExportedObjects(self._emit)
-        self._jobs = JobTracker(cluster, exported)
+        self._jobs = JobTracker(cluster, exported, self._update_objects)
         self._sync = ObjectSync(cluster, exported, self._jobs)
         self._authorizer = Authorizer(bus, authority, trusted)
         self._changes = ChangeSignals(cluster, exported.send_changed)
@@ -64,6 +64,12 @@ class DbusServer:
     def start(self) -> None:
         self._sync.update()
         self._syncing = asyncio.create_task(self._keep_syncing(), name="object sync")
+
+    def _update_objects(self) -> None:
+        try:
+            self._sync.update()
+        except Exception as raised:  # noqa: BLE001  # a job's end must be reported nevertheless
+            as_vastsky_error("the D-Bus objects cannot be updated", raised)
 
     async def close(self) -> None:
         """Cancels running calls, releases the name and disconnects.
@@ -137,7 +143,7 @@ class DbusServer:
     async def _reply(self, call: Message, sender: str) -> Message:
         try:
             uid = await self._authorizer.uid(sender)
-            with self._limits.user_call(uid, is_root=self._authorizer.trusts(uid)):
+            with self._limits.user_call(sender, uid, is_root=self._authorizer.trusts(uid)):
                 return await self._service.reply(call)
         except (VastskyError, ProtocolError) as error:
             return error_reply(call, error)
