@@ -12,6 +12,7 @@ from vastskyd.model.api import requests, views
     [
         ("", 1, 0),
         ("--require-idle", 1, 4),
+        ("--require-idle --json-errors", 1, 4),
         ("--require-idle", 0, 0),
         ("--require-idle --dry-run", 1, 0),
         ("--require-idle --no-wait", 0, 2),
@@ -29,3 +30,5 @@ def test_remaining_volumes_are_an_error_only_on_request(
     done = run("node", "maintain", "m1", *words.split())
     assert done.exit_code == status, done.output
     assert ("still attached to m1: data" in done.stderr) == (status == 4)
+    if status == 4:
+        assert '"code": "Busy"' in done.stdout if "json" in words else not done.stdout

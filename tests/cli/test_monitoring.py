@@ -50,6 +50,7 @@ def test_check_disregards_ignored_problems(run: Run, problems: Callable[..., Non
     problems(a="error", b="warning")
     for words, code in (("a", 1), ("a --ignore b", 0), ("a:other", 2), ("typo", 2)):
         assert run("status", "--check", "--ignore", *words.split()).exit_code == code
+    assert run("status", "--check", "--ignore", "typo").stdout.endswith("a/x [a]\nb/x [b]\n")
     assert run("status", "--ignore", "a").exit_code == 2
 
 

@@ -167,6 +167,8 @@ ONE: list[tuple[str, str]] = [
     ("[timeouts]\nheartbeat_s = 4\ndead_after_s = 7.5", "3: timeouts.dead_after_s = 7.5 conflicts"),
     ('state_dir = "/run/vastsky/x"', '1: state_dir = "/run/vastsky/x" conflicts with runtime'),
     # not TOML
+    ("[scrub]\nstart_hours = [23,\n00]\ninterval_h = 1", "00]; write a list of hours"),
+    ("[backup]\nrate_max_kib_s = 20M", "20M; write KiB/s from 128"),
     ("port = 1\nrack = r12\nroles = ['head']", "2: not TOML (Invalid value): rack = r12; write"),
     ("port = 1\nport = 2\n", "2: not TOML (Cannot overwrite a value): port = 2; write"),
     ("port = 1\nrack = [\n\n", "2: not TOML (Invalid value): rack = [;"),

@@ -186,6 +186,10 @@ async def test_a_loss_without_holders_is_copied_from_a_chosen_leg(
     with pytest.raises(ConflictError, match="no kept replica") as refusal:
         await cluster.ask(SALVAGE)
     assert disk_name(last.disk) in refusal.value.hint
+    plan = await cluster.ask(
+        requests.SalvageVolume(volume="v", source=last.disk.node, dry_run=True)
+    )
+    assert disk_name(last.disk) in plan.warnings[0]
     if is_moved:
         await move_away(cluster, last)
         assert f"--from {disk_name(last.disk)}" in (await salvage(cluster)).hint

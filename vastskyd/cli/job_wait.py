@@ -28,7 +28,12 @@ PAUSE_S = 0.2
 RECONNECT_S = 60.0  # long enough for the manager or vastskyd to restart
 
 
-def start_job(client: Client, request: requests.ChangeRequest, options: RequestOptions) -> None:
+def start_job(
+    client: Client,
+    request: requests.ChangeRequest,
+    options: RequestOptions,
+    verify: Callable[[], None] = lambda: None,
+) -> None:
     """Starts a job and waits for it, unless --no-wait. A dry run only validates the request."""
     request = options.apply(request)
     if options.dry_run:
@@ -39,7 +44,7 @@ def start_job(client: Client, request: requests.ChangeRequest, options: RequestO
     if options.no_wait:
         print_result(job, _started(job))
     else:
-        finish_job(client, job)
+        finish_job(client, job, verify)
 
 
 def check_request(client: Client, request: requests.ChangeRequest) -> None:
@@ -192,10 +197,13 @@ def print_accepted() -> None:
     print_result(requests.Done(), "dry run: the request would be accepted; nothing was changed")
 
 
-def finish_job(client: Client, job: Job) -> None:
-    """Waits for the job and prints its result. Raises the job's error if it failed."""
+def finish_job(client: Client, job: Job, verify: Callable[[], None] = lambda: None) -> None:
+    """Waits for the job and prints its result. Raises the job's error if it failed, and otherwise
+    that of `verify`."""
     job = wait_visibly(client, job)
     try:
+        check_job(job)
+        verify()
         report_end(job)
     finally:
         if wants_json():

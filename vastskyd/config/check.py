@@ -139,7 +139,29 @@ def _syntax_error(file: Path, text: str, error: BaseException) -> Mistake:
     if not character.isascii():
         reason = f"{printable(character)} is {unicodedata.name(character, 'unknown')}"
     wrong = f"not TOML ({reason}): {_shortened(printable(line.strip()))}"
-    return Mistake(Place(file, number), "", wrong, _CORRECT_TOML)
+    return Mistake(Place(file, number), "", wrong, _syntax_advice(text, number))
+
+
+def _syntax_advice(text: str, number: int) -> str:
+    """Returns the allowed values of the setting whose value is malformed in this line."""
+    *_, (first, tables) = _statements(text)
+    lines = text.split("\n")
+    name, equals, _ = lines[first - 1].partition("=")
+    if tables or first > number or not equals:
+        return _CORRECT_TOML
+    try:
+        *_, (_, key, _) = _settings("\n".join([*lines[: first - 1], f"{name}= 0"]))
+    except _NOT_TOML:
+        return _CORRECT_TOML
+    return _advice(key) if key in ALLOWED_VALUES else _CORRECT_TOML
+
+
+def _advice(key: str) -> str:
+    correction = f"write {ALLOWED_VALUES[key]}"
+    default = Config().value_of(key)
+    if default and key not in TABLES:
+        correction += f", as in {key.rpartition('.')[2]} = {written(default)}"
+    return correction
 
 
 def _unknown_setting(place: Place, key: str, value: Any) -> Mistake:
@@ -164,10 +186,7 @@ def _unknown_setting(place: Place, key: str, value: Any) -> Mistake:
 
 def _wrong_values(place: Place, key: str, value: Any) -> Iterator[Mistake]:
     """Yields a mistake for each wrong element of a list, or one for the whole value."""
-    correction = f"write {ALLOWED_VALUES[key]}"
-    default = Config().value_of(key)
-    if default and key not in TABLES:
-        correction += f", as in {key.rpartition('.')[2]} = {written(default)}"
+    correction = _advice(key)
     elements = value if key in _LISTS and isinstance(value, list) else []
     wrong = [each for each in elements if not _is_allowed(key, [each])]
     for each in wrong or [value]:

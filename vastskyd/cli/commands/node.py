@@ -213,9 +213,10 @@ def maintain(name: str, require_idle: bool, options: RequestOptions, **plan: Any
         raise click.UsageError("--require-idle and --no-wait cannot be combined")
     request = requests.MaintainNode(node=NodeId(name), **plan)
     with connect() as client:
-        start_job(client, request, options)
-        if require_idle and not options.dry_run:
-            _check_idle(client, request.node)
+        if require_idle:
+            start_job(client, request, options, lambda: _check_idle(client, request.node))
+        else:
+            start_job(client, request, options)
 
 
 def _check_idle(client: Client, name: NodeId) -> None:

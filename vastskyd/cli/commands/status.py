@@ -1,5 +1,6 @@
 """Defines `vastskyctl status`."""
 
+import sys
 from functools import partial
 
 import click
@@ -92,13 +93,21 @@ def _check(ignore: tuple[str, ...]) -> int:
         view = replace(view, worst_problems=left)
         severities = {each.severity.value for each in view.worst_problems}
         code = 2 if "error" in severities else int("warning" in severities)
-        lines = [each.message for each in view.worst_problems] or [f"volumes: {_volumes(view)}"]
+        has_selectors = bool(ignore) or sys.stdout.isatty()  # scripts get the released lines
+        lines = [
+            f"{each.message} [{_selector(each)}]" if has_selectors else each.message
+            for each in view.worst_problems
+        ] or [f"volumes: {_volumes(view)}"]
         if wants_json():
             print_json(view)
             return code
     text = "\n".join(map(cell, lines)).replace("|", "/")  # a bar starts performance data
     click.echo(f"VASTSKY {_CHECK_STATES[code]}: {text}", err=wants_json())
     return code
+
+
+def _selector(problem: views.Problem) -> str:
+    return f"{problem.kind}:{problem.about}" if problem.about else problem.kind
 
 
 def _show(view: views.ClusterStatus, local: views.LocalView) -> None:

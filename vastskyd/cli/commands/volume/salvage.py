@@ -3,6 +3,7 @@
 import click
 from msgspec.structs import replace
 
+from vastskyd.cli.commands.disk_args import disks
 from vastskyd.cli.commands.volume.arguments import name_argument
 from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
@@ -32,10 +33,10 @@ def salvage(name: str, source: str, options: RequestOptions, yes: bool) -> None:
 
     With --json: Job.
     """
-    request = requests.SalvageVolume(volume=name, source=source)
     outcome().always_warns = True  # no release has run it silently
     confirmed = options.is_confirmed(yes)
     with connect() as client:
+        request = requests.SalvageVolume(volume=name, source=source and disks(client, [source])[0])
         if not confirmed:
             plan = client.ask(replace(options.apply(request), dry_run=True), requests.Done)
             for each in plan.warnings:

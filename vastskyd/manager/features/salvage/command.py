@@ -16,6 +16,7 @@ from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.lost_ranges import Salvage, SalvageOrder
 from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.errors import BusyError, ConflictError
+from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.segment_layout import extent_length
 from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import DiskCondition, VolumeCondition
@@ -28,7 +29,7 @@ _NAMED_MAX = 16
 def salvage_volume(context: PlanningContext, request: SalvageVolume) -> Job:
     volume = context.records.volume(request.volume)
     check_cluster(context, Capability.SALVAGE, also=all_managers(context))
-    disk = find_disk(context, request.source).id if request.source else None
+    disks = _source_disks(context, request.source)
     for job in context.running_jobs(JobKind.SALVAGE, subject=volume.id):
         hint = f"`vastskyctl job wait {job.id}` waits for it"
         raise BusyError(f"volume {volume.name} is being salvaged", hint=hint)
@@ -42,14 +43,14 @@ def salvage_volume(context: PlanningContext, request: SalvageVolume) -> Job:
         message = f"volume {volume.name} has no lost blocks"
         return context.instant_job(JobKind.SALVAGE, volume.id, volume.name, message)
     replicas = [each for segment in segments for each in _replicas(context, volume, segment)]
-    wanted = [each for each in replicas if (each.disk == disk if disk else each.kept_at)]
+    wanted = [each for each in replicas if (each.disk in disks if request.source else each.kept_at)]
     if not wanted:
         raise _no_source(context, volume, replicas, request.source)
     sources = _present(context, wanted)
-    context.warnings.extend(_warnings(context, volume, sources, is_chosen=bool(disk)))
+    context.warnings.extend(_warnings(context, volume, sources, is_chosen=bool(disks)))
     total_bytes = sum(volume.segments[n].length_bytes for n in {each.segment for each in sources})
     job = context.start_job(JobKind.SALVAGE, volume.id, volume.name, total_bytes)
-    order = SalvageOrder(job=job.id, sources=tuple(each.id for each in sources), chosen=bool(disk))
+    order = SalvageOrder(job=job.id, sources=tuple(each.id for each in sources), chosen=bool(disks))
     context.put_with_changed_data(replace(volume, salvage=Salvage(order=order)))
     return job
 
@@ -61,6 +62,12 @@ def _has_gaps(context: PlanningContext, volume: Volume, segment: Segment) -> boo
     if not LAYOUTS[volume.layout_of(segment)].has_array:
         return bool(volume.lost_ranges)
     return any(each.has_gaps for each in status.segments if each.index == segment.index)
+
+
+def _source_disks(context: PlanningContext, name: str) -> set[DiskId]:
+    if name in context.records.nodes:
+        return {disk.id for disk in context.records.disks_of(NodeId(name))}
+    return {find_disk(context, name).id} if name else set()
 
 
 def _may_lack_blocks(context: PlanningContext, volume: Volume, segment: Segment) -> bool:

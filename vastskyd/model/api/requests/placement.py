@@ -40,8 +40,8 @@ class SalvageVolume(JobRequest):
 
     volume: str
     source: str = ""
-    """Copy only from the replica on this disk, which may also be a current one. API: The disk's id,
-    or NODE:PATH."""
+    """Copy only from the replicas on this disk or node, which may also be current ones. API: The
+    disk's id, NODE:PATH or NODE."""
 
 
 class SetLocalCopy(ChangeRequest):
