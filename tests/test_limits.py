@@ -61,7 +61,7 @@ from vastskyd.model.state.reliance import CLOSING_HEAD_S, RUNNING_HEAD_S
 from vastskyd.model.times import format_duration
 from vastskyd.model.units import GIB, format_size
 from vastskyd.node import bootstrap
-from vastskyd.node.shutdown_notice import FINISH_MAX_S
+from vastskyd.node.shutdown.departure import FINISH_MAX_S
 from vastskyd.peers import join_token
 from vastskyd.peers.limits import WireLimits
 from vastskyd.ports.transport import REQUEST_TIMEOUT_S

@@ -12,7 +12,7 @@ already owned on the bus | tests/dbus/test_service.py | dbus/server.py
 could not be renewed | tests/node/test_first_commands.py | node/certificate_renewal.py
 destructive | tests/sim/test_plain_reboots.py | simulator/kernel/volume_target.py
 fell behind | tools/cluster/load.py | manager/rules/legs/redundancy.py
-have not taken over | tests/cluster/apart/test_readme_clients_lab.py | node/shutdown_notice.py
+have not taken over | tests/cluster/apart/test_readme_clients_lab.py | node/shutdown/departure.py
 is given up: | tests/cluster/apart/client_fixtures.py | head/legs/monitor.py
 is in use | tests/sim/test_encryption.py | simulator/kernel/devicemapper/pools.py
 it was fenced | tests/sim/test_deferred_deletion.py | head/service.py
@@ -21,7 +21,7 @@ no export server | tests/sim/test_plain_reboots.py | simulator/kernel/exports.py
 : no progress | tests/cluster/apart/client_fixtures.py | head/legs/watch.py
 not done within | tests/sim/test_detached_repair.py | simulator/kernel/blocks.py
 session ended | tests/cluster/test_units_lab.py | peers/hub.py
-stopping anyway | tests/cluster/apart/test_readme_clients_lab.py | node/dependent_heads.py
+stopping anyway | tests/cluster/apart/test_readme_clients_lab.py | node/shutdown/dependent_heads.py
 wipe of extent | tests/sim/test_pool_growth.py | storage/wiper.py
 """
 

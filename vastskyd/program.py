@@ -20,7 +20,7 @@ from vastskyd.model.api.views import LocalView
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.node.credentials import Credentials
 from vastskyd.node.daemon import Host
-from vastskyd.node.deactivation import let_go
+from vastskyd.node.shutdown.deactivation import let_go
 from vastskyd.node.systemd import journal_handler, watchdog_interval_s
 from vastskyd.ports.unexpected_errors import ErrorLog, as_vastsky_error
 from vastskyd.transports.nbd.sockets import SOCKETS

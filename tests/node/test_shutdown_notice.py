@@ -9,8 +9,8 @@ from vastskyd.model.api.requests import Done, MaintainNode
 from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record
-from vastskyd.node import shutdown_notice
-from vastskyd.node.shutdown_notice import give_notice, is_shutting_down
+from vastskyd.node.shutdown import departure
+from vastskyd.node.shutdown.departure import give_notice, is_shutting_down
 
 HOST = NodeId("s1")
 
@@ -28,10 +28,8 @@ HOST = NodeId("s1")
 async def test_daemon_restart_is_not_a_shutdown(
     monkeypatch: pytest.MonkeyPatch, command: str, is_ending: bool
 ) -> None:
-    monkeypatch.setattr(shutdown_notice, "_STATES", ("sh", "-c", command))
-    monkeypatch.setattr(
-        shutdown_notice, "_ASK_TIMEOUT_S", 0.05 if "sleep" in command else HANG_LIMIT_S
-    )
+    monkeypatch.setattr(departure, "_STATES", ("sh", "-c", command))
+    monkeypatch.setattr(departure, "_ASK_TIMEOUT_S", 0.05 if "sleep" in command else HANG_LIMIT_S)
     assert await is_shutting_down() == is_ending
 
 
@@ -40,8 +38,8 @@ async def test_attach_units_are_listed(
     monkeypatch: pytest.MonkeyPatch, status: int, names: list[str]
 ) -> None:
     line = "vastsky-attach@my-data.1.service loaded active exited stop Vastsky volume my-data.1"
-    monkeypatch.setattr(shutdown_notice, "_UNITS", ("sh", "-c", f"echo {line}; exit {status}"))
-    assert await shutdown_notice.attached_by_units() == names
+    monkeypatch.setattr(departure, "_UNITS", ("sh", "-c", f"echo {line}; exit {status}"))
+    assert await departure.attached_by_units() == names
 
 
 async def test_manager_is_notified() -> None:
@@ -61,7 +59,7 @@ async def test_manager_is_notified() -> None:
 async def test_shutdown_does_not_wait_for_an_unreachable_manager(
     monkeypatch: pytest.MonkeyPatch, hangs: bool
 ) -> None:
-    monkeypatch.setattr(shutdown_notice, "_ASK_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(departure, "_ASK_TIMEOUT_S", 0.05)
 
     async def ask(request: Record) -> Record:
         if hangs:

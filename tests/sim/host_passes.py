@@ -11,6 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from vastskyd.head import observer
+from vastskyd.head.batch import explained
 from vastskyd.head.legs.monitor import Signals
 from vastskyd.head.planning import refused_writes
 from vastskyd.head.planning.assembly import Plan, plan_volume
@@ -143,7 +144,9 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
             continue  # the end of that attempt will start a pass
         passed_s = role._assemblies.passed_s(volume)
         awaited = waits.awaited(spec, observed, connecting, now_s, monitor.timeouts.leg_s, passed_s)
-        full = role._explained(spec, plan_volume(spec, observed, failures, (), awaited=awaited))
+        full = plan_volume(spec, observed, failures, (), awaited=awaited)
+        readers = role._unmapping.snapshot_users.get(spec.id, ())
+        full = explained(full, role._acts.get(spec.id), readers, role._problems.get(spec.id))
         if _comparable(full) != _comparable(head.plans[volume]) or volume in held:
             yield f"{spec.name} rests with\n{head.plans[volume]}\nand a full pass gives\n{full}"
 

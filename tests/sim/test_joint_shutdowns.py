@@ -18,7 +18,7 @@ from vastskyd.model.api import requests
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.state.reliance import CLOSING_HEAD_S, ONLY_COPY_S, RUNNING_HEAD_S
 from vastskyd.model.units import MIB
-from vastskyd.node.shutdown_notice import REPEAT_S
+from vastskyd.node.shutdown.departure import REPEAT_S
 
 # How long the fixture takes for a host that nobody needs.
 PROMPT_S = 4.0

@@ -19,7 +19,7 @@ from tests.tiers import long_except
 from vastskyd.head.blocked_volumes import BLOCKED_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.node.shutdown_notice import REPEAT_S, STALLED_S
+from vastskyd.node.shutdown.departure import REPEAT_S, STALLED_S
 
 PAUSE_S = 4.0
 UNSHARED = [kind for kind in KINDS if kind != "shared"]

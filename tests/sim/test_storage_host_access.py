@@ -24,7 +24,7 @@ from vastskyd.model.errors import ConflictError, DeniedError, InvalidError
 from vastskyd.model.protocol import peer_requests
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
-from vastskyd.node.shutdown_notice import give_notice
+from vastskyd.node.shutdown.departure import give_notice
 from vastskyd.storage.service import StorageRole
 
 SERVE = requests.ServeVolume(volume="v", initiators=(IQN,))

@@ -34,7 +34,7 @@ MUTANTS = (
     mutant(
         "shutdown-outruns-a-slow-head",
         "a host leaves while a head still writes to its dropped leg",
-        "vastskyd/node/shutdown_notice.py",
+        "vastskyd/node/shutdown/departure.py",
         ("await self._dependents.await_programs()", "pass"),
         f"{_JOINT}a_reboot_waits_for_a_slow_heads_pass",
     ),

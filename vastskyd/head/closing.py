@@ -10,7 +10,7 @@ import logging
 from collections.abc import Iterable
 from contextlib import suppress
 
-from vastskyd.head.planning.reliance import public_uuids
+from vastskyd.head.reliance import public_uuids
 from vastskyd.model.device_names import SnapshotDeviceName, UseName, VolumeDeviceName
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import VolumeId

@@ -10,6 +10,7 @@ from operator import attrgetter
 
 import msgspec
 
+from vastskyd.head.batch import Batch, explained
 from vastskyd.head.block_recovery import BlockRecovery
 from vastskyd.head.blocked_volumes import BlockedVolumes, plan_forced_removal
 from vastskyd.head.changes import Changes, tracked_device
@@ -43,11 +44,11 @@ from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import ResumeSync, StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
-from vastskyd.head.planning.reliance import needs_of
 from vastskyd.head.planning.rest import not_at_rest, only_connecting
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
 from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
+from vastskyd.head.reliance import needs_of
 from vastskyd.head.resync_counters import ResyncCounters
 from vastskyd.head.salvages import Salvages
 from vastskyd.head.scrubber import Scrubber
@@ -88,21 +89,6 @@ _TICK_S = 1.0
 _REST_MIN_S = 0.01
 # A disconnect has failed its requests by then, even if its logout takes longer.
 _CUT_S = 0.3
-
-
-class _Act(msgspec.Struct, frozen=True):
-    """The running actions of a volume, planned from the desired state `revision`.
-
-    `exposes`: the volume's device is being created, so the volume is not reported as active until
-    udev has created its link. `snapshots` are the thin device ids that wait likewise. `legs` are
-    the legs whose multipath devices the actions change.
-    """
-
-    task: asyncio.Task[None]
-    revision: int
-    legs: frozenset[LegName]
-    exposes: bool
-    snapshots: frozenset[int | None]
 
 
 class HeadRole:
@@ -149,7 +135,7 @@ class HeadRole:
         self._lost = LostBlocks(
             kernel, clock, self._start, self._scrubber.run_alone, recovery.confirmed, self._wake
         )
-        self._acts: dict[VolumeId, _Act] = {}
+        self._acts: dict[VolumeId, Batch] = {}
         self._repathed: set[LegName] = set()  # may get another path, while their batch continues
         self._releases, self._assemblies = Releases(kernel), Assemblies()
         self._uses = Uses(node, addresses, kernel, peers, clock, changed, routes)
@@ -282,7 +268,7 @@ class HeadRole:
         self._result = report, min([revision, *(act.revision for act in busy.values())])
         return self._result
 
-    def _begin_pass(self, desired: HeadDesiredState) -> dict[VolumeId, _Act]:
+    def _begin_pass(self, desired: HeadDesiredState) -> dict[VolumeId, Batch]:
         """Forgets finished work, and returns the actions that are still running."""
         if desired is not self._desired:
             for old in self._observer.follow(desired):
@@ -463,7 +449,9 @@ class HeadRole:
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):
                 self._unmapping.snapshot_users.pop(spec.id, None)
             gone = not spec.attached and spec.id not in observed.volume_ids()
-            plans[spec.id] = Plan((), None) if gone else self._explained(spec, plan)
+            readers = self._unmapping.snapshot_users.get(spec.id, ())
+            plan = explained(plan, self._acts.get(spec.id), readers, self._problems.get(spec.id))
+            plans[spec.id] = Plan((), None) if gone else plan
         return plans
 
     def _is_draining(self, volume: VolumeId) -> bool:
@@ -474,19 +462,6 @@ class HeadRole:
             or self._exports.serves(volume)
             or self._uses.may_open_link(volume)
         )
-
-    def _explained(self, spec: VolumeSpec, plan: Plan) -> Plan:
-        act = self._acts.get(spec.id)
-        if act is not None and act.exposes:
-            plan = plan.assembling("its device is being created")
-        if act is not None and plan.status and (pool := plan.status.pool):
-            plan = plan.with_pool(snapshots=tuple(sorted(set(pool.snapshots) - act.snapshots)))
-        if users := self._unmapping.snapshot_users.get(spec.id):
-            plan = plan.with_pool(users=users)
-        problem = self._problems.get(spec.id)
-        if problem is None or plan.status is None or plan.status.error_code:
-            return plan
-        return plan.explained(problem)
 
     def _begin(
         self,
@@ -508,7 +483,7 @@ class HeadRole:
         if batch and volume not in self._acts:
             task = self._run(volume, batch, releases)
             exposes, snapshots = any(map(exposes_volume, batch)), frozenset(map(snapshot_of, batch))
-            self._acts[volume] = _Act(task, revision, legs_changed(batch), exposes, snapshots)
+            self._acts[volume] = Batch(task, revision, legs_changed(batch), exposes, snapshots)
 
     def _unblock(self, volume: VolumeId, plan: Plan, observed: ObservedDevices) -> None:
         """Releases legs, or gives them their new paths, while the volume's last batch is still

@@ -35,11 +35,11 @@ from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import NodeDesiredState
 from vastskyd.model.state.route_faults import Finding
 from vastskyd.node.agent import NodeAgent
-from vastskyd.node.dependent_heads import DependentHeads
 from vastskyd.node.joining.history_exchange import HistoryExchange
 from vastskyd.node.manager_client import NO_MANAGER, ManagerClient
 from vastskyd.node.managers import ControlRoutes, Managers, with_managers
-from vastskyd.node.shutdown_notice import Departure
+from vastskyd.node.shutdown.departure import Departure
+from vastskyd.node.shutdown.dependent_heads import DependentHeads
 from vastskyd.ports.backup_runner import BackupRunner
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Clock, DesiredStateMemory, GenerationMemory, Kernel

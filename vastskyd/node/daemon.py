@@ -53,7 +53,11 @@ from vastskyd.node.managers import Managers, connection_delay_s
 from vastskyd.node.metrics_source import MetricsSource
 from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
-from vastskyd.node.shutdown_notice import attached_by_units, extend_stop_timeout, is_shutting_down
+from vastskyd.node.shutdown.departure import (
+    attached_by_units,
+    extend_stop_timeout,
+    is_shutting_down,
+)
 from vastskyd.node.transports import make_target, shorten_timeouts
 from vastskyd.node.tuning import changed_settings, tuning
 from vastskyd.peers import private_files

@@ -13,7 +13,7 @@ from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.thin_pools import LinuxThinPools
 from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.kernel.md.arrays import LinuxMd
-from vastskyd.kernel.shutdown import SystemdShutdown
+from vastskyd.kernel.shutdown.systemd import SystemdShutdown
 from vastskyd.model.ids import NodeId
 from vastskyd.node.kernel_events import KernelEvents
 from vastskyd.node.transports import CREDENTIALS, HostInitiator

@@ -7,7 +7,7 @@ from vastskyd.kernel import subprocesses
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.clock import SystemClock
 from vastskyd.node.kernel import HostKernel
-from vastskyd.node.shutdown_notice import is_shutting_down
+from vastskyd.node.shutdown.departure import is_shutting_down
 from vastskyd.node.transports import end_kernel_targets, shorten_timeouts
 
 

@@ -22,8 +22,8 @@ from vastskyd.model.record import Record
 from vastskyd.model.state.desired_state import ExtentSpec
 from vastskyd.model.state.reliance import Reliance, Stage
 from vastskyd.node.agent import NodeAgent
-from vastskyd.node.dependent_heads import DependentHeads
 from vastskyd.node.manager_client import ManagerClient
+from vastskyd.node.shutdown.dependent_heads import DependentHeads
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.shutdown import ShutdownPhase
 from vastskyd.ports.unexpected_errors import as_vastsky_error

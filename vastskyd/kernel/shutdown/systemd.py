@@ -8,8 +8,9 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from vastskyd.kernel import stack_users, subprocesses, sysfs
+from vastskyd.kernel import subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
+from vastskyd.kernel.shutdown import stack_users
 from vastskyd.model.errors import DeviceError
 from vastskyd.ports.shutdown import ShutdownPhase
 
