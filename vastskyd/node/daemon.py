@@ -55,7 +55,7 @@ from vastskyd.node.own_certificate import CertificateFiles
 from vastskyd.node.preflight import Preflight, missing_for
 from vastskyd.node.shutdown.departure import (
     attached_by_units,
-    extend_stop_timeout,
+    delay_stop,
     is_shutting_down,
 )
 from vastskyd.node.transports import make_target, shorten_timeouts
@@ -138,11 +138,7 @@ class Host:
     async def prepare_stop(self) -> None:
         await self.check_shutdown()
         if self._member is not None and (departure := self._member.departure).begun.is_set():
-            extending = asyncio.create_task(extend_stop_timeout(), name="stop timeout")
-            try:
-                await departure.finish()
-            finally:
-                extending.cancel()
+            await delay_stop(departure.finish())
             if departure.begun.is_set():  # unless the shutdown was cancelled
                 await shorten_timeouts(self._calls)
 

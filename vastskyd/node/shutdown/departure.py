@@ -75,11 +75,13 @@ async def attached_by_units() -> list[str]:
     return re.findall(r"vastsky-attach@(\S+)\.service", outcome.output)
 
 
-async def extend_stop_timeout() -> None:
-    """Keeps systemd from killing vastskyd, until it is cancelled or vastskyd hangs."""
-    while True:
+async def delay_stop(work: Awaitable[None]) -> None:
+    """Keeps systemd from killing vastskyd until the work is done, unless vastskyd hangs."""
+    task = asyncio.ensure_future(work)
+    while not task.done():
         notify(f"EXTEND_TIMEOUT_USEC={_STOP_S * 1e6:.0f}")
-        await asyncio.sleep(_STOP_S / 6)
+        await asyncio.wait((task,), timeout=_STOP_S / 6)
+    task.result()
 
 
 async def give_notice(node: NodeId, ask: Callable[[Record], Awaitable[Record]]) -> str:
