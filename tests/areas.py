@@ -44,7 +44,7 @@ AREAS = {
         "/test_placement_",
     ),
     "snapshots": Area(
-        "freeze.py mount_search.py"
+        "freeze.py kernel/mounts.py"
         " pool snapshot clone volume/export volume/import vastskyd/stream/",
         "kernel[thin] /test_snapshots_ /test_thin_ /test_clones_ /test_exports_ /test_database_"
         " /test_matrix_change_ /test_snapshot_groups_ /test_remedies_pools_",

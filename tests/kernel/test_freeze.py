@@ -9,8 +9,7 @@ from msgspec.structs import replace
 
 from vastskyd.kernel import subprocesses
 from vastskyd.kernel.devicemapper import freeze
-from vastskyd.kernel.devicemapper.mount_search import Place
-from vastskyd.kernel.mounts import Mount, read_mounts
+from vastskyd.kernel.mounts import Mount, Place, read_mounts
 
 FSFREEZE = """#!/bin/sh
 echo "$1" >>calls

@@ -52,7 +52,7 @@ def kernel() -> Iterator[Mock]:
         patch.object(pool_steps.ioctl, "call", mock.call),
         patch.object(pool_steps, "active_table", mock),
         patch.object(pool_steps, "state", mock.state),
-        patch.object(thin_pools.mount_search, "find", return_value="/mnt"),
+        patch.object(thin_pools.mounts, "find", return_value="/mnt"),
         patch.object(thin_pools, "freeze", mock.freeze),
         patch.object(thin_pools, "pool_reserve", mock.reserve),
     ):
@@ -113,9 +113,18 @@ async def test_page_cache_of_an_unmounted_volume_is_written_first(kernel: Mock) 
     kernel.state.return_value = fill(80)
     suspended = []
     kernel.freeze.write_back.side_effect = lambda _: suspended.append(was_suspended(kernel))
-    with patch.object(thin_pools.mount_search, "find", return_value=None):
+    with patch.object(thin_pools.mounts, "find", return_value=None):
         await thin_pools.LinuxThinPools(InlineDm()).take_step(NAME, STEP, "volume")
     assert (*suspended, was_suspended(kernel)) == (False, True)
+
+
+@pytest.mark.parametrize("error", [None, DeviceError("systemd does not answer")])
+async def test_failed_sync_is_repeated_through_the_device(
+    kernel: Mock, error: DeviceError | None
+) -> None:
+    kernel.state.return_value, kernel.sync.side_effect = fill(80), error
+    await thin_pools.LinuxThinPools(InlineDm()).take_step(NAME, STEP, "volume")
+    assert kernel.freeze.write_back.called == bool(error)
 
 
 async def test_expired_freeze_is_repeated(kernel: Mock, stages: list[str]) -> None:
@@ -265,7 +274,7 @@ async def take_in_group(stages: list[str], late: str = "") -> None:
 async def test_member_of_a_group_meets_the_others_at_each_stage(
     stages: list[str], place: str | None, order: str
 ) -> None:
-    with patch.object(thin_pools.mount_search, "find", return_value=place):
+    with patch.object(thin_pools.mounts, "find", return_value=place):
         await take_in_group(stages)
     assert " ".join(stages) == f"{order} COPIED set_transaction_id"
 

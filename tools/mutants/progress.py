@@ -66,6 +66,13 @@ MUTANTS = (
         "tests/kernel/test_thin_pools.py::test_expired_freeze_is_repeated",
     ),
     mutant(
+        "progress-hidden-mount-is-not-synced",
+        "a snapshot lacks the cached data of a file system that cannot be reached",
+        "vastskyd/kernel/devicemapper/freeze.py",
+        ("if is_claimed(device):", "if False:"),
+        "tests/kernel/test_mount_search.py::test_unreachable_file_system_is_written_back",
+    ),
+    mutant(
         "progress-freeze-of-covering-mount",
         "a file system that is mounted over the volume's is frozen",
         "vastskyd/kernel/devicemapper/freeze.py",

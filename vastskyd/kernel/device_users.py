@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from vastskyd.kernel import sysfs
-from vastskyd.kernel.mounts import mount_points
+from vastskyd.kernel.mounts import btrfs_number, mount_points
 from vastskyd.model.device_names import UUID_PREFIX
 from vastskyd.model.errors import DeviceError, NotFoundError
 
@@ -57,6 +57,7 @@ def partitions(kernel_name: str) -> tuple[str, ...]:
 def mounted_at(kernel_name: str) -> tuple[str, ...]:
     """Returns the directories where the device's file system is mounted."""
     number = sysfs.attribute(Path("/sys/class/block") / kernel_name / "dev") or ""
+    number = btrfs_number(kernel_name) or number
     # As process 1 sees them: vastskyd's own sandbox hides some mounts.
     return mount_points(sysfs.attribute(_PROC / "1" / "mountinfo") or "", number)
 

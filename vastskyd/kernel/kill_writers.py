@@ -13,7 +13,7 @@ from pathlib import Path
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.file_location import locate
-from vastskyd.kernel.mounts import read_mounts
+from vastskyd.kernel.mounts import btrfs_number, read_mounts
 from vastskyd.model.errors import DeviceError
 
 _PROC = Path("/proc")
@@ -46,9 +46,11 @@ def end_writers(kernel_name: str) -> tuple[str, ...]:
 
 
 def _numbers(kernel_name: str) -> Iterator[str]:
-    """Yields the "major:minor" of the device and of all devices above it."""
+    """Yields the "major:minor" of the device, and of all devices and Btrfs mounts above it."""
     number = sysfs.attribute(Path("/sys/class/block") / kernel_name / "dev")
     if number is not None:
+        yield number
+    if number := btrfs_number(kernel_name):
         yield number
     for holder in sysfs.names(Path("/sys/class/block") / kernel_name / "holders"):
         yield from _numbers(holder)

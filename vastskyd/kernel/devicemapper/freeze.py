@@ -8,6 +8,7 @@ drivers/md/dm-thin.c).
 import asyncio
 import contextlib
 import ctypes
+import fcntl
 import logging
 import os
 import time
@@ -15,8 +16,7 @@ from asyncio.subprocess import PIPE, STDOUT, Process
 from typing import NamedTuple
 
 from vastskyd.kernel import subprocesses
-from vastskyd.kernel.devicemapper.mount_search import Place
-from vastskyd.model.errors import DeviceError
+from vastskyd.kernel.mounts import Place, is_claimed
 
 log = logging.getLogger(__name__)
 
@@ -38,6 +38,7 @@ echo frozen; timeout --signal=KILL {hold_s} cat; exec fsfreeze --unfreeze ."""
 _BY_SYSTEMD = (*subprocesses.BY_SYSTEMD, "--pipe", "--")
 
 _WRITE_AND_WAIT = 7  # SYNC_FILE_RANGE_WRITE_AND_WAIT in include/uapi/linux/fs.h
+_BLKFLSBUF = 0x1261
 
 
 class Frozen(NamedTuple):
@@ -53,8 +54,7 @@ def _command(place: Place, script: str) -> tuple[str, ...]:
 
 
 async def sync(place: Place) -> None:
-    with contextlib.suppress(DeviceError):  # the freeze reports what is wrong
-        await subprocesses.run(_command(place, "exec sync --file-system ."), _SYNC_TIMEOUT_S)
+    await subprocesses.run(_command(place, "exec sync --file-system ."), _SYNC_TIMEOUT_S)
 
 
 async def freeze(place: Place) -> Frozen | None:
@@ -88,9 +88,12 @@ async def thaw(owner: Process) -> None:
 
 
 def write_back(device: str) -> None:
-    """Writes the device's page cache. It sends no flush, which could wait for a leg."""
+    """Writes the device's page cache, and syncs its file system without needing a mount point.
+    Only that sync sends a flush, which can wait for a leg."""
     descriptor = os.open(device, os.O_RDONLY)
     try:
+        if is_claimed(device):  # it also drops the device's cache, which other users want to keep
+            fcntl.ioctl(descriptor, _BLKFLSBUF)
         libc, whole = ctypes.CDLL(None, use_errno=True), ctypes.c_int64(0)
         if libc.sync_file_range(descriptor, whole, whole, _WRITE_AND_WAIT):
             raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))

@@ -16,13 +16,12 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from vastskyd.kernel import direct_io, sysfs
+from vastskyd.kernel import direct_io, mounts, sysfs
 from vastskyd.kernel.devicemapper import (
     active_table,
     freeze,
     ioctl,
     links,
-    mount_search,
     pool_changes,
     pool_reserve,
     pool_steps,
@@ -31,7 +30,7 @@ from vastskyd.kernel.devicemapper import (
 )
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
-from vastskyd.kernel.devicemapper.mount_search import Place
+from vastskyd.kernel.mounts import Place
 from vastskyd.kernel.queries import QUERY_TIMEOUT_S, Queries
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.api.views import ChangedRange
@@ -221,14 +220,18 @@ class LinuxThinPools:
         as much again. Raises BusyError if that may fill the pool.
         """
         device, place = await self._origin(step, volume)
+        act = partial(freeze.write_back, device)
+        through_device = partial(self._dm.ask, f"write back {volume}", act, TOOL_TIMEOUT_S)
         if not place:
             if device:
-                act = partial(freeze.write_back, device)
-                await self._dm.ask(f"write back {volume}", act, TOOL_TIMEOUT_S)
+                await through_device()
             return
         what, check = f"status of {name.dm_name()}", partial(pool_steps.check_space, name, volume)
         before = await self._dm.ask(what, check)
-        await freeze.sync(place)
+        try:
+            await freeze.sync(place)
+        except DeviceError:  # the freeze may fail too, and then reports why
+            await through_device()
         after = await self._dm.ask(what, check)
         if after.size_bytes - after.used_bytes < 2 * (after.used_bytes - before.used_bytes):
             raise BusyError("the snapshot waits, because its pool is filling up")
@@ -305,7 +308,7 @@ def _origin(step: PoolStep, volume: str) -> tuple[str, Place | None]:
     if not pool_steps.is_origin(step, volume):
         return "", None
     device = "/dev/" + _top_of(f"dm-{ioctl.call(Command.DEV_STATUS, volume).minor}")
-    return device, mount_search.find(device)
+    return device, mounts.find(device)
 
 
 def _top_of(kernel_name: str) -> str:
