@@ -257,3 +257,14 @@ async def test_a_cancelled_change_is_not_repeated(cluster: SimCluster) -> None:
     await changes_end(cluster, 2)
     await asyncio.sleep(35)
     assert (await managers(cluster), len(changes(cluster))) == ({"n1"}, 2)
+
+
+@simulated(new_cluster)
+async def test_failures_are_forgotten_with_the_faulty_host(cluster: SimCluster) -> None:
+    cluster.world.shared.dead.add("n3")
+    await cluster.join("n3", Role.HEAD, disk_bytes=0)
+    await changes_end(cluster, 2)
+    assert cluster.state().the_cluster().managers_failures == 1
+    await cluster.ask(requests.RemoveNode(node="n3"))
+    await asyncio.sleep(5)
+    assert cluster.state().the_cluster().managers_failures == 0

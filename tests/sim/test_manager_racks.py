@@ -148,3 +148,15 @@ async def test_racks_that_are_set_one_at_a_time_move_no_role(cluster: SimCluster
         if name == "n3":
             assert "all heads have a rack" in str((await cluster.status()).worst_problems)
     assert len(changes(cluster)) == 1
+
+
+@pytest.mark.long
+@simulated(lambda: racked("abcb"))
+async def test_a_move_to_a_host_that_died_delays_no_later_one(cluster: SimCluster) -> None:
+    await settle_on(cluster, "n1", "n2", "n3")
+    cluster.world.shared.dead.add("n4")
+    await set_rack(cluster, "n2", "a")
+    await cluster.until("the move starts", 300, lambda: len(changes(cluster)) == 2)
+    cluster.world.power_cut("n4")
+    await cluster.until("the move is reverted", 300, lambda: len(changes(cluster)) == 3)
+    assert cluster.state().the_cluster().managers_failures == 0

@@ -56,6 +56,41 @@ async def test_failed_leader_is_replaced_after_one_lease(
 
 @simulated(three_managers)
 async def test_slow_standbys_wait_for_a_hung_leader_only_briefly(cluster: SimCluster) -> None:
-    old, cluster.world.shared.delay_s = leader(cluster), 1.5
+    old, cluster.world.shared.delay_s = leader(cluster), 2.5
     cluster.world.shared.dead.add(old)
-    await cluster.until("another manager leads", 18, lambda: leader(cluster) != old)
+    await cluster.until("another manager leads", 22, lambda: leader(cluster) != old)
+
+
+@pytest.mark.parametrize("seed", long_except(range(4), 0))
+@pytest.mark.parametrize("stays_slow", [False, True])
+def test_slow_standbys_do_not_wait_for_a_leader_that_resigned(stays_slow: bool, seed: int) -> None:
+    async def body(cluster: SimCluster) -> None:
+        shared, old = cluster.world.shared, leader(cluster)
+        shared.delay_s = 3
+        await asyncio.sleep(12)
+        shared.delay_s = 3 * stays_slow
+        assert await cluster.members[old]._hand_over()
+        await asyncio.sleep(1 + 2 * shared.delay_s)
+        assert leader(cluster) != old
+
+    simulate(body, lambda: three_managers(seed))
+
+
+@simulated(three_managers)
+async def test_one_slow_request_does_not_delay_a_failover(cluster: SimCluster) -> None:
+    shared, old = cluster.world.shared, leader(cluster)
+    shared.dead.add(old)
+    for shared.delay_s, lasts_s in ((0, 2.5), (1.1, 1.5), (0, 1.5)):
+        await asyncio.sleep(lasts_s)
+    assert leader(cluster) != old
+
+
+@simulated(three_managers)
+async def test_leader_steps_down_if_its_successor_cannot_reach_it(cluster: SimCluster) -> None:
+    shared, old = cluster.world.shared, leader(cluster)
+    shared.dead.add(old)
+    while leader(cluster) == old:  # noqa: ASYNC110
+        await asyncio.sleep(0.001)
+    shared.network.cut_control(old, leader(cluster))
+    await asyncio.sleep(8)
+    assert cluster.members[old].manager.records is None

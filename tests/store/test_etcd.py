@@ -6,7 +6,9 @@ import shutil
 import socket
 import time
 from collections.abc import AsyncIterator
+from http.client import HTTPConnection
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -21,6 +23,8 @@ from vastskyd.model.units import MIB
 from vastskyd.peers.ca import CertificateAuthority, NodeKey
 from vastskyd.ports.shared_records import SharedLimits
 from vastskyd.ports.store import Store
+from vastskyd.store.etcd.gateway import Gateway
+from vastskyd.store.etcd.lead import Lead
 from vastskyd.store.etcd.members import SEARCH_PATH, SETTINGS, EtcdMembers, urls
 from vastskyd.store.etcd.records import EtcdRecords
 from vastskyd.store.etcd.space import reclaim_space
@@ -627,3 +631,37 @@ async def test_lease_is_kept_while_each_request_takes_3_s(hosts: list[ManagerHos
         host.etcd.gateway.call = lambda *words, s=delay_s: time.sleep(s) or call(*words)
         await asyncio.sleep(5 * delay_s)
     assert call("lease/leases", {}).get("leases") == leases
+
+
+def test_standby_defers_to_a_leader_until_that_resigns(tmp_path: Path) -> None:
+    with one_member(tmp_path) as gateway:
+        old, new = Lead(NodeId("old"), gateway), Lead(NodeId("new"), gateway)
+        assert old.claim("") == new.claim("old") == "old"
+        gateway.call("lease/revoke", *gateway.call("lease/leases", {})["leases"])
+        assert (new.claim("old"), old.claim("")) == ("", "old")
+        old.resign()
+        assert new.claim("old") == "new"
+        new.resign()
+
+
+def test_only_a_recent_slow_request_extends_the_timeout(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s, timeouts_s = 0, []
+
+    def hang(connection: HTTPConnection) -> None:
+        nonlocal now_s
+        if connection._path == tmp_path:  # threads of earlier tests may still renew leases
+            timeouts_s.append(connection.timeout)
+            now_s += connection.timeout
+        raise TimeoutError
+
+    clock = SimpleNamespace(monotonic=lambda: now_s)
+    monkeypatch.setattr("vastskyd.store.etcd.gateway.time", clock)
+    monkeypatch.setattr("vastskyd.store.etcd.gateway._UnixConnection.connect", hang)
+    gateway = Gateway(tmp_path)
+    for pause_s in (0, 0, 6):
+        now_s += pause_s
+        with pytest.raises(UnreachableError):
+            gateway.call("kv/txn", {})
+    assert timeouts_s == [2, 6, 2]

@@ -139,7 +139,7 @@ MUTANTS = (
         "managers-slow-standby-never-leads",
         "slow standbys wait forever for a leader with a hung disk",
         "vastskyd/manager/standby.py",
-        ("min(self._slow_s, self._vacant_s)", "self._slow_s"),
+        ("self._vacant_s + self._shared.limits.lease_s", "math.inf"),
         f"{_SLOW}::test_slow_standbys_wait_for_a_hung_leader_only_briefly",
     ),
     mutant(

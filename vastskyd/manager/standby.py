@@ -40,7 +40,7 @@ class Standby:
         self._peers = peers
         self._clock = clock
         self._incumbent = ""
-        self._slow_s, self._vacant_s = -math.inf, math.inf
+        self._slow_until_s, self._vacant_s = -math.inf, math.inf
         self.followed_s = -math.inf
         """When another manager was last seen as the leader."""
         self.leader = ""
@@ -70,26 +70,27 @@ class Standby:
 
     async def _claim(self) -> NodeId:
         """A lease that expires while etcd is slow here too shows no fault of the leader. If that is
-        still connected, it gets the time of another lease to claim the leadership again."""
+        still connected, it gets as long as the slow request took to claim the leadership again."""
         if self._incumbent in self._peers.connected():
-            if leader := await self._timed_claim(if_vacant=False):
+            if leader := await self._timed_claim(self._incumbent):
                 return leader
             now_s = self._clock.monotonic_s()
             self._vacant_s = min(self._vacant_s, now_s)
-            if now_s < min(self._slow_s, self._vacant_s) + self._shared.limits.lease_s:
+            if now_s < min(self._slow_until_s, self._vacant_s + self._shared.limits.lease_s):
                 return leader
-        return await self._timed_claim(if_vacant=True)
+        return await self._timed_claim()
 
-    async def _timed_claim(self, *, if_vacant: bool) -> NodeId:
-        late_s = self._clock.monotonic_s() + self._shared.limits.election_s
+    async def _timed_claim(self, defer_to: str = "") -> NodeId:
+        began_s, limits = self._clock.monotonic_s(), self._shared.limits
         try:
-            if leader := await self._shared.claim(if_vacant=if_vacant):
+            if leader := await self._shared.claim(defer_to=defer_to):
                 self._incumbent = "" if leader == self._node else leader
                 self._vacant_s = math.inf
             return leader
         finally:
-            if (now_s := self._clock.monotonic_s()) >= late_s:
-                self._slow_s = now_s
+            now_s = self._clock.monotonic_s()
+            if (took_s := now_s - began_s) >= limits.answer_s:
+                self._slow_until_s = now_s + min(took_s, limits.lease_s)
 
     def lacks_majority(self, *, most_are_connected: bool) -> bool:
         """Returns whether no leader can be elected. Connected managers get time to start etcd."""

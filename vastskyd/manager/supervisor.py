@@ -152,8 +152,9 @@ class ManagerSupervisor:
         return 2 * len(managers & self._peers.connected()) > len(managers)
 
     def _is_unopposed(self) -> bool:
-        """Returns whether no successor has contacted this host, although one probably could."""
-        if self.records is None or not self._most_are_connected():
+        """Returns whether no successor has contacted this host, although each manager could."""
+        connected = self._peers.connected()
+        if self.records is None or any(m.node not in connected for m in self._identity.managers):
             return False
         return self._followed_generation() <= (self.records.term or 0)
 

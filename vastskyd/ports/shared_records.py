@@ -44,13 +44,15 @@ class SharedLimits(msgspec.Struct, frozen=True):
         """How long a leader without a successor waits for etcd, and repeats a commit."""
         return min(_STALL_MAX_S, 6 * self.lease_s)
 
-    def timeout_after(self, took_s: float) -> float:
+    def timeout_after(self, took_s: float, ago_s: float) -> float:
         """Returns the timeout of a request if the last one of its kind took this long. A request
         that was lost with etcd's leader must be repeated soon, but a slow one must not.
 
-        >>> [SharedLimits().timeout_after(took_s) for took_s in (0.1, 2.0, 4.0)]
+        >>> [SharedLimits().timeout_after(took_s, 1.0) for took_s in (0.1, 2.0, 4.0)]
         [2.0, 6.0, 7.0]
         """
+        if ago_s >= self.lease_s:
+            return self.answer_s
         return min(self.answer_s + _QUEUED_S, max(self.answer_s, 3 * took_s))
 
 
@@ -80,9 +82,9 @@ class SharedRecords(Protocol):
     def archive(self, now_s: float) -> str:
         """Renames this host's copy, which is no longer updated, and returns its path."""
 
-    async def claim(self, *, if_vacant: bool = True) -> NodeId:
-        """Renews the lease, or acquires it `if_vacant`. Returns the leader; empty if there is none,
-        or after a lost election."""
+    async def claim(self, *, defer_to: str = "") -> NodeId:
+        """Renews the lease, or acquires a vacant one, unless `defer_to` held it last and has not
+        resigned. Returns the leader; empty if there is none, or after a lost election."""
 
     def abandon(self) -> None:
         """Stops repeating the unanswered commits of the store that was opened last."""

@@ -52,7 +52,9 @@ class SharedMembers:
         self.limits = SharedLimits()
         self.delay_s = 0.0
         """The additional time that each request takes."""
-        self._took_s: dict[str, float] = {}
+        self.host_delay_s: dict[str, float] = {}
+        """Overrides `delay_s` for the requests of single hosts."""
+        self._last: dict[str, tuple[float, float]] = {}
         self.lost_answers = 0.01
         self.spawn = spawn
         self.network = network
@@ -98,16 +100,22 @@ class SharedMembers:
 
     async def ask(self, at: str) -> None:
         """Raises UnreachableError unless the member on that host answers in time."""
-        timeout_s = self.limits.timeout_after(self._took_s.get(at, 0.0))
         now_s = asyncio.get_running_loop().time
-        began_s, answers = now_s(), self.answers(at)
-        if not answers:
-            await asyncio.sleep(self.limits.answer_s)
-        while answers and now_s() - began_s < min(self.delay_s, timeout_s):  # noqa: ASYNC110
-            await asyncio.sleep(min(self.delay_s, _DELAY_STEP_S))
-        self._took_s[at] = now_s() - began_s
-        if not answers or self.delay_s > timeout_s:
+        began_s, (sent_s, ended_s) = now_s(), self._last.get(at, (0.0, 0.0))
+        timeout_s = self.limits.timeout_after(ended_s - sent_s, began_s - ended_s)
+        # A request is lost with etcd's leader. Once the member has noticed that, it queues them.
+        is_late = not self.answers(at) and timeout_s == self.limits.answer_s
+        if is_late:
+            await asyncio.sleep(timeout_s)
+        while not (is_late or (self.answers(at) and now_s() - began_s >= self.delay_of(at))):
+            await asyncio.sleep(min(self.delay_of(at) or math.inf, _DELAY_STEP_S))
+            is_late = now_s() - began_s >= timeout_s
+        self._last[at] = began_s, now_s()
+        if is_late:
             raise UnreachableError("etcd did not answer in time", hint="check the other managers")
+
+    def delay_of(self, at: str) -> float:
+        return self.host_delay_s.get(at, self.delay_s)
 
     def commit(self, opening: int, puts: Puts, deletes: Deletes) -> None:
         if opening != self.opening:
@@ -190,10 +198,10 @@ class FakeSharedRecords:
         self._own.copy = {}
         return f"kept-{len(self._own.kept)}"
 
-    async def claim(self, *, if_vacant: bool = True) -> NodeId:
+    async def claim(self, *, defer_to: str = "") -> NodeId:
         await self.ask()
         members, now_s = self.members, asyncio.get_running_loop().time()
-        if now_s >= members.leads_until_s and not if_vacant:
+        if 0 < members.leads_until_s <= now_s and members.leader == defer_to:
             return NodeId("")
         if members.leader == self._node or now_s >= members.leads_until_s:
             members.leader, members.leads_until_s = self._node, now_s + self.limits.lease_s

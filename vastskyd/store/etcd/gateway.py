@@ -51,13 +51,14 @@ class Gateway:
     def __init__(self, path: Path, limits: SharedLimits | None = None) -> None:
         self.limits = limits or SharedLimits()
         self._path = path
-        self._took_s: dict[str, float] = {}
+        self._last: dict[str, tuple[float, float]] = {}
 
     def call(self, method: str, body: Json, timeout_s: float = 0.0) -> Json:
         """Returns the answer. Raises UnreachableError if there is none, and ConflictError if etcd
         refuses the request. `timeout_s` can only extend the usual limit."""
-        timeout_s = max(timeout_s, self.limits.timeout_after(self._took_s.get(method, 0.0)))
         began_s = time.monotonic()
+        sent_s, ended_s = self._last.get(method, (0.0, 0.0))
+        timeout_s = max(timeout_s, self.limits.timeout_after(ended_s - sent_s, began_s - ended_s))
         connection = _UnixConnection(self._path, timeout_s)
         try:
             connection.request("POST", f"/v3/{method}", json.dumps(body))
@@ -72,7 +73,7 @@ class Gateway:
             raise UnreachableError(f"etcd cannot be used: {error}", hint=_DOWN_HINT) from error
         finally:
             connection.close()
-            self._took_s[method] = time.monotonic() - began_s
+            self._last[method] = began_s, time.monotonic()
         if response.status == HTTPStatus.OK:
             return answer
         message = f"etcd: {answer.get('message') or answer.get('error')}"

@@ -6,11 +6,14 @@ import threading
 import time
 from typing import Final
 
-from vastskyd.model.errors import VastskyError
+from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.store.etcd.gateway import Gateway, decoded, encoded
 
 LEADER: Final = "/vastsky/leader"
+# Names the leader too. It outlasts an expired lease, but not a resignation.
+_INCUMBENT: Final = f"{LEADER}/incumbent"
+_BOTH: Final = {"key": encoded(LEADER), "range_end": encoded(f"{_INCUMBENT}\0")}
 _RENEWAL_INTERVAL_S: Final = 1.0
 # A new leader reads all records before it calls `claim` again.
 _UNCLAIMED_LEASES: Final = 6
@@ -28,14 +31,15 @@ class Lead:
         self._resigned = threading.Event()
         self._renewing: threading.Thread | None = None
 
-    def claim(self, if_vacant: bool) -> NodeId:
+    def claim(self, defer_to: str) -> NodeId:
         """See ports.shared_records.SharedRecords."""
-        found = self._gateway.call("kv/range", {"key": encoded(LEADER)}).get("kvs", [])
+        keys = self._gateway.call("kv/range", _BOTH).get("kvs", [])
+        found = [each for each in keys if each["key"] == encoded(LEADER)]
         if found:
             leader = NodeId(decoded(found[0]["value"]).decode())
             if leader != self._node:
                 return leader
-        elif not if_vacant:
+        elif keys and keys[0]["value"] == encoded(defer_to):
             return NodeId("")
         if not found or found[0].get("lease") != self._lease:
             # There is no leader, or the key is this host's reservation or from before a restart.
@@ -54,6 +58,10 @@ class Lead:
     def resign(self) -> None:
         self._resigned.set()
         if self._lease:
+            is_own = {"key": encoded(LEADER), "target": "VALUE", "value": encoded(self._node)}
+            request = {"compare": [is_own], "success": [{"request_delete_range": _BOTH}]}
+            with contextlib.suppress(ConflictError):  # etcd's database is full
+                self._gateway.call("kv/txn", request)
             self._gateway.call("lease/revoke", {"ID": self._lease})
             self._lease = ""
 
@@ -61,7 +69,8 @@ class Lead:
         """Returns False if another manager was faster."""
         compare = {"key": encoded(LEADER), "target": "MOD", "mod_revision": unchanged}
         put = {"key": encoded(LEADER), "value": encoded(self._node), "lease": lease}
-        request = {"compare": [compare], "success": [{"request_put": put}]}
+        mark = {"key": encoded(_INCUMBENT), "value": encoded(self._node)}
+        request = {"compare": [compare], "success": [{"request_put": put}, {"request_put": mark}]}
         return bool(self._gateway.call("kv/txn", request).get("succeeded"))
 
     def _renew(self) -> None:

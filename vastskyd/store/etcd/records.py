@@ -78,8 +78,8 @@ class EtcdRecords:
     def archive(self, now_s: float) -> str:
         return self._copy.archive(now_s)
 
-    async def claim(self, *, if_vacant: bool = True) -> NodeId:
-        leader = await _run(self._claims, partial(self._lead.claim, if_vacant))
+    async def claim(self, *, defer_to: str = "") -> NodeId:
+        leader = await _run(self._claims, partial(self._lead.claim, defer_to))
         if leader not in ("", self._node):
             self._followed.start()
         return leader

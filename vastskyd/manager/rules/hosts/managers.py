@@ -62,7 +62,7 @@ def add_managers(context: PlanningContext) -> None:
         if wanted := _due_managers(context):
             start_change(context, wanted)
     elif _is_error_obsolete(context):
-        context.records.update(cluster, managers_error="")
+        context.records.update(cluster, managers_error="", managers_failures=0)
 
 
 def managers_to_retry(context: PlanningContext) -> tuple[NodeId, ...]:
@@ -111,9 +111,9 @@ def _is_stuck(context: PlanningContext, job: Job) -> bool:
 
 def _give_up(context: PlanningContext, job: Job) -> None:
     cluster, fallback = context.records.the_cluster(), _fallback(context)
-    failures = cluster.managers_failures + 1
-    context.records.update(cluster, managers_failures=failures, managers_failed_s=context.wall_s)
     if len(fallback) == 1 or all(_had_time(context, node) for node in cluster.new_managers):
+        count = cluster.managers_failures + 1
+        context.records.update(cluster, managers_failures=count, managers_failed_s=context.wall_s)
         advice = job.hint.partition(CANCEL_HINT)[0]
         note_obstacle(context, cluster.new_managers, f"{job.message}; {advice}")
     undo_change(context, job, FailedError(job.message), *fallback)
