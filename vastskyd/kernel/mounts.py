@@ -28,24 +28,22 @@ class Mount(msgspec.Struct, frozen=True):
     kind: str
     readonly: bool
     parent_id: int = 0
-    source: str = ""
 
 
 def read_mounts(mountinfo: str) -> list[Mount]:
     """
     >>> (mount,) = read_mounts("36 35 98:0 /mnt1 /mnt\\\\0402 rw master:1 - ext3 /dev/root rw")
     >>> msgspec.structs.astuple(mount)
-    (36, '98:0', '/mnt 2', '/mnt1', 'ext3', False, 35, '/dev/root')
+    (36, '98:0', '/mnt 2', '/mnt1', 'ext3', False, 35)
     """
     mounts = []
     for line in mountinfo.split("\n"):  # the kernel does not escape other kinds of white space
         fields = line.split(" ")
         if len(fields) > 5 and fields[0].isdigit():
             point, root = unescape(fields[4]), unescape(fields[3])
-            kind, _, rest = line.partition(" - ")[2].partition(" ")
-            source, readonly = unescape(rest.partition(" ")[0]), fields[5].startswith("ro")
+            kind, readonly = line.partition(" - ")[2].partition(" ")[0], fields[5].startswith("ro")
             own_id, parent_id = int(fields[0]), int(fields[1])
-            mounts.append(Mount(own_id, fields[2], point, root, kind, readonly, parent_id, source))
+            mounts.append(Mount(own_id, fields[2], point, root, kind, readonly, parent_id))
     return mounts
 
 

@@ -46,3 +46,16 @@ def test_an_unclean_file_system_is_recognized(guest):
         assert needs_recovery(guest, device) == is_unclean
         guest.run(f"mount {device} /srv && umount /srv")
         assert replayed_journal(guest, device) == is_unclean
+
+
+def test_sysfs_reports_a_bad_block_log_that_exceeds_a_page(guest):
+    guest.run(
+        """set -e
+        truncate -s 1G /run/leg && leg=$(losetup -f --show /run/leg)
+        mdadm --create /dev/md9 --run --level 1 --raid-devices 2 --bitmap none $leg missing
+        cd /sys/block/md9/md/dev-${leg#/dev/}
+        for sector in $(seq 1000000 16 1007600); do echo $sector 1 >bad_blocks; done
+        cat bad_blocks >/dev/null""",
+        120,
+    )
+    assert "bad count" in guest.run("dmesg").stdout

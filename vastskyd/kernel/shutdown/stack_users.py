@@ -1,6 +1,6 @@
 """Finds the devices, mounts, swap areas and processes that are stacked on some block devices.
 
-Nothing here waits for a file system, whose I/O may be queued.
+Nothing here reads from a file system, whose I/O may be queued.
 """
 
 import os
@@ -11,13 +11,12 @@ from pathlib import Path, PurePath
 from vastskyd.kernel import device_users, sysfs
 from vastskyd.kernel.file_location import locate
 from vastskyd.kernel.kill_writers import other_processes
-from vastskyd.kernel.mounts import Mount, read_mounts, unescape
+from vastskyd.kernel.mounts import Mount, btrfs_number, read_mounts, unescape
 
 Command = tuple[str, ...]
 
 _PROC = Path("/proc")
 _BLOCK = Path("/sys/class/block")
-_BTRFS = Path("/sys/fs/btrfs")
 _INIT = 1
 
 
@@ -57,9 +56,7 @@ class _Stack:
     def _add(self, names: list[str]) -> None:
         self.devices += names
         self._numbers |= {sysfs.attribute(_BLOCK / name / "dev") or name for name in names}
-        members = {member for name in names for member in _btrfs_members(name)}
-        for table in self._tables.values() if members else ():
-            self._numbers |= {m.number for m in table if _btrfs_source(m) in members}
+        self._numbers |= set(filter(None, map(btrfs_number, names)))
         self._mounts = {pid: on_or_below(each, self._numbers) for pid, each in self._tables.items()}
         self._mount_ids = {mount.id for mounts in self._mounts.values() for mount in mounts}
 
@@ -117,15 +114,6 @@ def _mount_tables() -> dict[int, list[Mount]]:
 
 def _above(name: str) -> tuple[str, ...]:
     return (*sysfs.names(_BLOCK / name / "holders"), *device_users.partitions(name))
-
-
-def _btrfs_members(name: str) -> list[str]:
-    """Returns all devices of the Btrfs file system on this one. Its mounts may name any of them."""
-    return [each for link in _BTRFS.glob(f"*/devices/{name}") for each in sysfs.names(link.parent)]
-
-
-def _btrfs_source(mount: Mount) -> str:
-    return PurePath(os.path.realpath(mount.source)).name if mount.kind == "btrfs" else ""
 
 
 def _mapped(maps: str) -> set[str]:
