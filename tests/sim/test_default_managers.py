@@ -183,7 +183,7 @@ async def test_a_failed_change_is_repeated_once_its_obstacle_has_ended(
     assert (await managers(cluster), len(changes(cluster))) == ({"n1"}, 2)
     assert set(cluster.world.shared.running) <= {"n1"}
     set_obstacle(cluster, "")
-    await asyncio.sleep(600 if fault == "slow etcd" else 0)
+    await asyncio.sleep(120 if fault == "slow etcd" else 0)
     await settle_on(cluster, *THREE)
     assert "manager" not in await notes(cluster)
     assert cluster.state().the_cluster().auto_managers
@@ -268,3 +268,44 @@ async def test_failures_are_forgotten_with_the_faulty_host(cluster: SimCluster) 
     await cluster.ask(requests.RemoveNode(node="n3"))
     await asyncio.sleep(5)
     assert cluster.state().the_cluster().managers_failures == 0
+
+
+@pytest.mark.parametrize("faulty", long_except(["n2", "n3", "n3 n4"], "n3"))
+@simulated(new_cluster)
+async def test_a_retry_prefers_hosts_that_have_not_failed(cluster: SimCluster, faulty: str) -> None:
+    outdated = cluster.world.shared.outdated = {*faulty.split()}
+    await cluster.join("n3", Role.HEAD, disk_bytes=0)
+    await changes_end(cluster, 2)
+    for name in (spares := ("n4", "n5")[: len(outdated)]):
+        await cluster.join(name, Role.HEAD, disk_bytes=0)
+    await settle_on(cluster, *{*THREE, *spares} - outdated)
+    assert len(changes(cluster)) == 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("remedy", ["repair", "another host"])
+@simulated(new_cluster)
+async def test_a_remedy_ends_a_long_pause(
+    cluster: SimCluster, remedy: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("vastskyd.manager.rules.hosts.managers._RETRY_S", (0, 86400))
+    monkeypatch.setattr("vastskyd.manager.commands.managers.EXPLAINED_FAILURES_MAX", 0)
+    await fail_once(cluster, "old etcd")
+    if remedy == "repair":
+        await asyncio.sleep(70)
+        set_obstacle(cluster, "")
+    else:
+        await join(cluster, "n4")
+    await settle_on(cluster, "n1", "n2", "n3" if remedy == "repair" else "n4")
+
+
+def test_status_names_an_upgrade_that_delays_the_retry(monkeypatch: pytest.MonkeyPatch) -> None:
+    def give_up(context: PlanningContext) -> None:
+        context.records.update(context.records.the_cluster(), managers_error="etcd was slow")
+
+    async def body(cluster: SimCluster) -> None:
+        assert "once the upgrade is finished" in await failure(cluster)
+
+    run_older(monkeypatch, ["n2"], "0.7.0")
+    monkeypatch.setattr("vastskyd.manager.rules.hosts.managers._due_managers", give_up)
+    simulate(body, lambda: new_cluster(all_roles(3, disks=1)))

@@ -94,3 +94,21 @@ async def test_leader_steps_down_if_its_successor_cannot_reach_it(cluster: SimCl
     shared.network.cut_control(old, leader(cluster))
     await asyncio.sleep(8)
     assert cluster.members[old].manager.records is None
+
+
+@pytest.mark.parametrize("others_s", [0, 3])
+@simulated(three_managers)
+async def test_slow_leader_yields_only_to_fast_managers(cluster: SimCluster, others_s: int) -> None:
+    shared, old, term = cluster.world.shared, leader(cluster), cluster.state().term
+    shared.host_delay_s[old] = 1.5  # a sudden delay would cost it the lease
+    await asyncio.sleep(6)
+    shared.host_delay_s[old], shared.delay_s = 3, others_s
+    await asyncio.sleep(50)
+    assert (leader(cluster) == old) == (cluster.state().term == term) == bool(others_s)
+    status = await cluster.status()
+    (note,) = (each for each in status.notes if "etcd is slow" in each)
+    assert {n for n in shared.votes if n in note} == ({*shared.votes} if others_s else {old})
+    assert status.health == "ok"
+    shared.host_delay_s, shared.delay_s = {}, 0
+    await asyncio.sleep(10)
+    assert note not in (await cluster.status()).notes

@@ -136,6 +136,13 @@ MUTANTS = (
         f"{_SLOW}::test_failed_leader_is_replaced_after_one_lease",
     ),
     mutant(
+        "managers-slow-leadership-circles",
+        "a slow leader hands over to managers that are as slow",
+        "vastskyd/manager/manager_changes.py",
+        ("member_delay_s < self._limits.election_s", "member_delay_s < math.inf"),
+        f"{_SLOW}::test_slow_leader_yields_only_to_fast_managers",
+    ),
+    mutant(
         "managers-slow-standby-never-leads",
         "slow standbys wait forever for a leader with a hung disk",
         "vastskyd/manager/standby.py",

@@ -6,6 +6,7 @@ members vote and answer in time, so that it works whatever happens to them.
 """
 
 import asyncio
+import contextlib
 import logging
 import math
 
@@ -15,7 +16,7 @@ from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.supervisor import ManagerSupervisor
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Node
-from vastskyd.model.errors import UnreachableError, VastskyError
+from vastskyd.model.errors import NotLeadingError, UnreachableError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.manager_requests import NoteManagers, NoteManagerStep
 from vastskyd.model.protocol.peer_requests import Ping, StartMember
@@ -38,6 +39,10 @@ _RETRIAL_LEASES = 6
 _OVERDUE_LEASES = 12
 # Until then, a report of damage may concern the member's predecessor.
 _NEW_MEMBER_S = 60.0
+# The hosts notice a common delay, and its end, at different times.
+_SLOW_ALONE_LEASES = 2
+# Leading may be what makes a host slow.
+_YIELD_AGAIN_S = 600.0
 _LOG_HINT = "see `journalctl -u vastskyd -u vastsky-etcd` there"
 _HINT = f"{_LOG_HINT}; etcd needs TCP port {MEMBER_PORT}"
 # Messages of a member that is silent, or cannot reach the others.
@@ -64,6 +69,7 @@ class ManagerChanges:
         # The job for which this daemon has last taken a step, started etcd, and begun a trial.
         self._seen = self._founded = self._tried = ""
         self._overdue_s = 0.0
+        self._slow_from_s, self._yielded_s = math.inf, -math.inf
         self._added_s: dict[NodeId, float] = {}
         self._started_s: dict[NodeId, float] = {}
         self._reached: set[object] = set()
@@ -76,6 +82,7 @@ class ManagerChanges:
                 records, job = self._supervisor.records, self._job()
                 if records is None or job is None:
                     self._watchdog.tell(_NAME, "")
+                    await self._yield_if_slow()
                     await self._repair()
                     await self._retries.step()
                 else:
@@ -89,6 +96,32 @@ class ManagerChanges:
             return None
         running = (job for job in records.jobs.values() if job.state is JobState.RUNNING)
         return next((job for job in running if job.kind is JobKind.MANAGE), None)
+
+    async def _yield_if_slow(self) -> None:
+        now_s, faster = self._clock.monotonic_s(), self._faster_majority()
+        self._slow_from_s = min(self._slow_from_s, now_s) if faster else math.inf
+        has_lasted = now_s - self._slow_from_s >= _SLOW_ALONE_LEASES * self._limits.lease_s
+        if has_lasted and now_s - self._yielded_s >= _YIELD_AGAIN_S:
+            self._yielded_s = now_s
+            log.warning("handing the leadership over, because etcd is slow on this host")
+            with contextlib.suppress(VastskyError):
+                await self._members.hand_over([each for n in faster for each in n.addresses])
+            with contextlib.suppress(NotLeadingError):
+                await self._supervisor.hand_over()
+
+    def _faster_majority(self) -> list[Node]:
+        """Returns the managers with fast members, if they are most and the leader's is slow."""
+        records, status_of = self._supervisor.records, self._supervisor.status_of
+        if records is None or status_of(self._node).member_delay_s < self._limits.answer_s:
+            return []
+        managers = records.the_cluster().managers
+        fast = [
+            node
+            for node in filter(None, map(records.nodes.get, managers))
+            if status_of(node.id).counts_as_manager
+            and status_of(node.id).member_delay_s < self._limits.election_s
+        ]
+        return fast if 2 * len(fast) > len(managers) else []
 
     async def _repair(self) -> None:
         """Takes the next step of a rebuild. That is no job, because the managers stay the same, and

@@ -4,6 +4,7 @@ twice, so checks that disturb nothing come first."""
 import asyncio
 import math
 
+from vastskyd.manager.rules.hosts.managers import retry_left_s
 from vastskyd.manager.supervisor import ManagerSupervisor
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.errors import UnreachableError, VastskyError
@@ -17,18 +18,22 @@ from vastskyd.ports.shared_records import ManagerMembers
 _INTERVAL_S = 30.0
 _CHECK_TIMEOUT_S = 30.0
 _WRITE_TIMEOUT_S = 300.0
-_WRITE_INTERVAL_S = 600.0
+_WRITE_INTERVAL_S = 120.0
 
 
-def find_obstacle(checks: dict[NodeId, MemberChecked], present: tuple[NodeId, ...]) -> str:
-    """etcd refuses a member that is older than all present ones."""
+def find_obstacle(
+    checks: dict[NodeId, MemberChecked], present: tuple[NodeId, ...]
+) -> tuple[str, NodeId | None]:
+    """Returns it and its new host. etcd refuses a member that is older than all present ones."""
     versions = {node: each.version for node, each in checks.items() if each.version}
     needed = min(versions.get(node, ()) for node in present)
     for node, version in versions.items():
         if version < needed:
             old, new = (".".join(map(str, each)) for each in (version, needed))
-            return f"etcd {old} on {node} cannot join etcd {new}; install that version there"
-    return next((str(fault) for each in checks.values() for fault in each.faults), "")
+            return f"etcd {old} on {node} cannot join etcd {new}; install that version there", node
+    faults = [fault for each in checks.values() for fault in each.faults]
+    ends = [node for each in faults for node in (each.target, each.source) if node not in present]
+    return str(faults[0]) if faults else "", max(ends, key=ends.count, default=None)
 
 
 class ManagerRetries:
@@ -53,12 +58,15 @@ class ManagerRetries:
         hosts = tuple(ManagerHost(node=n.id, addresses=n.addresses, port=n.port) for n in nodes)
         present = cluster.managers or (cluster.manager,)
         checks = await self._check(sorted({*wanted, *present}), CheckMember(hosts=hosts))
-        obstacle = find_obstacle(checks, present)
+        obstacle, suspect = find_obstacle(checks, present)
+        if not obstacle and retry_left_s(cluster, wanted, self._clock.now_s()):
+            return
         if not obstacle and self._is_only_manager() and (error := await self._try_write()):
             self._next_s = self._clock.monotonic_s() + _WRITE_INTERVAL_S
             obstacle = f"on {cluster.manager}, {error}"
         if self._supervisor.records is not None:
-            await self._supervisor.execute(RetryManagers(managers=wanted, obstacle=obstacle))
+            retry = RetryManagers(managers=wanted, obstacle=obstacle, suspect=suspect)
+            await self._supervisor.execute(retry)
 
     async def _check(self, nodes: list[NodeId], check: CheckMember) -> dict[NodeId, MemberChecked]:
         """Omits the hosts that do not answer: an unfinished check prevents no attempt."""

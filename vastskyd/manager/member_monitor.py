@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import math
+from collections import deque
 from collections.abc import Callable
 
 from vastskyd.model.cluster.identity import ManagerHost
@@ -25,6 +26,7 @@ _SPACE_INTERVAL_S = 30.0
 _SILENT_LOG_S = 10.0
 # A member restarts within this time, as it does for new certificates.
 _RESTART_LEASES = 4
+_TIMED_CHECKS = 5
 _COPY_HINT = " (check the system disk, then run `systemctl restart vastskyd` there)"
 _STARTING = MemberReport(condition=MemberCondition.STARTING)
 _SLOW = MemberReport(condition=MemberCondition.FAILED, message="etcd does not answer")
@@ -59,6 +61,7 @@ class MemberMonitor:
         self._clock = clock
         self._report = report
         self._last = _STARTING
+        self._took_s = deque([0.0] * _TIMED_CHECKS, _TIMED_CHECKS)
         self._diagnose_s = -math.inf
         self._worked_s = clock.monotonic_s()
 
@@ -91,7 +94,12 @@ class MemberMonitor:
             )
 
     async def _check(self) -> MemberReport:
+        began_s = self._clock.monotonic_s()
         found = await self._members.check()
+        if found.condition is MemberCondition.WORKING:
+            self._took_s.append(self._clock.monotonic_s() - began_s)
+            median_s = sorted(self._took_s)[_TIMED_CHECKS // 2]
+            return MemberReport(condition=found.condition, delay_s=int(median_s))
         if found.condition is MemberCondition.FAILED and not self._may_be_restarting():
             return await self._diagnose() or found
         return found

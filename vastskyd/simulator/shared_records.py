@@ -290,6 +290,10 @@ class FakeManagerMembers:
         if host in members.unlinked:
             return MemberReport(condition=MemberCondition.DAMAGED, message="its data is missing")
         if members.votes.get(host) and members.answers(host):
+            try:
+                await members.ask(host)
+            except UnreachableError as error:
+                return MemberReport(condition=MemberCondition.FAILED, message=error.message)
             return MemberReport(condition=MemberCondition.WORKING)
         if members.answers(host):
             return MemberReport(condition=MemberCondition.JOINING, message="it has no vote yet")

@@ -1,6 +1,8 @@
 """Chooses which hosts run the cluster's managers."""
 
 from vastskyd.manager.rules.hosts.managers import (
+    EXPLAINED_FAILURES_MAX,
+    forget_failures,
     has_failed,
     managers_of,
     managers_to_retry,
@@ -52,10 +54,7 @@ def set_managers(context: PlanningContext, request: SetManagers, *, is_choice: b
 
 
 def _choose_manually(context: PlanningContext) -> Cluster:
-    cluster = context.records.the_cluster()
-    return context.records.update(
-        cluster, auto_managers=False, managers_error="", managers_failures=0
-    )
+    return context.records.update(forget_failures(context), auto_managers=False)
 
 
 def cancel_change(context: PlanningContext, job: Job) -> None:
@@ -81,8 +80,11 @@ def note_step(context: PlanningContext, request: NoteManagerStep) -> None:
 def retry_change(context: PlanningContext, request: RetryManagers) -> None:
     if request.managers != managers_to_retry(context):
         return  # the hosts or the administrator's choice have changed during the checks
+    cluster = context.records.the_cluster()
     if request.obstacle:
-        note_obstacle(context, request.managers, request.obstacle)
+        if cluster.managers_failures > EXPLAINED_FAILURES_MAX:
+            context.records.update(cluster, managers_failures=EXPLAINED_FAILURES_MAX)
+        note_obstacle(context, request.managers, request.obstacle, request.suspect)
     else:
         start_change(context, request.managers)
 
@@ -163,7 +165,7 @@ def note_managers(context: PlanningContext, request: NoteManagers) -> None:
     cluster = context.records.update(cluster, former_managers=former)
     managers = request.managers if len(request.managers) > 1 else ()
     if managers and {*managers} != {*cluster.managers}:
-        cluster = context.records.update(cluster, managers_error="", managers_failures=0)
+        cluster = forget_failures(context)
     context.records.update(cluster, managers=managers, new_managers=(), abandoned_managers=())
     for node in list(context.records.nodes.values()):
         if (roles := with_manager_role(node.roles, node.id in request.managers)) != node.roles:

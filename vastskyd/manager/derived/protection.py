@@ -9,6 +9,8 @@ from vastskyd.manager.rules.hosts.managers import (
     able_candidates,
     best_managers,
     candidates,
+    choose_managers,
+    is_upgrading,
     retry_left_s,
 )
 from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unavailable_without
@@ -86,6 +88,12 @@ def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
         yield risk if is_pending else f"{risk}; choose three managers: {choose}"
     if lacking and not cluster.managers and len(hosts) >= AUTO_MANAGERS:
         yield f"for three managers, install etcd (Debian: etcd-server) on {join_names(lacking)}"
+    delays_s = {node: status.member_delay_s for node, status in context.node_status.items()}
+    if slow := sorted(filter(delays_s.get, cluster.managers)):
+        yield (
+            f"etcd is slow on {join_names(slow)} ({max(delays_s[n] for n in slow)} s per request),"
+            " which can delay commands and repairs; check the CPU load and the system disk there"
+        )
     if (risk := _majority_rack(context, cluster.managers)) and not managers_in_one_rack(context):
         yield f"{risk}; avoiding that takes heads with etcd in more racks"
 
@@ -95,11 +103,15 @@ def failed_manager_change(context: PlanningContext) -> tuple[str, str] | None:
     cluster = context.records.the_cluster()
     if not cluster.managers_error:
         return None
-    when = "once the hosts are ready"
-    if left_s := retry_left_s(context):
-        when = f"in {format_duration(left_s)} at the earliest"
-    elif cluster.new_managers:
+    when = "once its checks of the hosts pass"
+    if {*cluster.new_managers} - {cluster.manager, *cluster.managers}:
         when = "now"
+    elif is_upgrading(context):
+        when = "once the upgrade is finished and all hosts run the same release"
+    elif len(able_candidates(context)) < AUTO_MANAGERS:
+        when = "once three heads with etcd are online and not in maintenance"
+    elif left_s := retry_left_s(cluster, choose_managers(context), context.wall_s):
+        when = f"in {format_duration(left_s)} at the earliest"
     choose = "`vastskyctl cluster set --manager NODE`"
     hint = f"the cluster retries {when}, unless you choose the managers yourself with {choose}"
     return cluster.managers_error, hint

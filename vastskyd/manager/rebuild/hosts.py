@@ -121,6 +121,7 @@ class HostRecords:
                 auto_managers=before.auto_managers or before.managers != source.managers,
                 managers_error="",
                 managers_failures=0,
+                suspect_managers=(),
                 encryption=found.encryption,
             )
         self._transaction.put(found)

@@ -232,6 +232,10 @@ class NodeStatus(msgspec.Struct, frozen=True):
         return self.member is not None and self.member.condition is not MemberCondition.WORKING
 
     @property
+    def member_delay_s(self) -> int:
+        return self.member.delay_s if self.member else 0
+
+    @property
     def counts_as_manager(self) -> bool:
         """Whether the node, if it is a manager, counts towards the managers' majority now."""
         return self.online and self.fresh and not self.is_member_down

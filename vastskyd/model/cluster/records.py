@@ -121,6 +121,7 @@ class Cluster(SparseRecord):
         "revoked_keys": 6,
         "managers_failures": 7,
         "managers_failed_s": 7,
+        "suspect_managers": 7,
     }
 
     id: ClusterId
@@ -145,6 +146,8 @@ class Cluster(SparseRecord):
     managers_failures: int = 0
     """How many attempts have failed in a row."""
     managers_failed_s: PointInTime = 0.0
+    suspect_managers: tuple[NodeId, ...] = ()
+    """The hosts at which those attempts or their checks failed, the latest last."""
     former_managers: tuple[NodeId, ...] = ()
     """The nodes that have given up the role since the CA's key was last replaced."""
     departed_managers: tuple[NodeId, ...] = ()

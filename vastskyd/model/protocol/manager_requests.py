@@ -25,6 +25,7 @@ class RetryManagers(ChangeRequest):
 
     managers: tuple[NodeId, ...]
     obstacle: str
+    suspect: NodeId | None = None
 
 
 class KeepCa(ChangeRequest):

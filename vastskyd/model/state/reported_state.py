@@ -461,8 +461,12 @@ class MemberCondition(StrEnum):
 
 
 class MemberReport(SparseRecord):
+    ADDED: ClassVar[Mapping[str, int]] = {"delay_s": 7}
+
     condition: MemberCondition
     message: str = ""
+    delay_s: int = 0
+    """The median duration of its recent answers, rounded down."""
 
     @property
     def has_failed(self) -> bool:

@@ -27,6 +27,10 @@ _OVERDUE_S = (60.0, 120.0, 240.0)
 # For a manager that keeps restarting, which resets its timers.
 _CHANGE_MAX_S = 1800.0
 _RETRY_S = (0.0, 60.0, 300.0, 1800.0, 4 * 3600.0, 24 * 3600.0)
+# Once a check has explained the failures, no more than these prolong the pause.
+EXPLAINED_FAILURES_MAX = 3
+# If more hosts have failed, the fault is probably not theirs.
+_SUSPECTS_MAX = 2
 _OBSOLETE_ERROR_S = 3600.0
 # Longer than a client repeats the request that displaced a manager.
 _SETTLE_S = 60.0
@@ -62,37 +66,50 @@ def add_managers(context: PlanningContext) -> None:
         if wanted := _due_managers(context):
             start_change(context, wanted)
     elif _is_error_obsolete(context):
-        context.records.update(cluster, managers_error="", managers_failures=0)
+        forget_failures(context)
+
+
+def forget_failures(context: PlanningContext) -> Cluster:
+    return context.records.update(
+        context.records.the_cluster(), managers_error="", managers_failures=0, suspect_managers=()
+    )
 
 
 def managers_to_retry(context: PlanningContext) -> tuple[NodeId, ...]:
-    """Returns the managers of the next attempt after a failure, once that is due."""
+    """Returns the managers of the next attempt after a failure. See also `retry_left_s`."""
     cluster = context.records.the_cluster()
     is_idle = not (context.all_running_jobs(JobKind.MANAGE) or awaited_hosts(context))
     may_retry = cluster.auto_managers and cluster.managers_error and is_idle
     return _due_managers(context) if may_retry else ()
 
 
-def retry_left_s(context: PlanningContext) -> float:
-    cluster = context.records.the_cluster()
-    pause_s = _RETRY_S[min(cluster.managers_failures, len(_RETRY_S) - 1)]
-    if has_passed(pause_s, cluster.managers_failed_s, context.wall_s):
+def retry_left_s(cluster: Cluster, wanted: tuple[NodeId, ...], wall_s: float) -> float:
+    suspects = {*cluster.suspect_managers}
+    if 0 < len(suspects) <= _SUSPECTS_MAX and suspects.isdisjoint(wanted):
         return 0.0
-    return cluster.managers_failed_s + pause_s - context.wall_s
+    pause_s = _RETRY_S[min(cluster.managers_failures, len(_RETRY_S) - 1)]
+    if has_passed(pause_s, cluster.managers_failed_s, wall_s):
+        return 0.0
+    return cluster.managers_failed_s + pause_s - wall_s
 
 
-def note_obstacle(context: PlanningContext, wanted: tuple[NodeId, ...], cause: str) -> None:
+def note_obstacle(
+    context: PlanningContext, wanted: tuple[NodeId, ...], cause: str, suspect: NodeId | None
+) -> None:
     cluster = context.records.the_cluster()
-    error = f"{', '.join(wanted)} could not become the managers: {cause}"[:TEXT_LENGTH_MAX]
-    if error != cluster.managers_error:
-        context.records.update(cluster, managers_error=error)
+    error = f"{', '.join(sorted(wanted))} could not become the managers: {cause}"[:TEXT_LENGTH_MAX]
+    suspects = cluster.suspect_managers
+    if suspect:
+        suspects = (*(node for node in suspects if node != suspect), suspect)
+    if (error, suspects) != (cluster.managers_error, cluster.suspect_managers):
+        context.records.update(cluster, managers_error=error, suspect_managers=suspects)
 
 
 def _due_managers(context: PlanningContext) -> tuple[NodeId, ...]:
     cluster = context.records.the_cluster()
-    if retry_left_s(context) or (cluster.managers and not _could_improve(context)):
+    if cluster.managers and not _could_improve(context):
         return ()
-    wanted = _choose(context)
+    wanted = choose_managers(context)
     if len(wanted) <= 1 or {*wanted} == {*cluster.managers}:
         return ()
     ends_s = (j.ended_s for j in context.records.jobs.values() if j.kind is JobKind.MANAGE)
@@ -115,7 +132,11 @@ def _give_up(context: PlanningContext, job: Job) -> None:
         count = cluster.managers_failures + 1
         context.records.update(cluster, managers_failures=count, managers_failed_s=context.wall_s)
         advice = job.hint.partition(CANCEL_HINT)[0]
-        note_obstacle(context, cluster.new_managers, f"{job.message}; {advice}")
+        # Members are added in this order, so those after a faulty one are down too.
+        added = [node for node in cluster.new_managers if node not in managers_of(cluster)]
+        down = [node for node in added if not context.node_status[node].counts_as_manager]
+        suspect = (*down, *added, *cluster.new_managers)[0]
+        note_obstacle(context, cluster.new_managers, f"{job.message}; {advice}", suspect)
     undo_change(context, job, FailedError(job.message), *fallback)
 
 
@@ -157,7 +178,7 @@ def _could_improve(context: PlanningContext) -> bool:
         racks < AUTO_MANAGERS
         and all(node.rack or node.lost for node in candidates(context))
         and all(context.takes_extents(node.id) or node.lost for node in nodes.values())
-        and racks < count_racks(nodes[each] for each in _choose(context))
+        and racks < count_racks(nodes[each] for each in choose_managers(context))
     )
 
 
@@ -192,10 +213,13 @@ def has_failed(context: PlanningContext, node: NodeId) -> bool:
 
 
 def able_candidates(context: PlanningContext) -> list[NodeId]:
-    """Returns those that can manage now: the oldest, then the managers and the others by age."""
+    """Returns those that can manage now: the oldest, then the managers and the others by age.
+    Others that have failed come last."""
     oldest = oldest_candidate(context)
     able = [node for node in candidates(context) if can_manage(context, node.id)]
-    able.sort(key=lambda node: (node.id != oldest, Role.MANAGER not in node.roles, node.joined_s))
+    turns = {node: n for n, node in enumerate(context.records.the_cluster().suspect_managers)}
+    able.sort(key=lambda node: (turns.get(node.id, -1), node.joined_s))
+    able.sort(key=lambda node: (node.id != oldest, Role.MANAGER not in node.roles))
     return [node.id for node in able]
 
 
@@ -209,18 +233,24 @@ def best_managers(context: PlanningContext, ranked: list[NodeId], count: int) ->
     return [*kept, *spread(nodes, ranked, kept)][:count]
 
 
-def _choose(context: PlanningContext, leaving: str = "") -> tuple[NodeId, ...]:
+def is_upgrading(context: PlanningContext) -> bool:
+    reports = (context.node_status[node].report for node in context.records.nodes)
+    return len({report.version for report in reports if report}) > 1
+
+
+def choose_managers(context: PlanningContext, leaving: str = "") -> tuple[NodeId, ...]:
     """Returns three managers, else a current one, else none. A leader is succeeded by a current
     manager, because hosts that are offline now would reject any other."""
     cluster = context.records.the_cluster()
-    reports = [context.node_status[node].report for node in context.records.nodes]
     wanted = [node for node in able_candidates(context) if node != leaving]
+    if not cluster.managers:  # three managers matter more than their racks
+        spare = {*wanted[AUTO_MANAGERS:]} & {*cluster.suspect_managers}
+        wanted = [node for node in wanted if node not in spare]
     three = best_managers(context, wanted, AUTO_MANAGERS)
     staying = [node for node in wanted if node in managers_of(cluster)]
     staying.sort(key=lambda node: context.node_status[node].is_member_down)
-    is_upgrading = len({report.version for report in reports if report}) > 1
     # A command that displaces a manager must not depend on an addition that has failed before.
-    is_doubtful = is_upgrading or (leaving and cluster.managers_error)
+    is_doubtful = is_upgrading(context) or (leaving and cluster.managers_error)
     may_add = cluster.manager in wanted and not is_doubtful
     return tuple(three if may_add and len(three) == AUTO_MANAGERS else staying[:1])
 
@@ -234,7 +264,7 @@ def make_way(context: PlanningContext, node: NodeId, *, for_good: bool = True) -
         return False
     stays = for_good and node == oldest_candidate(context) and context.node_status[node].online
     must_leave = node in involved and not stays
-    if must_leave and (node in cluster.abandoned_managers or _choose(context, node)):
+    if must_leave and (node in cluster.abandoned_managers or choose_managers(context, node)):
         context.displaced.append(node)
     _warn_of_one_manager(context, node)
     return node in context.displaced
@@ -246,7 +276,7 @@ def _warn_of_one_manager(context: PlanningContext, node: NodeId) -> None:
     cluster, heads = context.records.the_cluster(), {each.id for each in candidates(context)}
     left = cluster.new_managers or managers_of(cluster)
     if node in left and node in context.displaced:
-        left = _choose(context, node)
+        left = choose_managers(context, node)
     was_eligible = node in heads - {*left} and not context.records.nodes[node].unseen
     if len(left) == 1 and was_eligible and len(heads) >= AUTO_MANAGERS:
         context.warnings.append(
@@ -257,13 +287,15 @@ def _warn_of_one_manager(context: PlanningContext, node: NodeId) -> None:
 
 def has_substitute(context: PlanningContext, node: NodeId) -> bool:
     """Returns whether the cluster would keep three managers if the node gave up the role."""
-    return len(_choose(context, node)) == AUTO_MANAGERS
+    return len(choose_managers(context, node)) == AUTO_MANAGERS
 
 
 def displace(context: PlanningContext, node: NodeId) -> None:
     """Starts to move the manager role off the node, unless that has begun."""
     cluster = context.records.the_cluster()
-    if node in (cluster.new_managers or cluster.managers) and (wanted := _choose(context, node)):
+    if node in (cluster.new_managers or cluster.managers) and (
+        wanted := choose_managers(context, node)
+    ):
         context.fail_jobs(cluster.id, CancelledError(f"{node} gives up the role"), JobKind.MANAGE)
         start_change(context, wanted, node)
 
