@@ -29,7 +29,7 @@ from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.early_requests import answer_when_ready
 from vastskyd.manager.event_log import log_event
 from vastskyd.manager.features.table import EXTENSIONS, HEAD_QUERIES, JOB_TYPES
-from vastskyd.manager.managers import begin_generation, manager_hosts
+from vastskyd.manager.managers import begin_generation
 from vastskyd.manager.network_monitor import NetworkMonitor
 from vastskyd.manager.probes import Probes
 from vastskyd.manager.rebuild.readmission import Hosts, readmit
@@ -53,6 +53,7 @@ from vastskyd.manager.statistics import Statistics
 from vastskyd.model.ages import Stamp
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
+from vastskyd.model.api.requests.base import long_poll_s
 from vastskyd.model.api.statistics import ShowStatistics
 from vastskyd.model.cluster.jobs import JobKind, JobState
 from vastskyd.model.errors import (
@@ -176,9 +177,7 @@ class Manager:
         return self._node_status[node]
 
     def uninformed_nodes(self) -> list[NodeId]:
-        hosts = manager_hosts(self._state)
-        online = sorted(node for node in self._state.nodes if self._node_status[node].online)
-        return [node for node in online if self._sender.accepted_managers.get(node) != hosts]
+        return self._sender.uninformed_nodes(self._state)
 
     def managers_to_retry(self) -> tuple[NodeId, ...]:
         has_failed = any(each.managers_error for each in self._state.cluster.values())
@@ -578,21 +577,17 @@ class Manager:
         return answer
 
     async def _watch_job(self, request: requests.ShowJob) -> answers.JobList:
-        deadline_s = self._wait_deadline_s(request.wait_s)
+        deadline_s = self._clock.monotonic_s() + long_poll_s(request.wait_s)
         while True:
             shown = views.show_job(self._context(), JobId(request.job))
             if not shown.jobs[0].goes_on_as(request.seen) or not await self._next_pass(deadline_s):
                 return shown
 
     async def _watch_revision(self, request: requests.ShowRevision) -> requests.Revision:
-        deadline_s = self._wait_deadline_s(request.wait_s)
+        deadline_s = self._clock.monotonic_s() + long_poll_s(request.wait_s)
         while self._view_revision == request.known and await self._next_pass(deadline_s):
             pass
         return requests.Revision(revision=self._view_revision)
-
-    def _wait_deadline_s(self, wait_s: float) -> float:
-        # In this order, because `wait_s` may be NaN.
-        return self._clock.monotonic_s() + max(0.0, min(wait_s, requests.LONG_POLL_MAX_S))
 
     async def _next_pass(self, deadline_s: float) -> bool:
         """Waits for the end of a pass. Returns False after the deadline."""

@@ -8,6 +8,7 @@ import msgspec
 
 from vastskyd.manager.derived.desired_state_builder import DesiredStateBuilder
 from vastskyd.manager.managers import manager_hosts
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.ages import Stamp
@@ -43,6 +44,12 @@ class StateSender:
     @property
     def has_work(self) -> bool:
         return bool(self._outdated or self._unaccepted)
+
+    def uninformed_nodes(self, state: ClusterState) -> list[NodeId]:
+        """Returns the online nodes that have yet to accept the current list of managers."""
+        hosts = manager_hosts(state)
+        online = sorted(node for node in state.nodes if self._node_status[node].online)
+        return [node for node in online if self.accepted_managers.get(node) != hosts]
 
     def session_changed(self, node: NodeId, up: bool) -> None:
         """A node that connects may have been restarted, so it gets its whole desired state."""

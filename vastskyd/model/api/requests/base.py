@@ -75,3 +75,8 @@ class JobRequest(ChangeRequest):
     """Base of the requests that start a job."""
 
     ANSWER = JobStarted
+
+
+def long_poll_s(wait_s: float) -> float:
+    """Returns the duration of a long poll. The order of the limits turns NaN into 0."""
+    return max(0.0, min(wait_s, LONG_POLL_MAX_S))
