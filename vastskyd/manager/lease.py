@@ -53,7 +53,7 @@ class Lease:
                     return
             except VastskyError as error:
                 log.debug("renewing the manager's leadership: %s", error)
-            await self._clock.sleep(_CLAIM_INTERVAL_S)
+            await self._clock.sleep(shared.limits.interval_s(_CLAIM_INTERVAL_S))
 
     async def await_majority(self, shared: SharedRecords) -> None:
         while True:

@@ -89,9 +89,8 @@ class MemberMonitor:
             finally:
                 await cancel_all(check)
             self._publish(check.result())
-            await self._clock.sleep(
-                _STARTING_INTERVAL_S if self._last == _STARTING else _INTERVAL_S
-            )
+            default_s = _STARTING_INTERVAL_S if self._last == _STARTING else _INTERVAL_S
+            await self._clock.sleep(limits.interval_s(default_s))
 
     async def _check(self) -> MemberReport:
         began_s = self._clock.monotonic_s()

@@ -66,7 +66,7 @@ class Standby:
                 if not self._is_overdue and self._clock.monotonic_s() - heard_s > _SILENT_S:
                     log.warning("no manager can decide: %s", error.message)
                     self._is_overdue = True
-            await self._clock.sleep(_INTERVAL_S)
+            await self._clock.sleep(self._shared.limits.interval_s(_INTERVAL_S))
 
     async def _claim(self) -> NodeId:
         """A lease that expires while etcd is slow here too shows no fault of the leader. If that is

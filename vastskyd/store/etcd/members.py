@@ -26,7 +26,7 @@ from vastskyd.model.cluster.records import Node
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import MemberCondition, MemberReport
-from vastskyd.ports.shared_records import MEMBER_PORT
+from vastskyd.ports.shared_records import MEMBER_PORT, SharedLimits
 from vastskyd.ports.transport import Runner
 from vastskyd.store.etcd.diagnosis import diagnose_log, has_data, lack_of_space
 from vastskyd.store.etcd.gateway import Gateway, Json, encoded
@@ -46,6 +46,7 @@ _LOG_S: Final = 60.0
 _LOG_LINES: Final = 2000
 _SYSTEMCTL_TIMEOUT_S: Final = 45.0
 _RETRY_S: Final = 5.0
+_HEARTBEAT_S: Final = 0.1
 _CERTIFICATES: Final = ("server-cert.pem", "ca-cert.pem")
 
 
@@ -214,7 +215,7 @@ class EtcdMembers:
         """Restarts a running member only if it has other certificates or options. Does not wait,
         because a member without a majority is slow to stop."""
         self._version = self._version or await self.version()
-        options = _options(self._addresses, self.limits.election_s, self._version)
+        options = _options(self._addresses, self.limits, self._version)
         found = options + self._certificates()
         if self._used.exists() and self._used.read_text("utf-8") == found:
             await self._systemctl("start", "--no-block")
@@ -307,15 +308,17 @@ def _settings(node: NodeId, addresses: tuple[str, ...], membership: str, token: 
     return _environment(values)
 
 
-def _options(addresses: tuple[str, ...], election_s: float, version: tuple[int, ...]) -> str:
+def _options(addresses: tuple[str, ...], limits: SharedLimits, version: tuple[int, ...]) -> str:
     """Returns the environment file in the runtime directory, which overrides the settings."""
     # etcd exits if it cannot bind an address, and only loopback addresses are always present.
     is_local = all(map(is_loopback, addresses))
     # etcd 3.6 renamed the option, and refuses to start if both names are set.
     prefix = "" if version >= (3, 6) else "EXPERIMENTAL_"
+    interval_ms = round(1000 * limits.interval_s(_HEARTBEAT_S))
+    timers = {"HEARTBEAT_INTERVAL": f"{interval_ms}", "BACKEND_BATCH_INTERVAL": f"{interval_ms}ms"}
     values = {
-        # The heartbeat interval stays, so that members with different timeouts work together.
-        "ELECTION_TIMEOUT": f"{election_s * 1000:.0f}",
+        **(timers if limits.election_s > 1 else {}),  # a changed file restarts the member
+        "ELECTION_TIMEOUT": f"{limits.election_s * 1000:.0f}",
         "LISTEN_PEER_URLS": ",".join(urls(addresses if is_local else (_WILDCARD,))),
         # A member connects from its route's source address, which its certificate may lack.
         f"{prefix}PEER_SKIP_CLIENT_SAN_VERIFICATION": "true",
