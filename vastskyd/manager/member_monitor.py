@@ -98,7 +98,7 @@ class MemberMonitor:
         if found.condition is MemberCondition.WORKING:
             self._took_s.append(self._clock.monotonic_s() - began_s)
             median_s = sorted(self._took_s)[_TIMED_CHECKS // 2]
-            return MemberReport(condition=found.condition, delay_s=int(median_s))
+            return MemberReport(condition=found.condition, delay_s=median_s // 1.0)
         if found.condition is MemberCondition.FAILED and not self._may_be_restarting():
             return await self._diagnose() or found
         return found

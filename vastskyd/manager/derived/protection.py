@@ -91,8 +91,9 @@ def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
     delays_s = {node: status.member_delay_s for node, status in context.node_status.items()}
     if slow := sorted(filter(delays_s.get, cluster.managers)):
         yield (
-            f"etcd is slow on {join_names(slow)} ({max(delays_s[n] for n in slow)} s per request),"
-            " which can delay commands and repairs; check the CPU load and the system disk there"
+            f"etcd is slow on {join_names(slow)} ({max(delays_s[n] for n in slow):.0f} s"
+            " per request), which can delay commands and repairs; check the CPU load and the"
+            " system disk there"
         )
     if (risk := _majority_rack(context, cluster.managers)) and not managers_in_one_rack(context):
         yield f"{risk}; avoiding that takes heads with etcd in more racks"

@@ -232,7 +232,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
         return self.member is not None and self.member.condition is not MemberCondition.WORKING
 
     @property
-    def member_delay_s(self) -> int:
+    def member_delay_s(self) -> float:
         return self.member.delay_s if self.member else 0
 
     @property

@@ -465,7 +465,7 @@ class MemberReport(SparseRecord):
 
     condition: MemberCondition
     message: str = ""
-    delay_s: int = 0
+    delay_s: Duration = 0.0
     """The median duration of its recent answers, rounded down."""
 
     @property
