@@ -84,6 +84,19 @@ def test_a_change_restarts_only_what_cannot_reload_it(host, changes, stopped):
     assert msgspec.json.decode(written, type=object_units.UnitSettings).service == service
 
 
+def test_the_address_follows_the_gateway_and_precedes_the_index(host):
+    host.do("serve", INDEX)
+    assert host.log[:3] == ["start mount gateway", "start address", "start index"]
+
+
+@pytest.mark.parametrize("failing", ["mount", "gateway", "address"])
+def test_the_index_needs_only_the_mount(host, failing):
+    host.failing = {failing}
+    with pytest.raises(DeviceError, match=f"{failing}@.* has failed"):
+        host.do("serve", INDEX)
+    assert ("index" in host.running) == (failing != "mount")
+
+
 def test_a_running_gateway_is_not_ready_without_the_index(host):
     host.reply = ControlReply(waiting="the index is unavailable")
     with pytest.raises(DeviceError, match="index is unavailable"):

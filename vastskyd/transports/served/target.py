@@ -282,6 +282,8 @@ class ServedVolumes:
                 failures.append(error)
         if old is not None:
             await self.systemd.reset_failed(plan.units(volume))
+        elif volume.serving.address and "index" in objects.steps(volume.objects):
+            await self._start_before_index(volume)
         failures += await self._start_servers(volume)
         await self._start_address(volume)
         await self._restore_leases(volume)
@@ -290,6 +292,18 @@ class ServedVolumes:
         await job("reload", mount)
         if failures:
             raise failures[0]
+
+    async def _start_before_index(self, volume: ServedVolume) -> None:
+        """Lets clients wait in the gateway, because TCP retries an absent address ever more slowly.
+        The index cannot start concurrently: the address is ordered after it, to stop first."""
+        units = (*plan.foundations(volume), plan.unit("gateway", volume.volume))
+        try:
+            await self.systemd.job("start", units)
+            await self._add_address(volume)
+        except DeviceError:  # other gateways need the index; the caller repeats both steps
+            mount = await self.systemd.states(plan.foundations(volume))
+            if not all(state.running for state in mount.values()):
+                raise
 
     async def _start_address(self, volume: ServedVolume) -> None:
         try:
