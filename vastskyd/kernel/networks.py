@@ -1,6 +1,7 @@
 """Lists the networks of this host's interfaces (rtnetlink(7)). Every head does so every few
 seconds, so this neither starts a process nor imports pyroute2."""
 
+import fcntl
 import ipaddress
 import socket
 import struct
@@ -14,6 +15,7 @@ _RTM_NEWADDR, _RTM_GETADDR = 20, 22
 _REQUEST_DUMP = 0x301
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 _NLMSG_DONE = 3
+_SIOCGIFNAME, _SIOCGIFFLAGS, _IFF_RUNNING = 0x8910, 0x8913, 0x40  # netdevice(7)
 _NETWORKS_MAX = 256
 
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
@@ -27,15 +29,39 @@ def interfaces() -> list[Interface]:
 def networks() -> tuple[str, ...]:
     """Returns the networks that can contain a floating address; none if they are not known."""
     try:
-        found = {
-            str(each.network)
-            for each in interfaces()
-            if each.network.num_addresses > 1
-            and not (each.is_loopback or (each.version == 6 and each.is_link_local))
-        }
+        return tuple(sorted(_links()))
     except OSError:
         return ()
-    return tuple(sorted(found)) if len(found) <= _NETWORKS_MAX else ()
+
+
+def linked_networks() -> tuple[str, ...] | None:
+    """Returns those of `networks` whose interface has a carrier; None if they are not known."""
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+            return tuple(sorted(n for n, at in _links().items() if _has_carrier(any_socket, at)))
+    except OSError:
+        return None
+
+
+def _links() -> dict[str, int]:
+    """Maps each network to the index of its first interface, which gets the floating addresses."""
+    found: dict[str, int] = {}
+    for body in _dump():
+        each, index = _interface(body), _ADDRESS.unpack_from(body)[-1]
+        if each is None or each.is_loopback or (each.version == 6 and each.is_link_local):
+            continue
+        if each.network.num_addresses > 1:
+            network = str(each.network)
+            found[network] = min(index, found.get(network, index))
+    if len(found) > _NETWORKS_MAX:
+        raise OSError("too many networks to report")
+    return found
+
+
+def _has_carrier(any_socket: socket.socket, index: int) -> bool:
+    named = fcntl.ioctl(any_socket, _SIOCGIFNAME, struct.pack("16xi20x", index))
+    (flags,) = struct.unpack_from("16xH", fcntl.ioctl(any_socket, _SIOCGIFFLAGS, named))
+    return bool(flags & _IFF_RUNNING)
 
 
 def _dump() -> Iterator[bytes]:

@@ -10,6 +10,7 @@ import msgspec
 
 from vastskyd.head.backup_runs import BackupRuns
 from vastskyd.head.service import DEAD_AFTER_S, HeadRole
+from vastskyd.head.standby_checks import StandbyChecks
 from vastskyd.manager.commands.join import Issuer
 from vastskyd.manager.member_monitor import MemberMonitor, check_member
 from vastskyd.manager.state.context import Policy
@@ -296,6 +297,12 @@ class ClusterNode:
         )
         self._agent.add_service("backups", self._backups)
         self._agent.add_service("head", head)
+        checks = StandbyChecks(
+            ports.kernel.volume_target,
+            ports.clock,
+            lambda report: self._agent.report_fields(readiness=report),
+        )
+        self._agent.add_loop("checking links", checks.follow_links)
         head.set_leg_timeouts(tuning.leg_timeout_s, tuning.parity_leg_timeout_s)
         head.set_allowed_units(tuning.allowed_units)
         return head

@@ -23,16 +23,8 @@ from vastskyd.config.system_paths import (
 from vastskyd.kernel import modules
 from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.cluster.records import Role
+from vastskyd.model.state.needs import PACKAGES
 
-# The package of each program on Debian and on Fedora.
-_PACKAGES = {
-    "dmsetup": ("dmsetup", "device-mapper"),  # for the udev rules that come with it
-    "mdadm": ("mdadm", "mdadm"),
-    "qemu-storage-daemon": ("qemu-utils", "/usr/bin/qemu-storage-daemon"),
-    "thin_check": ("thin-provisioning-tools", "device-mapper-persistent-data"),
-    "udevadm": ("udev", "systemd-udev"),
-    "wipefs": ("util-linux", "util-linux"),
-}
 _FSTAB_MAX_CHARACTERS = 1 << 20
 _WANTED = re.compile(r"x-systemd\.(wanted|required)-by=")
 _ORDERED = re.compile(
@@ -120,7 +112,7 @@ def _check_fstab(root: Path) -> Iterator[str]:
 def _check_programs(names: list[str], root: Path) -> Iterator[str]:
     path = ":".join(str(root / each[1:]) for each in ENVIRONMENT["PATH"].split(":"))
     if missing := [name for name in names if shutil.which(name, path=path) is None]:
-        debian, fedora = map(" ".join, zip(*(_PACKAGES[name] for name in missing), strict=True))
+        debian, fedora = map(" ".join, zip(*(PACKAGES[name] for name in missing), strict=True))
         yield (
             f"missing programs: {', '.join(missing)}; run `apt install {debian}` or"
             f" `dnf install {fedora}`"

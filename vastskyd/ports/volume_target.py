@@ -97,6 +97,9 @@ class VolumeTarget(Protocol):
         """Returns the networks in which this host can add a floating address; none if they are not
         known. It is called as often as `missing_packages`."""
 
+    async def linked_networks(self) -> tuple[str, ...] | None:
+        """Returns those of `networks` whose interface has a carrier; None if that is unknown."""
+
     async def serve(self, volume: ServedVolume) -> None:
         """Starts the steps that are not running, and returns when the volume is ready.
 

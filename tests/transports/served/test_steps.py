@@ -539,6 +539,18 @@ def test_the_networks_are_those_in_which_an_address_can_be_added(head):
     assert head.sh(f"{sys.executable} -c '{code}'") == "192.0.2.0/24\n"
 
 
+def test_a_network_is_linked_while_its_first_interface_has_a_carrier(head):
+    head.sh("umount /srv")
+    addresses = ("192.0.2.1/24", "192.0.2.2/24", "198.51.100.1/24", "203.0.113.1/24")
+    for number, address in enumerate(addresses):
+        head.sh(f"ip link add name lan{number} up type veth peer name port{number}")
+        head.sh(f"ip address add {address} dev lan{number}; ip link set port{number} up")
+    head.sh("ip link set port0 down; ip link set lan3 down")
+    head.sh("for n in 0 1 2; do ip link show lan$n; done")  # applies pending changes of state
+    code = "from vastskyd.kernel.networks import linked_networks; print(*linked_networks())"
+    assert head.sh(f"{sys.executable} -c '{code}'") == "198.51.100.0/24\n"
+
+
 def test_an_ipv6_address_works_beside_a_former_heads_and_is_no_source_address(head):
     """A head that is cut off from the cluster can still have the address."""
     head.sh("ip link add name lan type veth peer name other")

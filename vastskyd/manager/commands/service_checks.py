@@ -6,7 +6,7 @@ from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.transports import check_initiators
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import check_reported
+from vastskyd.manager.state.support import allow_unit_hint, check_reported, install_hint
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
@@ -43,13 +43,12 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
     if packages := status.missing_packages(volume.serving):
         raise ConflictError(
             f"{head} cannot serve volume {volume.name}: it lacks {' and '.join(packages)}",
-            hint=f"on {head}, install {' '.join(packages)} with the package manager",
+            hint=install_hint(head, packages),
         )
     if units := status.unlisted_units(volume.serving):
         raise ConflictError(
             f"{head} does not allow {', '.join(units)} to follow a volume",
-            hint=f"on {head}, add it to `units` under [serve] in /etc/vastsky/vastskyd.toml, and"
-            " run `systemctl reload vastskyd`",
+            hint=allow_unit_hint(head),
         )
     _check_network(context, head, volume)
 

@@ -6,20 +6,19 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import allows_transport
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
 from vastskyd.manager.state.space.shortage import list_names
-from vastskyd.manager.state.support import all_managers, check_cluster, check_hosts, reported_hosts
+from vastskyd.manager.state.support import (
+    TRANSPORT_HINTS,
+    all_managers,
+    check_cluster,
+    check_hosts,
+    reported_hosts,
+)
 from vastskyd.model.api.requests import SetClusterTransport, SetUnencryptedTransports
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.records import Encryption, Transport, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability
-
-# How to add each transport to a head that lacks it.
-_MISSING = {
-    Transport.NBD: "`modprobe nbd` says why",
-    Transport.ISCSI: "`apt install open-iscsi`, or `dnf install iscsi-initiator-utils`",
-    Transport.NVME: "`modprobe nvme-tcp`; this needs a kernel with NVME_HOST_AUTH, as in Debian 13",
-}
 
 
 def set_cluster_transport(context: PlanningContext, request: SetClusterTransport) -> None:
@@ -120,7 +119,7 @@ def check_initiators(context: PlanningContext, volume: Volume, *heads: NodeId) -
             raise ConflictError(
                 f"{head} cannot connect over {volume.transport.label}, the transport of volume "
                 f"{volume.name}",
-                hint=f"on {head}: {_MISSING[volume.transport]}",
+                hint=f"on {head}: {TRANSPORT_HINTS[volume.transport]}",
             )
     if context.records.the_cluster().needs_permission(volume.transport):
         check_hosts(context, Capability.UNENCRYPTED_TRANSPORTS, reported_hosts(context, heads))

@@ -28,7 +28,7 @@ from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import is_departing
-from vastskyd.model.cluster.network import ISCSI_PORT, NVME_PORT
+from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.pools import CloneSource, Snapshot
 from vastskyd.model.cluster.records import (
     Attachment,
@@ -65,10 +65,6 @@ from vastskyd.model.state.desired_state import (
 )
 from vastskyd.model.state.reported_state import ExtentCondition, ExtentStatus
 from vastskyd.model.units import SECTOR_BYTES, align_up
-
-# The ports of the kernel's targets. NBD servers have a port for each head.
-_PORTS = {Transport.ISCSI: ISCSI_PORT, Transport.NVME: NVME_PORT}
-
 
 # Constants, because Python 3.11 takes longer to find an enum's member than to compare with it, and
 # these are compared for each extent of a large cluster.
@@ -486,7 +482,7 @@ def _endpoints(
         Endpoint(
             network=n,
             address=node.addresses[n],
-            port=_PORTS.get(transport, head.export_port),
+            port=data_port(head, transport),
             sector_bytes=volume.sector_bytes,
             transport=transport,
         )

@@ -9,10 +9,17 @@ from collections.abc import Iterable
 from vastskyd.manager.state.context import NotYetError, PlanningContext
 from vastskyd.manager.state.first_reports import is_about_to_report
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.model.cluster.records import Role, Volume
+from vastskyd.model.cluster.records import Role, Transport, Volume
 from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.capabilities import Capability, Scope
+
+# How to add each transport to a head that lacks it.
+TRANSPORT_HINTS = {
+    Transport.NBD: "`modprobe nbd` says why",
+    Transport.ISCSI: "`apt install open-iscsi`, or `dnf install iscsi-initiator-utils`",
+    Transport.NVME: "`modprobe nvme-tcp`; this needs a kernel with NVME_HOST_AUTH, as in Debian 13",
+}
 
 
 def all_managers(context: PlanningContext) -> tuple[NodeId, ...]:
@@ -129,4 +136,15 @@ def unsupported(capability: Capability, nodes: Iterable[NodeId], what: str = "")
     return ConflictError(
         f"{what or row.label} is not supported on {names}, where {row.cause}",
         hint=row.hint.format(nodes=names),
+    )
+
+
+def install_hint(head: NodeId, packages: Iterable[str]) -> str:
+    return f"on {head}, install {' '.join(packages)} with the package manager"
+
+
+def allow_unit_hint(head: NodeId) -> str:
+    return (
+        f"on {head}, add it to `units` under [serve] in /etc/vastsky/vastskyd.toml, and"
+        " run `systemctl reload vastskyd`"
     )

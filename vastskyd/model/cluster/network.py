@@ -3,7 +3,7 @@
 import ipaddress
 from collections.abc import Iterable
 
-from vastskyd.model.cluster.records import Node
+from vastskyd.model.cluster.records import Node, Transport
 from vastskyd.model.errors import InvalidError
 
 # Each head has its own port, the same on all storage hosts, so that firewalls can be configured.
@@ -12,6 +12,7 @@ EXPORT_PORT_FIRST = 10810
 # of targets that an administrator has set up.
 ISCSI_PORT = 8885
 NVME_PORT = 8886
+_TARGET_PORTS = {Transport.ISCSI: ISCSI_PORT, Transport.NVME: NVME_PORT}
 # Volumes are served to external initiators on the standard iSCSI port.
 SERVED_PORT = 3260
 # A head serves each other host that uses one of its shared volumes on one of these ports.
@@ -60,6 +61,11 @@ def is_loopback(text: str) -> bool:
 
 def with_port(address: str, port: int) -> str:
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def data_port(head: Node, transport: Transport) -> int:
+    """Returns the port at which storage hosts export legs to this head."""
+    return _TARGET_PORTS.get(transport, head.export_port)
 
 
 def free_export_port(nodes: Iterable[Node], taken: Iterable[int]) -> int:

@@ -21,6 +21,7 @@ from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
+from vastskyd.model.state.needs import ReadinessReport
 from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.model.state.use_state import UseStatus
 
@@ -490,6 +491,7 @@ class NodeReportedState(SparseRecord):
         "member": 5,
         "low_space": 5,
         "route_faults": 5,
+        "readiness": 7,
     }
 
     boot_id: str
@@ -525,3 +527,5 @@ class NodeReportedState(SparseRecord):
     low_space: str = ""
     """Describes a nearly full state directory, if the node is a manager."""
     route_faults: tuple[RouteFault, ...] = ()
+    readiness: ReadinessReport | None = None
+    """Set by every head from 0.9.0 on."""

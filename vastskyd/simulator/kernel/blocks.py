@@ -252,6 +252,7 @@ class KernelState:
         self.broken_units: set[str] = set()
         self.missing_packages: dict[str, str] = {}
         self.networks: tuple[str, ...] = ()
+        self.without_carrier: set[str] = set()  # some of `networks`
         self.blocks: dict[str, Block] = {}
         self.links: dict[str, str] = {}
         self.locks: defaultdict[Block, asyncio.Lock] = defaultdict(asyncio.Lock)

@@ -82,6 +82,10 @@ class FakeVolumeTarget:
     async def networks(self) -> tuple[str, ...]:
         return self._kernel.networks
 
+    async def linked_networks(self) -> tuple[str, ...] | None:
+        known, down = self._kernel.networks, self._kernel.without_carrier
+        return tuple(each for each in known if each not in down) if known else None
+
     async def serve(self, volume: ServedVolume) -> None:
         """Like a job of systemd, the start continues if the caller is cancelled or killed."""
         async with self._door.step("volumes.serve"):

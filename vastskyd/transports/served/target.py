@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from vastskyd.kernel.networks import Interface, interfaces, networks
+from vastskyd.kernel.networks import Interface, interfaces, linked_networks, networks
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import blank_check_s
@@ -200,6 +200,9 @@ class ServedVolumes:
 
     async def networks(self) -> tuple[str, ...]:
         return networks()
+
+    async def linked_networks(self) -> tuple[str, ...] | None:
+        return linked_networks()
 
     async def serve(self, volume: ServedVolume) -> None:
         directory = self._directory(volume.volume)

@@ -1,0 +1,166 @@
+"""Finds what is known to keep a head from running a volume and its services.
+
+A check can be wrong or outdated, so an obstacle may rank a head last, but must not exclude it.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.node_status import NodeStatus
+from vastskyd.manager.state.support import TRANSPORT_HINTS, allow_unit_hint, install_hint
+from vastskyd.model.cluster.keys import load_hint
+from vastskyd.model.cluster.network import data_port
+from vastskyd.model.cluster.records import LegState, Role, Volume
+from vastskyd.model.ids import NodeId
+from vastskyd.model.state.capabilities import Capability
+from vastskyd.model.state.needs import (
+    LASTING_S,
+    PACKAGES,
+    Need,
+    NeedKind,
+    ReadinessReport,
+    Unmet,
+    needs_of,
+)
+from vastskyd.model.state.route_faults import RouteFault
+
+_UNKNOWN = ReadinessReport()
+
+
+class HeadObstacle(NamedTuple):
+    """Both texts name the host. An obstacle that is not `lasting` may be part of a reboot."""
+
+    message: str
+    remedy: str
+    lasting: bool = True
+
+
+def obstacles(context: PlanningContext, volume: Volume, head: NodeId) -> tuple[HeadObstacle, ...]:
+    """Returns none for a head that is offline, or has not reported in its current session."""
+    status = context.node_status[head]
+    if not (status.online and status.fresh and head in context.records.nodes):
+        return ()
+    checks = (_of_needs, _of_services, _of_link, _of_capabilities, _of_ports)
+    return tuple(each for check in checks for each in check(context, volume, head))
+
+
+def has_client_link(context: PlanningContext, volume: Volume, head: NodeId) -> bool | None:
+    """Returns whether the head has an interface with a carrier for the volume's floating address.
+    Returns None if that is unknown, or if the volume has no address."""
+    linked = readiness_of(context.node_status[head]).linked
+    if linked is None or volume.serving is None or not volume.serving.address:
+        return None
+    return volume.serving.network in linked
+
+
+def readiness_of(status: NodeStatus) -> ReadinessReport:
+    report = status.report if status.online and status.fresh else None
+    return _UNKNOWN if report is None else report.readiness or _UNKNOWN
+
+
+def _of_needs(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
+    report = readiness_of(context.node_status[head])
+    needs = needs_of(volume) if report.found.unmet else ()
+    for each in report.found.unmet:
+        if each.need in needs and each.need.kind is not NeedKind.NETWORK:
+            yield HeadObstacle(*_describe(each, head), each in report.lasting.unmet)
+
+
+def _describe(unmet: Unmet, head: NodeId) -> tuple[str, str]:
+    need = unmet.lacks or unmet.need
+    name, what = need.name, "kernel module" if need.kind is NeedKind.MODULE else need.kind.value
+    if unmet.state == "masked":
+        return f"{name} is masked on {head}", f"on {head}, run `systemctl unmask {name}`"
+    if unmet.state:
+        remedy = f"on {head}, correct the error that `systemctl status {name}` shows"
+        return f"{head} cannot load {name} ({unmet.state})", remedy
+    packages = PACKAGES.get(name)
+    remedy = {
+        NeedKind.UNIT: "install the unit, and run `systemctl daemon-reload`",
+        NeedKind.USER: f"create the account, for example with `useradd --system {name}`",
+        NeedKind.MODULE: "install the running kernel's modules, or boot the standard kernel",
+        NeedKind.PROGRAM: "run `apt install {}` or `dnf install {}`".format(*packages)
+        if packages
+        else "install the program",
+    }[need.kind]
+    of_unit = f", which {unmet.need.name} needs" if unmet.lacks else ""
+    return f"{head} lacks the {what} {name}{of_unit}", f"on {head}, {remedy}"
+
+
+def _of_services(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
+    status, serving = context.node_status[head], volume.serving
+    if serving and (packages := status.missing_packages(serving)):
+        yield HeadObstacle(f"{head} lacks {' and '.join(packages)}", install_hint(head, packages))
+    for unit in status.unlisted_units(serving) if serving else ():
+        message = f"{head} does not allow {unit} to follow a volume"
+        yield HeadObstacle(message, allow_unit_hint(head))
+
+
+def _of_link(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
+    status, serving = context.node_status[head], volume.serving
+    has_link, lacks_network = has_client_link(context, volume, head), status.lacks_network(serving)
+    if serving is None or has_link or (has_link is None and not lacks_network):
+        return
+    network = serving.network
+    if has_link is None:  # a head before 0.9.0
+        lasting = _is_settled(context, head)
+    else:
+        unmet = Unmet(need=Need(kind=NeedKind.NETWORK, name=network))
+        lasting = unmet in readiness_of(status).lasting.unmet
+    if lacks_network:
+        remedy = f"connect {head} to that network, and give it an address there"
+        yield HeadObstacle(f"{head} has no interface in {network}", remedy, lasting)
+    else:
+        remedy = (
+            f"check the cable and the switch port; see `ip address show to {network}` on {head}"
+        )
+        yield HeadObstacle(f"{head} has no carrier in {network}", remedy, lasting)
+
+
+def _of_capabilities(
+    context: PlanningContext, volume: Volume, head: NodeId
+) -> Iterator[HeadObstacle]:
+    status, transport = context.node_status[head], volume.transport
+    lacking, unencrypted = status.lacks_for(volume, Role.HEAD), Capability.UNENCRYPTED_TRANSPORTS
+    if context.records.the_cluster().needs_permission(transport) and not status.has(unencrypted):
+        lacking = unencrypted
+    if lacking:
+        message = f"{lacking.row.label} is not supported on {head}, where {lacking.row.cause}"
+        yield HeadObstacle(message, lacking.row.hint.format(nodes=head))
+    if transport in status.unsupported():
+        message = f"{head} cannot connect over {transport.label}"
+        yield HeadObstacle(message, f"on {head}: {TRANSPORT_HINTS[transport]}")
+    if not status.has_key_of(volume):
+        yield HeadObstacle(f"{head} lacks key {volume.key_id}", load_hint(head))
+
+
+def _of_ports(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
+    if not (faults := port_faults(context, head)):
+        return
+    legs = (leg for segment in volume.active_segments() for leg in segment.legs)
+    used = {
+        (context.node_of(leg.extent), data_port(context.records.nodes[head], leg.transport))
+        for leg in legs
+        if leg.state is not LegState.FAILED
+    }
+    lasting = readiness_of(context.node_status[head]).lasting.faults
+    for fault in faults:
+        if (fault.target, fault.port) in used:
+            yield HeadObstacle(fault.message, fault.hint, fault in lasting)
+
+
+def port_faults(context: PlanningContext, head: NodeId) -> list[RouteFault]:
+    """Returns the head's faults that the failure or reboot of a storage host does not explain."""
+    report = readiness_of(context.node_status[head])
+    return [
+        fault
+        for fault in report.found.faults
+        if context.node_status[fault.target].online
+        if fault.is_conclusive
+        or (fault in report.lasting.faults and _is_settled(context, fault.target))
+    ]
+
+
+def _is_settled(context: PlanningContext, node: NodeId) -> bool:
+    return context.monotonic_s - context.node_status[node].since_s >= LASTING_S

@@ -1,0 +1,102 @@
+"""Defines what a volume needs of a head, and what standby heads report about that."""
+
+from enum import StrEnum
+from typing import Final
+
+from vastskyd.model.cluster.records import Layout, Volume
+from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.record import Record, SparseRecord
+from vastskyd.model.state.route_faults import RouteFault
+
+LASTING_S: Final = 45.0
+"""A shorter fault is not shown: links and directory services come up late after a boot."""
+
+PACKAGES: Final = {
+    "cryptsetup": ("cryptsetup-bin", "cryptsetup"),
+    "dmsetup": ("dmsetup", "device-mapper"),  # for the udev rules that come with it
+    "e2fsck": ("e2fsprogs", "e2fsprogs"),
+    "ip": ("iproute2", "iproute"),
+    "mdadm": ("mdadm", "mdadm"),
+    "qemu-storage-daemon": ("qemu-utils", "/usr/bin/qemu-storage-daemon"),
+    "thin_check": ("thin-provisioning-tools", "device-mapper-persistent-data"),
+    "udevadm": ("udev", "systemd-udev"),
+    "wipefs": ("util-linux", "util-linux"),
+}
+"""The package of each program on Debian and on Fedora."""
+
+
+class NeedKind(StrEnum):
+    UNIT = "unit"
+    USER = "user"
+    PROGRAM = "program"
+    MODULE = "module"
+    NETWORK = "network"  # an interface with a carrier
+
+
+class Need(Record, order=True):
+    kind: NeedKind
+    name: str
+
+
+class Unmet(SparseRecord):
+    need: Need
+    state: str = ""
+    """The LoadState of a unit that exists but cannot be started."""
+    lacks: Need | None = None
+    """The missing program or user of a unit."""
+
+
+class Findings(SparseRecord):
+    unmet: tuple[Unmet, ...] = ()
+    faults: tuple[RouteFault, ...] = ()
+    """The export ports that the head cannot reach."""
+
+
+class ReadinessReport(SparseRecord):
+    linked: tuple[str, ...] | None = None
+    """The networks in which the head has an interface with a carrier; None if unknown."""
+    found: Findings = Findings()
+    lasting: Findings = Findings()
+    """The part of `found` that every check has confirmed for LASTING_S."""
+
+
+def needs_of(volume: Volume) -> tuple[Need, ...]:
+    """Returns the needs that a head checks only on request. It always reports its capabilities,
+    transports, keys, file servers and allowed units."""
+    programs, modules = [], []
+    if volume.layout is Layout.MIRROR:
+        modules.append("dm-mirror")
+    elif volume.layout is not Layout.LINEAR:
+        programs.append("mdadm")
+        modules.append("raid1")
+    if volume.pool:
+        programs.append("thin_check")
+        modules.append("dm-thin-pool")
+    if volume.key_id:
+        programs.append("cryptsetup")
+        modules.append("dm-crypt")
+    if volume.shared:
+        programs.append("qemu-storage-daemon")
+    own = (*_all(NeedKind.PROGRAM, *programs), *_all(NeedKind.MODULE, *modules))
+    return own if volume.serving is None else (*_of_services(volume.serving), *own)
+
+
+def _of_services(serving: Serving) -> list[Need]:
+    needs = _all(NeedKind.UNIT, *serving.units)
+    if serving.address:
+        needs += _all(NeedKind.NETWORK, serving.network) + _all(NeedKind.PROGRAM, "ip")
+    if serving.mount is None:
+        return needs + _all(NeedKind.MODULE, "iscsi_target_mod", "target_core_file")
+    if serving.mount.owner:
+        needs += _all(NeedKind.USER, serving.mount.owner)
+    if serving.mount.created:  # the type of other file systems is not recorded
+        needs += _all(NeedKind.PROGRAM, "e2fsck")
+    if serving.address and serving.store is None:
+        needs += _all(NeedKind.MODULE, "ipvlan", "veth")
+    if serving.share and serving.share.nfs:
+        needs += _all(NeedKind.MODULE, "nfsd")
+    return needs
+
+
+def _all(kind: NeedKind, *names: str) -> list[Need]:
+    return [Need(kind=kind, name=name) for name in names]
