@@ -189,6 +189,13 @@ MUTANTS = (
         f"{_SAFETY}::test_a_gateway_whose_volume_refuses_writes_does_not_answer",
     ),
     mutant(
+        "objects-rolled-back-index-does-not-wait",
+        "after a rollback, gateways read from a fenced server while its successor accepts writes",
+        "vastskyd/objects/cluster/index.py",
+        (" or _read(self._volume / _HISTORY_FILE) != history", ""),
+        "tests/objects/cluster/test_index.py::test_only_the_predecessors_own_shutdown_ends_the_wait",
+    ),
+    mutant(
         "objects-foreign-index-used",
         "a store serves and changes the objects in another store's database",
         "vastskyd/objects/cluster/gateway.py",

@@ -21,10 +21,12 @@ from tests.objects.s3.gateway import Response
 from tests.waiting import HANG_LIMIT_S, block_until
 from tools.cluster import s3_client
 from tools.cluster.checks import CheckError
+from tools.releases.history import ROOT
 from vastskyd.manager.features.objects.certificates import internal_pair, new_ca, tls_pair
 from vastskyd.model.cluster.object_services import GatewayKey, SpreadService, TlsIdentity
 from vastskyd.model.cluster.stores import CertificateOrder
 from vastskyd.model.errors import DeviceError, NotFoundError
+from vastskyd.model.protocol.object_units import GATEWAY_LOADING_FILE
 from vastskyd.objects.index.database import now_ms
 from vastskyd.peers.store_ca import certify
 from vastskyd.transports.served import objects
@@ -225,6 +227,22 @@ def test_small_objects_go_to_the_sets_when_the_index_is_nearly_full(site, s3):
     client = own.client()
     block_until(lambda: put(client, "small", 10) or data_files(own.mount))
     check(client, "small", 10)
+
+
+def test_all_ports_are_open_before_the_libraries_are_loaded(site, tmp_path):
+    spread = SpreadService(
+        bucket="spread", networks=(), rpc_port=free_port(), http_port=free_port()
+    )
+    site.index.change(spread=spread)
+    (tmp_path / "aiohttp.py").write_text("import time; time.sleep(600)")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(path := str(site.directory / "notify"))
+        systemd.settimeout(HANG_LIMIT_S)
+        site.index.start("gateway", NOTIFY_SOCKET=path, PYTHONPATH=f"{tmp_path}:{ROOT}")
+        assert systemd.recv(100) == b"READY=1"
+    for port in (site.index.service.s3_port, spread.rpc_port, spread.http_port):
+        socket.create_connection(("127.0.0.1", port)).close()
+    assert (site.index.directory / GATEWAY_LOADING_FILE).exists()
 
 
 def test_the_sites_database_and_the_spread_api(site, postgres):

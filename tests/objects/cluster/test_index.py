@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+import signal
 import time
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 
 from tests.objects.certificates import create_tls
 from tests.objects.postgres import find_programs
-from tests.waiting import block_until
+from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.objects.cluster.index import installed_versions
 from vastskyd.objects.index.database import TRUST_S
 from vastskyd.objects.sets.tls import create_context
@@ -77,6 +78,22 @@ def test_a_replacement_recovers_but_waits_until_its_predecessor_is_not_trusted(i
     shown = index.sql("SELECT extract(epoch FROM pg_postmaster_start_time()), * FROM kept").stdout
     assert float(shown.split("|")[0]) - started_s >= TRUST_S
     assert shown.endswith("|7\n")
+
+
+def test_only_the_predecessors_own_shutdown_ends_the_wait(index):
+    def restart(wait_s):
+        index.processes["index"].send_signal(signal.SIGINT)
+        assert index.processes["index"].wait(HANG_LIMIT_S) == 0
+        started_s = time.monotonic()
+        index.start("index", fence_wait=True, FENCE_WAIT_S=str(wait_s))
+        index.wait_for_index()
+        return time.monotonic() - started_s
+
+    wait_s = 2 * restart(10 * HANG_LIMIT_S) + 1
+    index.history = "rolled back"
+    index.change()
+    assert restart(wait_s) >= wait_s
+    restart(10 * HANG_LIMIT_S)
 
 
 def test_a_second_server_does_not_take_the_directory_over(index):

@@ -65,6 +65,7 @@ class Volume:
             os.chown(self.mount, pwd.getpwnam("nobody").pw_uid, -1)
         self.units = ObjectUnits(self.directory)
         self.processes: dict[str, subprocess.Popen] = {}
+        self.history = "first"
         self.postgresql = (str(find_programs()),)
         self.service = ObjectService(
             set_id=set_id,
@@ -85,12 +86,15 @@ class Volume:
             address="127.0.0.1",
             postgresql=self.postgresql,
         )
-        self.units.write(settings)
+        self.units.write(settings, self.history)
 
-    def start(self, step: str, *options: str, fence_wait: bool = False) -> subprocess.Popen:
+    def start(
+        self, step: str, *options: str, fence_wait: bool = False, **variables: str
+    ) -> subprocess.Popen:
         tree = source_tree(self.site.release) if self.site.release else ROOT
         python, environment = python_of(tree)
         environment["CORES"] = str(self.site.cores)
+        environment.update(variables)
         unit = (tree / f"units/vastsky-{step}@.service").read_text()
         environment.update(re.findall(r"(?m)^Environment=(\w+)=(.*)", unit))
         with (self.directory / f"{step}.log").open("a") as log:

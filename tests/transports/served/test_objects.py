@@ -106,6 +106,19 @@ def test_a_running_gateway_is_not_ready_without_the_index(host):
     assert "address" in host.running
 
 
+async def test_loading_has_a_limit_of_its_own(host, tmp_path, monkeypatch):
+    units, loading = objects.ObjectUnits(tmp_path), tmp_path / object_units.GATEWAY_LOADING_FILE
+    units.save(INDEX)
+    loading.touch()
+    asyncio.get_running_loop().call_soon(lambda: (loading.unlink(), host.running.add("gateway")))
+    await units.wait_until_ready()
+    loading.touch()
+    host.running.clear()
+    monkeypatch.setattr(objects, "LOADING_WAIT_S", 0)
+    with pytest.raises(DeviceError, match="does not answer"):
+        await units.wait_until_ready()
+
+
 def test_a_missing_package_is_named(host, monkeypatch):
     monkeypatch.setattr(objects, "missing_packages", lambda: {"index": "postgresql"})
     host.failing = {"index"}

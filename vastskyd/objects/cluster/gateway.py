@@ -28,11 +28,10 @@ from vastskyd.objects.cluster import plan
 from vastskyd.objects.cluster.lease import Lease, LeasedIndex
 from vastskyd.objects.cluster.monitor import Monitor
 from vastskyd.objects.cluster.unit import (
-    lock_volume,
+    Ports,
     read_index_id,
     read_settings,
     record_index_id,
-    reporting,
 )
 from vastskyd.objects.cluster.workers import Listeners, Workers, merged
 from vastskyd.objects.errors import (
@@ -45,7 +44,6 @@ from vastskyd.objects.errors import (
 from vastskyd.objects.index import schema
 from vastskyd.objects.index.postgres import PostgresDatabase
 from vastskyd.objects.program import sockets
-from vastskyd.objects.program.supervisor import notify
 from vastskyd.objects.program.worker import serve_http
 from vastskyd.objects.s3.server import create_server
 from vastskyd.objects.sets.tls import create_context
@@ -64,18 +62,14 @@ _NAME_CHARACTERS_MAX: Final = 255
 log = logging.getLogger(__name__)
 
 
-def run(directory: Path, *, require_mount: bool) -> None:
-    with reporting(directory / object_units.GATEWAY_PROBLEM_FILE):
-        settings = read_settings(directory)
-        volume = lock_volume(settings, require_mount=require_mount)
+def run(directory: Path, settings: UnitSettings, volume: Path, ports: Ports) -> None:
+    def run_worker(own: Listeners) -> None:
+        with suppress(ConfigError):  # the main process reads the same files, and reports it
+            event_loop.run(_Gateway(directory, settings, volume, own, None).serve())
 
-        def run_worker(own: Listeners) -> None:
-            with suppress(ConfigError):  # the main process reads the same files, and reports it
-                event_loop.run(_Gateway(directory, settings, volume, own, None).serve())
-
-        with closing(Workers()) as workers:
-            own = workers.start(directory, settings, run_worker)
-            event_loop.run(_Gateway(directory, settings, volume, own, workers).serve())
+    with closing(Workers()) as workers:
+        own = workers.start(directory, settings, ports, run_worker)
+        event_loop.run(_Gateway(directory, settings, volume, own, workers).serve())
 
 
 class _Gateway:
@@ -90,7 +84,7 @@ class _Gateway:
         """`workers` is None in a worker, which serves only S3."""
         self._is_main = workers is not None
         self._workers = workers or Workers()
-        self._control, self._s3 = listeners
+        self._control, (self._s3, self._rpc, self._http) = listeners
         self._directory = directory
         self._volume = volume
         self._service = service = settings.service
@@ -103,9 +97,6 @@ class _Gateway:
         self._index = PostgresDatabase(url, self._options.wait_s, index_tls)
         self._dns_names: frozenset[str] = frozenset()
         self._s3_tls = self._load_s3_identity() if service.s3_identity else None
-        spread = service.spread if self._is_main else None
-        ports = (spread.rpc_port, spread.http_port) if spread else (0, 0)
-        self._rpc, self._http = (sockets.listen_everywhere(settings.address, p) for p in ports)
         self._store: Store | None = None
         self._client_store: Store | None = None
         self._monitor: Monitor | None = None
@@ -130,9 +121,6 @@ class _Gateway:
         )
         work = asyncio.create_task(self._work())
         self._workers.on_stop(work.cancel)
-        if self._is_main:
-            (self._directory / object_units.GATEWAY_PROBLEM_FILE).unlink(missing_ok=True)
-            notify("READY=1")
         with closing(server), suppress(asyncio.CancelledError):
             await work
 

@@ -10,7 +10,9 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NoReturn
 
@@ -32,6 +34,10 @@ _UPGRADE_ONLY: Final = "pgsql/postgresql-*/bin"
 _MAJOR: Final = re.compile(r"[1-9][0-9]{1,2}")
 _ENVIRONMENT: Final = {"PATH": "/usr/bin:/bin", "LC_ALL": "C", "TZ": "UTC"}
 _OUTPUT_CHARACTERS_MAX: Final = 1000
+_HISTORY_FILE: Final = "index-history"
+# ControlFileData.state and DB_SHUTDOWNED in PostgreSQL's src/include/catalog/pg_control.h.
+_STATE: Final = slice(16, 20)
+_SHUT_DOWN: Final = (1).to_bytes(4, sys.byteorder)
 _MIB: Final = 1024 * 1024
 
 # The local socket is in a directory that only root and the volume's units can reach.
@@ -70,11 +76,22 @@ def run(directory: Path, *, require_mount: bool) -> NoReturn:
     with reporting(directory / object_units.INDEX_PROBLEM_FILE):
         settings = read_settings(directory)
         index = _Index(mounted_volume(settings, require_mount=require_mount), settings.postgresql)
+        history = _read(directory / object_units.HISTORY_FILE)
+        if not (has_ended := index.has_ended(history)):
+            index.record_history(b"")  # an upgrade shuts the server down before the wait
         command = [*index.prepare(new=settings.service.new), *_options(directory, settings)]
-        time.sleep(max(0.0, serve_at_s - time.monotonic()))
+        if not has_ended:
+            time.sleep(max(0.0, serve_at_s - time.monotonic()))
+            index.record_history(history)
         (directory / object_units.INDEX_PROBLEM_FILE).unlink(missing_ok=True)
         notify = {name: value for name, value in os.environ.items() if name == "NOTIFY_SOCKET"}
         os.execve(command[0], command, _ENVIRONMENT | notify)  # noqa: S606
+
+
+def _read(path: Path) -> bytes:
+    with suppress(OSError), path.open("rb") as file:
+        return file.read(256)
+    return b""
 
 
 def _options(directory: Path, settings: UnitSettings) -> list[str]:
@@ -168,6 +185,23 @@ class _Index:
                 f" version to {self._volume / UPGRADE_FILE}, or install a complete server {major}"
             )
         return [str(self._programs(major) / "postgres"), "-D", str(self._open(major))]
+
+    def has_ended(self, history: bytes) -> bool:
+        """Returns whether the previous server has shut down, and so answers no more queries.
+
+        A server durably changes that state before it accepts a connection. After a rollback or a
+        restore, which change the volume's history, the state is that of an earlier server.
+        """
+        if not (history and self._majors()) or _read(self._volume / _HISTORY_FILE) != history:
+            return False
+        return _read(self._root / f"{self._majors()[-1]}/global/pg_control")[_STATE] == _SHUT_DOWN
+
+    def record_history(self, history: bytes) -> None:
+        path = self._volume / _HISTORY_FILE
+        path.unlink(missing_ok=True)
+        if history:
+            with suppress(OSError):  # on a full volume, the next server waits too
+                path.write_bytes(history)
 
     def _majors(self) -> list[int]:
         names = (path.name for path in self._root.glob("*"))

@@ -1,10 +1,11 @@
 """What the gateway's and the index's units share."""
 
 import os
+import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -14,6 +15,14 @@ from vastskyd.objects.errors import ConfigError, StoreError
 from vastskyd.objects.program.directory import lock_directory
 
 _INDEX_ID_FILE: Final = "index-id"
+
+
+class Ports(NamedTuple):
+    """The listening sockets for clients. Only the main process has those of the SpreadOSD API."""
+
+    s3: list[socket.socket]
+    rpc: list[socket.socket]
+    http: list[socket.socket]
 
 
 def read_settings(directory: Path) -> UnitSettings:

@@ -12,6 +12,7 @@ import signal
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from itertools import chain
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -21,6 +22,7 @@ from msgspec.structs import replace
 
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.protocol.object_units import GATEWAY_SOCKET, ControlReply, UnitSettings
+from vastskyd.objects.cluster.unit import Ports
 from vastskyd.objects.errors import StoreError
 from vastskyd.objects.program import sockets
 
@@ -32,10 +34,10 @@ class Listeners(NamedTuple):
     """The sockets of one process."""
 
     control: socket.socket
-    s3: list[socket.socket]
+    ports: Ports
 
     def close(self) -> None:
-        for each in (self.control, *self.s3):
+        for each in (self.control, *chain(*self.ports)):
             each.close()
 
 
@@ -63,13 +65,16 @@ class Workers:
         self._failed: BaseProcess | None = None
 
     def start(
-        self, directory: Path, settings: UnitSettings, serve: Callable[[Listeners], None]
+        self,
+        directory: Path,
+        settings: UnitSettings,
+        ports: Ports,
+        serve: Callable[[Listeners], None],
     ) -> Listeners:
         """Returns the main process's sockets, without waiting for the workers. It forks, so it must
         precede threads and the event loop."""
         count = process_count(settings.service, len(os.sched_getaffinity(0)))
-        s3 = sockets.listen_everywhere(settings.address, settings.service.s3_port)
-        main = Listeners(_listen_for_control(directory / GATEWAY_SOCKET), s3)
+        main = Listeners(_listen_for_control(directory / GATEWAY_SOCKET), ports)
 
         def run(own: Listeners) -> None:
             main.close()
@@ -78,7 +83,8 @@ class Workers:
         gc.freeze()  # otherwise each worker's collector would copy the shared pages
         for number in range(1, count):
             path = directory / f"{GATEWAY_SOCKET}.{number}"
-            with closing(Listeners(_listen_for_control(path), [*map(sockets.share, s3)])) as own:
+            shared = Ports([*map(sockets.share, ports.s3)], [], [])
+            with closing(Listeners(_listen_for_control(path), shared)) as own:
                 process = multiprocessing.get_context("fork").Process(target=run, args=(own,))
                 process.start()
             self._processes[path] = process

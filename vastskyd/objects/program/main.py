@@ -165,9 +165,9 @@ def _run(plan: Plan, options: dict[str, Any]) -> None:
 
         index.run(settings.absolute(), require_mount=plan.store.require_mount)
     if settings := options["cluster_gateway"]:
-        from vastskyd.objects.cluster import gateway  # noqa: PLC0415
+        from vastskyd.objects.cluster import startup  # noqa: PLC0415
 
-        gateway.run(settings.absolute(), require_mount=plan.store.require_mount)
+        startup.run_gateway(settings.absolute(), require_mount=plan.store.require_mount)
         return
     from vastskyd.objects.program import status, supervisor  # noqa: PLC0415
 

@@ -1,6 +1,8 @@
-"""Opens the listening sockets, and loads the S3 endpoint's certificate."""
+"""Opens the listening sockets, notifies systemd, and loads the S3 endpoint's certificate."""
 
 import errno
+import logging
+import os
 import socket
 import ssl
 from pathlib import Path
@@ -12,6 +14,8 @@ from vastskyd.objects.program.plan import Address
 BACKLOG: Final = 1024
 # ip(7): allows an address that the host does not have yet. It applies to IPv6 sockets too.
 _IP_FREEBIND: Final = 15
+
+log = logging.getLogger(__name__)
 
 
 def listen(address: Address, option: str, count: int = 1) -> list[socket.socket]:
@@ -77,6 +81,18 @@ def _listen_freely(address: Address, *, shared: bool = False) -> socket.socket:
 
 def address_of(listener: socket.socket) -> Address:
     return Address(*listener.getsockname()[:2])
+
+
+def notify(state: str) -> None:
+    """Sends a message of the sd_notify(3) protocol."""
+    if address := os.environ.get("NOTIFY_SOCKET"):
+        try:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+                channel.settimeout(5)
+                channel.connect(f"\0{address[1:]}" if address.startswith("@") else address)
+                channel.send(state.encode())
+        except OSError as error:
+            log.warning("cannot notify systemd at %s: %s", address, error)
 
 
 def load_certificate(certificate: Path, key: Path) -> ssl.SSLContext:

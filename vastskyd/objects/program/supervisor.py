@@ -3,7 +3,6 @@
 import gc
 import logging
 import multiprocessing
-import os
 import resource
 import shlex
 import signal
@@ -19,6 +18,7 @@ from msgspec.structs import replace
 from vastskyd.objects.errors import ConfigError, StoreError
 from vastskyd.objects.program import directory, sockets, worker
 from vastskyd.objects.program.plan import Address, Plan
+from vastskyd.objects.program.sockets import notify
 from vastskyd.objects.program.worker import Assignment, SpreadFront
 from vastskyd.objects.sets.local import check_mount
 
@@ -95,18 +95,6 @@ def _announcement(plan: Plan, first: Assignment) -> str:
             "  aws s3 mb s3://test",
         ]
     return "\n".join(lines)
-
-
-def notify(state: str) -> None:
-    """Sends a message of the sd_notify(3) protocol."""
-    if address := os.environ.get("NOTIFY_SOCKET"):
-        try:
-            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
-                channel.settimeout(5)
-                channel.connect(f"\0{address[1:]}" if address.startswith("@") else address)
-                channel.send(state.encode())
-        except OSError as error:
-            log.warning("cannot notify systemd at %s: %s", address, error)
 
 
 def _sockets_of(assignment: Assignment) -> list[socket.socket]:

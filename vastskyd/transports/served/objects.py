@@ -29,6 +29,7 @@ from vastskyd.model.protocol.object_units import ControlReply, ControlRequest, U
 from vastskyd.ports.volume_target import ServedVolume
 
 READY_WAIT_S = 30.0
+LOADING_WAIT_S = 180.0
 _POLL_S: Final = 0.1
 _REPLY_BYTES_MAX: Final = 8 * 1024 * 1024
 _PROBLEM_FILES: Final = (object_units.INDEX_PROBLEM_FILE, object_units.GATEWAY_PROBLEM_FILE)
@@ -90,11 +91,11 @@ class ObjectUnits:
             service=service, mount=mount_point(volume.name), address=volume.serving.ip
         )
         try:
-            self.write(settings)
+            self.write(settings, volume.history)
         except OSError as error:
             raise DeviceError(f"cannot write to {self._directory}: {error.strerror}") from error
 
-    def write(self, settings: UnitSettings) -> None:
+    def write(self, settings: UnitSettings, history: str) -> None:
         modes = {object_units.SERVICE_DIRECTORY: 0o755, object_units.CONTROL_DIRECTORY: 0o777}
         for name, mode in modes.items():
             (self._directory / name).mkdir(exist_ok=True)
@@ -104,6 +105,7 @@ class ObjectUnits:
             (object_units.AUTHORITY_FILE, settings.service.authority.encode()),
             (object_units.IDENTITY_FILE, _pem(settings.service.identity)),
             (object_units.S3_IDENTITY_FILE, _pem(settings.service.s3_identity)),
+            (object_units.HISTORY_FILE, history.encode()),
             (object_units.SETTINGS_FILE, msgspec.json.encode(settings)),
         ):
             temporary = self._directory / f"{name}.new"
@@ -146,6 +148,10 @@ class ObjectUnits:
     async def wait_until_ready(self) -> None:
         """Returns when the gateway has applied the settings and reaches the index."""
         loop = asyncio.get_running_loop()
+        loading = self._directory / object_units.GATEWAY_LOADING_FILE
+        deadline_s = loop.time() + LOADING_WAIT_S
+        while os.path.lexists(loading) and loop.time() < deadline_s:  # noqa: ASYNC110, ASYNC240
+            await asyncio.sleep(_POLL_S)
         deadline_s = loop.time() + READY_WAIT_S
         while (reply := await self.ask()) is None or reply.waiting or reply.problem:
             if problem := (reply and reply.problem) or self.problem():
