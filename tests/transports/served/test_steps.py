@@ -438,6 +438,33 @@ def test_a_daemon_that_ends_while_nfsd_starts_is_noticed(head, nfs_files):
     assert head.step("nfs_run", stubs) == "rpc.mountd did not start\n"
 
 
+def test_a_stop_expires_the_clients_that_left_while_the_server_was_reachable(head, nfs_files):
+    stubs = """
+        unshare() { :; }; rpc.mountd() { nfsdcld; }
+        systemd-notify() { kill $(jobs -p); kill $$; }"""
+
+    def expired(*clients):
+        paths = [head.path(f"/proc/fs/nfsd/clients/{n}") for n in range(len(clients))]
+        for path, (address, status, silent_s) in zip(paths, clients, strict=True):
+            path.mkdir(parents=True, exist_ok=True)
+            (path / "ctl").write_text("")
+            (path / "info").write_text(
+                f'clientid: 0x1\naddress: "{address}:700"\nstatus: {status}\n'
+                f'seconds from last renew: {silent_s}\nname: "Linux NFSv4.2"\n'
+            )
+        assert head.step("nfs_run", NFS_STUBS + stubs) == ""
+        return [n for n, path in enumerate(paths) if (path / "ctl").read_text() == "expire\n"]
+
+    asleep, active = ("192.0.2.7", "courtesy", 300), ("[2001:db8::8]", "confirmed", 1)
+    assert expired() == expired(asleep) == []
+    # nfsd renews a lease only when the client has no request in progress.
+    assert expired(asleep, active, ("192.0.2.9", "confirmed", 300)) == [0]
+    cut_off = ("192.0.2.8", "courtesy", 60), ("192.0.2.9", "courtesy", 73)
+    assert expired(asleep, *cut_off, ("192.0.2.2", "confirmed", 1)) == [0]
+    head.directory.mark_fenced()
+    assert expired(asleep, active) == []
+
+
 def test_a_message_that_nfsdcld_repeats_is_logged_once(head, nfs_files):
     stubs = """
         unshare() { return 1; }

@@ -18,6 +18,7 @@ readonly HOST_MAC=02:76:73:6b:79:01 SERVICE_MAC=02:76:73:6b:79:02
 readonly SUPPORTED='^(ext[234]|xfs|btrfs)$'
 # systemd kills a service that uses a mount after 90 s.
 readonly OWN_MOUNTS_S=120
+readonly LEASE_S=20
 # shellcheck source=/dev/null
 . "$SETTINGS/environment"
 
@@ -606,6 +607,30 @@ log_tracker() {
     done
 }
 
+# nfsd keeps a client with an open file after its lease has expired, and the next server would wait
+# for it for the whole grace period. All clients are silent if the head has lost its link, and must
+# then keep their locks. So another host must have reached the server a lease time later.
+expire_absent_clients() {
+    [[ ! -e $SETTINGS/fenced ]] || return 0
+    local client info own='' latest_s=$((1 << 40))
+    local -A silent_s=()
+    # client_info_show in fs/nfsd/nfs4state.c
+    local fields='address: "\[?([^]"]+)]?:[0-9]+".status: ([a-z]+).seconds from last renew: ([0-9]+)'
+    read -r own <"$SETTINGS/host-address" || return 0
+    for client in /proc/fs/nfsd/clients/*; do
+        info=''
+        read -r -d '' info <"$client/info" || true
+        [[ $info =~ $fields ]] || continue
+        [[ ${BASH_REMATCH[2]} != courtesy ]] || silent_s[$client]=${BASH_REMATCH[3]}
+        [[ ${BASH_REMATCH[1]} == "$own" || ${BASH_REMATCH[3]} -ge $latest_s ]] || latest_s=${BASH_REMATCH[3]}
+    done
+    for client in "${!silent_s[@]}"; do
+        ((${silent_s[$client]} > latest_s + LEASE_S)) || continue
+        echo "expiring an NFS client that has been silent for ${silent_s[$client]} s"
+        echo expire >"$client/ctl" || true
+    done
+}
+
 # Runs in the unit's own mount namespace. It uses the files of nfsd(7) because rpc.nfsd would also
 # set the grace time of the host's lock manager.
 nfs_run() {
@@ -615,7 +640,7 @@ nfs_run() {
     must "mount the nfsd file system" mount -t nfsd nfsd "$nfsd"
     must "mount rpc_pipefs" mount -t rpc_pipefs -o X-mount.mkdir sunrpc "$pipes"
     trap 'echo 0 >/proc/fs/nfsd/threads' EXIT
-    trap 'exit 0' TERM
+    trap 'expire_absent_clients; exit 0' TERM
     nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" 2> >(log_tracker) &
     local tracker=$!
     must "export the files" exportfs -r
@@ -628,7 +653,7 @@ nfs_run() {
         sleep 0.05
     done
     echo "-3 +4 -4.0 +4.1 +4.2" >"$nfsd/versions"
-    echo 20 >"$nfsd/nfsv4leasetime"
+    echo "$LEASE_S" >"$nfsd/nfsv4leasetime"
     grace_seconds >"$nfsd/nfsv4gracetime"
     # A full volume must still be served.
     dd "if=$SETTINGS/host-address" "of=$MOUNT/state/nfs/head" oflag=nofollow,sync status=none || true
