@@ -9,7 +9,7 @@ from typing import cast
 import pytest
 
 from tests.sim.cluster import APART, SimCluster
-from tests.sim.fixtures.storage_host import Store
+from tests.sim.fixtures.storage_host import Store, spec
 from tests.sim.fixtures.storage_host import sim as storage_sim
 from tests.sim.fixtures.volumes import LIMIT_S, attached
 from tests.sim.shapes import simulated
@@ -99,11 +99,12 @@ def test_slow_steps_count_as_progress() -> None:
             for number in range(20)
         )  # fmt: skip
         progress, began_s = Watchdog(LoopClock()), asyncio.get_running_loop().time()
-        store.role._exports = progress.watch(store.role._exports)
+        store.role._servers._exports = progress.watch(store.role._exports)
+        extents = tuple(spec(head=each.head) for each in servers)
 
         async def converge() -> None:
             with progress.loop("storage"):
-                await store.role.converge(StorageDesiredState(servers=servers), 1)
+                await store.role.converge(StorageDesiredState(extents=extents, servers=servers), 1)
 
         turn = asyncio.create_task(converge())
         while not turn.done():

@@ -238,7 +238,8 @@ class NodeAgent:
         if self._desired is None:
             return {}
         users = (user for each in self._desired.head.volumes for user in each.users)
-        servers = self._desired.storage.servers
+        heads = {extent.head for extent in self._desired.storage.extents}
+        servers = (each for each in self._desired.storage.servers if each.head in heads)
         return {
             **{u.node: (u.addresses, u.port or default_port) for u in users if not u.revoked},
             **{s.head: (s.addresses, s.head_port or default_port) for s in servers},

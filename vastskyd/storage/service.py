@@ -34,13 +34,14 @@ from vastskyd.ports.device_changes import DeviceChanges
 from vastskyd.ports.devicemapper import DmDevice, LinearTarget
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import ALL_DEVICES, Clock, Kernel
-from vastskyd.ports.transport import Export, ExportServer, Target
+from vastskyd.ports.transport import Export, Target
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.storage.background_zeroing import BackgroundZeroing
 from vastskyd.storage.database_age import DatabaseAge
 from vastskyd.storage.disk_ages import DiskAges
 from vastskyd.storage.disk_probes import DiskProbes
 from vastskyd.storage.enrolled_disks import EnrolledDisk, EnrolledDisks
+from vastskyd.storage.export_servers import ExportServers
 from vastskyd.storage.extent_metadata import with_specs
 from vastskyd.storage.extent_reads import ExtentReads
 from vastskyd.storage.extents import (
@@ -138,8 +139,7 @@ class StorageRole:
         # The disks that this pass leaves unchanged: they hang, or still have a stale export.
         self._blocked: set[DiskId] = set()
         self._removal_error = ""
-        # The export servers that run with these settings.
-        self._servers: dict[NodeId, ExportServer] = {}
+        self._servers = ExportServers(self._exports, self._clock)
 
     @property
     def problems(self) -> dict[str, str]:
@@ -307,7 +307,7 @@ class StorageRole:
         while True:
             head = await self._exports.ended()
             log.error("the export server for %s exited unexpectedly and is restarted", head)
-            self._servers.pop(head, None)
+            self._servers.configured.pop(head, None)
             self._converged = None
             self._changed()
 
@@ -421,9 +421,12 @@ class StorageRole:
         return disk not in self._blocked
 
     async def _export(self, desired: StorageDesiredState, observed: _Observed) -> None:
-        exports = observed.exports
-        if await self._ensure_servers(desired, observed.servers):
-            exports = await self._exports.exports()
+        heads = {spec.head for spec in desired.extents}
+        outdated = self._servers.outdated(desired.servers, observed.servers)
+        for server in (needed := [each for each in outdated if each.head in heads]):
+            with self._retried(f"export server for {server.head}"):
+                await self._servers.ensure(server)
+        exports = await self._exports.exports() if needed else observed.exports
         exported = {(export.head, export.extent) for export in exports}
         mapped = await self._mapped()
         devices = {device.name: device.device for device in mapped}
@@ -431,6 +434,7 @@ class StorageRole:
         await self._caches.converge(desired.extents, in_use, self._blocked)
         self._swap_problem = swap_problem(desired.extents, self._enrolled.all().values())
         end_s = self._clock.monotonic_s() + _EXPORTING_S
+        has_added = False
         for spec in sorted(desired.extents, key=attrgetter("volume")):  # like the other hosts
             device = devices.get(dm_name(spec))
             if spec.head is None or (spec.head, spec.id) in exported or device is None:
@@ -441,43 +445,27 @@ class StorageRole:
                 continue
             if not (spec.in_pool or self._is_fenced(spec)):
                 continue
-            if spec.transport is Transport.NBD and spec.head not in self._servers:
+            if spec.transport is Transport.NBD and spec.head not in self._servers.configured:
                 self._retry = True
                 continue  # each failing attempt would delay the next start of its server
             export, disk = wanted_export(spec, spec.head), self._enrolled.get(spec.disk)
             with self._retried(f"export of {spec.id} to {spec.head}"):
                 await self._exports.add(export, device, unaligned=is_unaligned(spec, disk))
+                has_added = True
                 if self._clock.monotonic_s() >= end_s:
                     self._changed()
                     return
+        if standby := self._servers.next_standby(s for s in outdated if s.head not in heads):
+            if not has_added:  # otherwise a head waits for the report
+                await self._servers.ensure_standby(standby)
+            self._retry = True
+            self._changed()
 
     def _is_fenced(self, spec: ExtentSpec) -> bool:
         """Returns whether the extent is ready, and its disk has recorded its epoch."""
         record = None if spec.disk in self._blocked else self._record(spec)
         is_ready = record is not None and record.state is ExtentRecordState.READY
         return is_ready and record is not None and record.epoch == spec.epoch
-
-    async def _ensure_servers(
-        self, desired: StorageDesiredState, running: tuple[NodeId, ...]
-    ) -> bool:
-        """Starts or reconfigures the export servers.
-
-        Returns whether any may have been started, and so has no exports. Running servers with
-        unchanged settings are skipped.
-        """
-        asked = False
-        self._servers = {head: each for head, each in self._servers.items() if head in running}
-        for spec in desired.servers:
-            server = ExportServer(spec.head, spec.port, spec.addresses, spec.encryption)
-            if self._servers.get(spec.head) == server:
-                continue
-            asked = True
-            # After a failure the server may be running, but not configured.
-            self._servers.pop(spec.head, None)
-            with self._retried(f"export server for {spec.head}"):
-                await self._exports.ensure_server(server)
-                self._servers[spec.head] = server
-        return asked
 
     # --- extents ------------------------------------------------------------------------
 

@@ -6,6 +6,7 @@ import msgspec
 
 from vastskyd.manager.derived.extent_sources import readable_extents
 from vastskyd.manager.state.cluster_state import Change, ClusterState
+from vastskyd.manager.state.indexes import standby_legs
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.disks import Disk, Extent, ExtentState
@@ -78,6 +79,8 @@ class Dependents:
     def _follow_node(self, node: NodeId, old: Record | None, new: Record | None) -> None:
         self.parts[node] = None
         self.hardware |= _of_node(old) != _of_node(new)
+        if _of_head(old) != _of_head(new):
+            self._add_extents(self._records.indexes.standby_legs)
         if old is None or new is None:
             self.nodes.add(node)
         elif _of_node(old) != _of_node(new):
@@ -174,6 +177,10 @@ def _of_node(record: Record | None) -> object:
     return record.addresses, record.port, record.export_port, record.rack, record.unseen, roles
 
 
+def _of_head(record: Record | None) -> object:
+    return (_of_node(record), record.roles) if isinstance(record, Node) else None
+
+
 def _of_maintenance(record: Record | None) -> object:
     plan = record.maintenance if isinstance(record, Node) else None
     return plan is not None, is_departing(plan), plan is not None and plan.stopped
@@ -215,7 +222,7 @@ def _of_uses(record: Record | None) -> dict[NodeId, object]:
 
 
 def _of_volume(record: Record | None) -> object:
-    """Returns the volume's fields that its disks record."""
+    """Returns the volume's fields that its disks record, or that select export servers."""
     if not isinstance(record, Volume):
         return None
     on = record.attachment
@@ -232,6 +239,7 @@ def _of_volume(record: Record | None) -> object:
         record.epoch,
         record.sector_bytes,
         record.unformatted,
+        record.standby if standby_legs(record) else (),
         None
         if on is None
         else (on.head, on.export_key, on.mending, on.state is AttachmentState.UNFENCED),

@@ -17,6 +17,7 @@ from vastskyd.manager.derived.desired_state import (
 )
 from vastskyd.manager.derived.disk_specs import VolumeNames, candidate_messages, disk_spec
 from vastskyd.manager.derived.extent_sources import read_grants
+from vastskyd.manager.derived.standby_servers import standby_heads
 from vastskyd.manager.derived.uses import use_specs
 from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
 from vastskyd.manager.rules.hosts.ages import lineage_of, witnesses
@@ -153,7 +154,8 @@ class DesiredStateBuilder:
         ]
         in_pools = [(d, e) for d in records.pools_on(node.id) for e in records.extents_on(d.id)]
         extents = tuple(extent_spec(context, *each) for each in on_disks + in_pools)
-        servers = export_servers(context, {spec.head for spec in extents if spec.head is not None})
+        heads = {spec.head for spec in extents if spec.head is not None}
+        servers = export_servers(context, heads | standby_heads(records, disks))
         volumes = []
         for volume in volume_ids:
             sent.volumes.pop(volume, None)

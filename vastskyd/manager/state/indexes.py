@@ -36,6 +36,14 @@ def _tags(volume: Volume) -> Collection[str]:
     return tags | {GROWN_POOL} if volume.pool and volume.segments[1:] and not snapshots else tags
 
 
+def standby_legs(volume: Volume) -> Collection[ExtentId]:
+    """Returns the NBD legs of a served volume that has standby heads."""
+    if not (volume.serving and volume.standby and volume.attachment):
+        return ()
+    legs = (leg for segment in volume.active_segments() for leg in segment.legs)
+    return [leg.extent for leg in legs if leg.transport is Transport.NBD]
+
+
 # Both the constructor and `follow` fill the attributes that these two tables name.
 _SETS: Final[dict[type, dict[str, Callable[[Any], object]]]] = {
     Disk: {
@@ -58,6 +66,7 @@ _GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[Any]]]]] = {
     Volume: {
         "attached_on": lambda v: (v.attachment.head,) if v.attachment else (),
         "standby_for": attrgetter("standby"),
+        "standby_legs": standby_legs,
         "used_on": lambda v: v.uses and [use.node for use in v.uses],
         "store_parts": lambda v: (v.serving.store.store,) if v.serving and v.serving.store else (),
         "splits": lambda v: (v.split_from,) if v.split_from else (),
@@ -88,7 +97,7 @@ class Indexes:
     `attached_on` holds the volumes of each head, `standby_for` the volumes for which each head is a
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
     `used_on` holds the shared volumes that each host uses, and `splits` the volumes by
-    `split_from`.
+    `split_from`. `standby_legs` holds the volumes by the result of that function.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
     `crowded_racks`, by that number, class and sector size.
@@ -111,6 +120,7 @@ class Indexes:
     disks_of: dict[NodeId, frozenset[DiskId]]
     attached_on: dict[NodeId, frozenset[VolumeId]]
     standby_for: dict[NodeId, frozenset[VolumeId]]
+    standby_legs: dict[ExtentId, frozenset[VolumeId]]
     used_on: dict[NodeId, frozenset[VolumeId]]
     store_parts: dict[VolumeId, frozenset[VolumeId]]
     splits: dict[VolumeId, frozenset[VolumeId]]

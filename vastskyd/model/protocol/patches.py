@@ -22,7 +22,7 @@ def desired_after(old: NodeDesiredState | None, request: ApplyDesiredState) -> N
     extents.sort(key=attrgetter("in_pool", "disk", "id"))
     volumes = [*without(by_id(old.head.volumes), request.volumes).values(), *new.head.volumes]
     volumes.sort(key=attrgetter("id"))
-    heads = set(map(attrgetter("head"), extents))
+    heads = set(map(attrgetter("head"), (*extents, *new.storage.servers)))
     known = {each.head: each for each in (*old.storage.servers, *new.storage.servers)}
     servers = tuple(known[head] for head in sorted(known) if head in heads)
     storage = replace(new.storage, extents=tuple(extents), servers=servers)

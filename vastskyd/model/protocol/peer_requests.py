@@ -39,7 +39,7 @@ class ApplyDesiredState(Record):
 
 class PatchDesiredState(ApplyDesiredState):
     """The changes since revision `base`. Of the extents and volumes, `desired` covers only those
-    listed here: it contains them, or else they are removed."""
+    listed here: it contains them, or else they are removed. It has all standby heads' servers."""
 
     base: int
     extents: tuple[ExtentId, ...]
