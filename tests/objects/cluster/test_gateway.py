@@ -21,7 +21,7 @@ from tests.objects.s3.gateway import Response
 from tests.waiting import HANG_LIMIT_S, block_until
 from tools.cluster import s3_client
 from tools.cluster.checks import CheckError
-from tools.releases.history import ROOT
+from tools.releases.history import ROOT, python_of
 from vastskyd.manager.features.objects.certificates import internal_pair, new_ca, tls_pair
 from vastskyd.model.cluster.object_services import GatewayKey, SpreadService, TlsIdentity
 from vastskyd.model.cluster.stores import CertificateOrder
@@ -238,7 +238,8 @@ def test_all_ports_are_open_before_the_libraries_are_loaded(site, tmp_path):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(path := str(site.directory / "notify"))
         systemd.settimeout(HANG_LIMIT_S)
-        site.index.start("gateway", NOTIFY_SOCKET=path, PYTHONPATH=f"{tmp_path}:{ROOT}")
+        modules = f"{tmp_path}:{python_of(ROOT)[1]['PYTHONPATH']}"
+        site.index.start("gateway", NOTIFY_SOCKET=path, PYTHONPATH=modules)
         assert systemd.recv(100) == b"READY=1"
     for port in (site.index.service.s3_port, spread.rpc_port, spread.http_port):
         socket.create_connection(("127.0.0.1", port)).close()

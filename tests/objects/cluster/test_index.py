@@ -180,7 +180,7 @@ def test_upgrade_after_a_refused_and_an_interrupted_attempt(site):
     index.kill("index")
     index.start("index")
     index.wait_for_index()
-    assert os.listdir(index.mount) == ["postgresql"]
+    assert sorted(os.listdir(index.mount)) == ["index-history", "postgresql"]
     assert set(os.listdir(old.parent)) == {str(major), f"{old.name}.old"}
     assert index.sql("SHOW shared_buffers").stdout == "24MB\n"
     assert s3.get_object(Bucket="bucket", Key="key")["Body"].read() == b"value"
