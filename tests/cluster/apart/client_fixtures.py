@@ -27,6 +27,9 @@ from tools.lab.host import artifacts_dir, run_host
 from vastskyd.model.api import views
 
 CLIENT = "client"
+SHARE_HEAD, STORE_HEAD = HOSTS[1:]
+# How the names of each client's volumes begin.
+VOLUMES = {"NFS": "docs", "SMB": "docs", "iSCSI": "lun", "S3": "media-"}
 # No slot is reused within an hour, so a later write does not hide a lost one.
 SLOTS, PAUSE_S = 7200, 0.5
 FLOOD_LINES = 50
@@ -46,6 +49,10 @@ class Outcome:
     def __init__(self):
         self.began_s = time.time()
         self.pauses_s, self.failed_requests, self.events, self.journals = {}, 0, [], {}
+        self.moved = set()
+
+    def has_moved(self, protocol):
+        return any(name.startswith(VOLUMES[protocol]) for name in self.moved)
 
     def logged(self, pattern):
         return [found for text in self.journals.values() for found in re.findall(pattern, text)]
@@ -71,7 +78,7 @@ class Office(Cluster):
         client = self[CLIENT]
         client.run("systemctl stop vastskyd", LIMIT_S)
         keep_neighbours(client)
-        share = LabShare(self, "docs", BOTH, mib=128)
+        share = LabShare(self, "docs", f"{BOTH} {_heads(SHARE_HEAD, STORE_HEAD)}", mib=128)
         share.mount_nfs(client)
         mount_smb(client, f"//{share.address}/docs", SMB, RECOMMENDED)
         paths = {"NFS": f"{NFS}/nfs", "SMB": f"{SMB}/smb", "iSCSI": self._export_disk()}
@@ -93,7 +100,7 @@ class Office(Cluster):
 
     def _store_client(self, ca_file):
         options = f"--index-size 256M --address {object_fixtures.ADDRESS}/24"
-        create = f"objects create media 256M {options}"
+        create = f"objects create media 256M {options} {_heads(STORE_HEAD, SHARE_HEAD)}"
         access = self.hosts.ask(views.StoreAccess, create, timeout_s=object_fixtures.JOB_S)
         ca_file.write_text(access.store.ca_certificate)
         prefix = self.lab.segments.reach("A")
@@ -148,7 +155,8 @@ class Office(Cluster):
         last = max(event.number for event in self._events())
         counts = {protocol: writer.count() for protocol, writer in self.writers.items()}
         outcome = self.outcomes[step] = Outcome()
-        print(f"--- {step}; leader {self.hosts.status().manager}, heads {self.heads()}")
+        heads = self.heads()
+        print(f"--- {step}; leader {self.hosts.status().manager}, heads {heads}")
         try:
             yield outcome
             self.await_writes()
@@ -160,9 +168,14 @@ class Office(Cluster):
             writes = writer.writes()[counts[protocol] :]
             outcome.pauses_s[protocol] = round(max(end - start for start, end in writes), 1)
         outcome.pauses_s["S3"] = requests["stall_s"]
+        outcome.moved = {name for name, _ in self.heads().items() - heads.items()}
         outcome.failed_requests = requests["failures"]
         outcome.events = [event for event in self._events() if event.number > last]
         print(f"longest pauses: {outcome.pauses_s}")
+
+
+def _heads(first, second):
+    return f"--head {first} --standby {second} --standby {FIRST}"
 
 
 def other_than(name):
