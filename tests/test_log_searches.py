@@ -1,9 +1,13 @@
 """A test that asserts the absence of a message passes forever once the message is reworded."""
 
 import ast
+import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+
+from tests.cluster.secret_fixtures import revealing
 
 ROOT = Path(__file__).parents[1]
 # The text, the file that searches a log for it, and the module that produces it.
@@ -34,3 +38,16 @@ def test_the_message_exists(row: str) -> None:
     docstrings = {each.value for each in nodes if isinstance(each, ast.Expr)}
     constants = (each for each in nodes if isinstance(each, ast.Constant))
     assert any(text in str(each.value) for each in constants if each not in docstrings)
+
+
+def test_the_search_for_secrets_finds_one_and_refuses_an_empty_source() -> None:
+    def run(command: str, timeout_s: float, *, stdin: bytes, check: bool) -> object:
+        words = ["bash", "-c", command]
+        return subprocess.run(
+            words, input=stdin, capture_output=True, timeout=timeout_s, check=check
+        )
+
+    host, leak = SimpleNamespace(run=run), r"printf 'restic\0\377--key=A+B.C\0'"
+    assert revealing(host, ["cat /proc/$$/cmdline", leak], "other", "a+b.c") == [leak]
+    with pytest.raises(AssertionError, match="prints nothing"):
+        revealing(host, ["cat /missing/*"], "other")

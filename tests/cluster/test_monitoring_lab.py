@@ -5,6 +5,7 @@ import json
 import msgspec
 import pytest
 
+from tests.cluster.secret_fixtures import revealing
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.shares import ADDRESS, PASSWORD
 from vastskyd.model.api import views
@@ -58,8 +59,9 @@ def test_notification_share_usage_and_report(cluster: Cluster) -> None:
         assert expected in text
     volume_key = output("dmsetup table --showkeys --target crypt").split()[5]
     host_key = output("sed -n 3p /var/lib/vastsky/tls/server-key.pem").strip()
-    for secret in (volume_key, host_key, key[-64:], PASSWORD, nt_hash(PASSWORD), "own-credential"):
-        assert secret.lower() not in text.lower()
+    secrets = (volume_key, host_key, key[-64:], PASSWORD, nt_hash(PASSWORD), "own-credential")
+    controls = ["dmsetup table --showkeys", "cat /etc/vastsky/notify"]
+    assert revealing(head, ["tar -xzOf /run/report.tar.gz", *controls], *secrets) == controls
     head.run("systemctl stop vastsky-notify && rm -r /etc/vastsky/notify /var/lib/vastsky-notify")
     cluster.ctl("share delete docs --yes", 240)
 

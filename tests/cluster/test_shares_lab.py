@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.cluster.secret_fixtures import JOURNAL, revealing
 from tests.lab.fixtures import PASSED
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.hosts import MIB
@@ -162,10 +163,9 @@ def test_a_share_is_usable_at_once_beside_the_heads_own_servers(cluster: Cluster
     check_trim(share, head)  # the snapshot has left a pool
     check_sessions(share, client)
 
-    secrets = f"grep -ci -e {PASSWORD} -e {nt_hash(PASSWORD)}"
+    sources = [JOURNAL, "vastskyctl share show docs --json"]
     for name in (HEAD, STANDBY):
-        shown = f"(journalctl -b -o cat; vastskyctl share show docs --json) | {secrets}"
-        assert cluster[name].run(shown, 120, check=False).stdout == "0\n"
+        assert not revealing(cluster[name], sources, PASSWORD, nt_hash(PASSWORD))
     assert output(head, OWN_STATE) == own_state
     assert output(head, LEASES) == "0"
     head.run("rpc.nfsd 0 && umount /proc/fs/nfsd && systemctl stop own-smbd", 60)

@@ -1,6 +1,7 @@
 """No advice gives up data that a rebooting host is about to bring back."""
 
 import asyncio
+import logging
 
 import pytest
 
@@ -56,3 +57,19 @@ async def test_other_host_is_still_rebooting(cluster: SimCluster, moves: bool) -
     assert "vastskyctl node fail b" in await shown(cluster)
     await cluster.ask(requests.FailNode(node="b"))
     assert "--force" in await shown(cluster)
+
+
+@pytest.mark.long
+@simulated(two_stores)
+async def test_the_advice_appears_where_guest_tests_search_for_it(cluster, caplog) -> None:
+    caplog.set_level(logging.INFO)
+    await cut_off_the_head(cluster)
+    cluster.world.power_cut("b")
+    cluster.power_on("a")
+    await asyncio.sleep(45)
+    await cluster.ask(requests.FailNode(node="b"))
+    await asyncio.sleep(15)
+    assert any("--force" in str(each) for each in (await cluster.status()).worst_problems)
+    with pytest.raises(AssertionError):
+        await cluster.do(requests.FailoverVolume(volume="v", head="m"))
+    assert any(" --force" in message for message in caplog.messages)

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.alone.single import ONE, Single
+from tests.cluster.secret_fixtures import COMMAND_LINES, JOURNAL, revealing
 from tools.cluster.cluster import SETTINGS, eventually
 from tools.cluster.hosts import MIB, Hosts
 from tools.lab.guest import Disk
@@ -108,8 +109,7 @@ def test_full_cancelled_and_incremental_backups(site: Site) -> None:
     site.write("plain", 16, 1)  # after the snapshot
     site.sh("systemctl restart vastskyd", 180)
     assert site.sh(unit) == before
-    visible = "cat /proc/[0-9]*/cmdline /run/vastsky/backups/*/* 2>/dev/null | tr -d '\\0'; true"
-    assert PASSWORD not in site.sh(visible)
+    assert not revealing(site[ONE], [COMMAND_LINES, "cat /run/vastsky/backups/*/*"], PASSWORD)
     site.sh(f"systemctl kill -s CONT {UNITS}")
     site.ctl(f"job wait {job}", JOB_S)
     incremental = site.backup_status("plain")
@@ -119,7 +119,7 @@ def test_full_cancelled_and_incremental_backups(site: Site) -> None:
     compared = site.ctl("backup verify plain --compare", JOB_S).stdout
     assert f"{incremental.last_backup} on usb matches its snapshot" in compared
     site.nothing_left()
-    assert PASSWORD not in site.sh("journalctl -b --no-pager -o cat | tr -d '\\0'")
+    assert not revealing(site[ONE], [JOURNAL], PASSWORD)
 
 
 def test_detached_thin_volume_and_unmounted_target(site: Site) -> None:

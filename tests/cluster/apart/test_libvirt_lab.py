@@ -3,13 +3,12 @@
 The tests build on each other.
 """
 
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.packages.built import tool
+from tests.cluster.apart.block_writer_fixtures import boot_sector, written_sectors
 from tools.cluster.cluster import Cluster, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.guest import Disk, Guest, Result
@@ -65,12 +64,6 @@ sys.exit(any(data[n * 512 :]))
 """
 
 
-def boot_sector(work: Path) -> bytes:
-    tool("as", "--32", "-o", work / "writer.o", Path(__file__).with_name("block_writer.s"))
-    tool("objcopy", "-O", "binary", "-j", ".text", work / "writer.o", work / "writer")
-    return (work / "writer").read_bytes()
-
-
 @pytest.fixture(scope="module")
 def cluster(debs: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     names = (MANAGER, FIRST, SECOND)
@@ -99,9 +92,7 @@ def virsh(host: Guest, words: str, *, check: bool = True) -> Result:
 
 def acknowledged(host: Guest) -> list[int]:
     """Returns the sectors that the guest has written since it came to this host."""
-    said = host.run(f"cat {LOG}").stdout
-    assert "E" not in said, "the guest has seen an I/O error or wrong data"
-    return [int(number, 16) for number in re.findall(r"^([0-9a-f]{4})\n", said, re.M)]
+    return written_sectors(host.run(f"cat {LOG}").stdout)
 
 
 def keeps_writing(host: Guest) -> list[int]:

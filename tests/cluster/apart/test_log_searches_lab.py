@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.cluster.secret_fixtures import COMMAND_LINES, JOURNAL, revealing
 from tests.cluster.volume_fixtures import needs_recovery, replayed_journal
 from tools.cluster.cluster import eventually
 from tools.lab.lab import Lab
@@ -37,6 +38,13 @@ def test_the_journal_shows(guest, message):
     before = count()
     guest.run(CAUSES[message], check=False)
     eventually("it is logged", lambda: count() > before, 30)
+
+
+def test_a_secret_is_found(guest):
+    sources = [JOURNAL, COMMAND_LINES]
+    assert not revealing(guest, sources, "Passw0rd")
+    guest.run("systemd-run --description=leak sh -c 'echo Passw0rd; sleep 120; true'")
+    eventually("both reveal it", lambda: revealing(guest, sources, "Passw0rd") == sources, 30)
 
 
 def test_an_unclean_file_system_is_recognized(guest):

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.apart.object_fixtures import ADDRESS, DISK, JOB_S, MEMORY_MIB, PACKAGES
+from tests.cluster.secret_fixtures import COMMAND_LINES, JOURNAL, revealing
 from tools.cluster.cluster import Cluster, eventually, unite
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.cluster.s3_client import BUCKET, Client, presigned_get, verifying_client
@@ -118,9 +119,8 @@ def test_one_command_gives_a_store_with_tls(site: Site) -> None:
     assert "online" in site.own_server
     assert head.run(OWN_SERVER).stdout == site.own_server
     assert head.run("stat -c %u /srv/vastsky/media-*").stdout.split() == ["60998"] * 2
-    head.put("/root/secret", site.access.secret.encode(), 0o600)
-    shown = "(journalctl -b -o cat; cat /proc/[0-9]*/cmdline) | grep -acF -f /root/secret"
-    assert head.run(shown, 120, check=False).stdout == "0\n"
+    head.put("/root/secret", site.access.secret.encode(), 0o600)  # for later tests
+    assert not revealing(head, [JOURNAL, COMMAND_LINES], site.access.secret)
 
 
 def test_a_second_set_is_used_without_a_restart(site: Site) -> None:

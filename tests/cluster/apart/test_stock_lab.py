@@ -156,8 +156,21 @@ def test_reboot(site):
     assert [line.split()[0] for line in stops.splitlines()] == ["Unmounted", "Stopping"]
     site.run(f"mdadm --detail --test {HOST_ARRAY}")
     assert not site.run("systemctl --failed --no-legend")
+    assert not logged_faults(site)
+
+
+def logged_faults(site):
     journal = site[SERVER].run("journalctl -q -o cat", LIMIT_S).stdout
-    assert not re.findall(".*(?:ordering cycle|apparmor=.DENIED|Traceback).*", journal)
+    return re.findall(".*(?:ordering cycle|apparmor=.DENIED|Traceback).*", journal)
+
+
+def test_a_denial_by_apparmor_would_be_found(site):
+    def is_found():  # the kernel limits the rate of these messages
+        site.run("! aa-exec -p lab-control cat /etc/hostname")
+        return any("lab-control" in line for line in logged_faults(site))
+
+    site.run("echo 'profile lab-control { /usr/** mrix, }' | apparmor_parser --replace")
+    eventually("the denial is logged", is_found, 60)
 
 
 def test_no_acknowledged_write_was_lost(shared_site):
