@@ -71,12 +71,11 @@ function healthBanner({ health, problems, problem_count }) {
 
 function problemText(problem, degraded) {
     const { kind, about, hint } = problem;
-    const reached = problem.reached_by ?? problem.message.endsWith("reaches it"); // 0.5.0 lacks the member
     // vastskyd's message has a countdown, which would be out of date until the next refresh.
-    if (kind === "node-unreachable" && !reached)
+    if (kind === "node-unreachable" && !problem.reached_by)
         return [format(_("Host $0 is unreachable."), about), " ", degraded, " ", startAdvice(about), " ", rebuildNotice(problem)];
-    if (kind === "volume-unknown") // a button replaces the hint; 0.5.0 begins with "volume"
-        return [message(problem.message.replace(/^volume/, "the state of volume")), "."];
+    if (kind === "volume-unknown") // a button replaces the hint
+        return [message(problem.message), "."];
     return [message(hint ? `${problem.message}; ${hint}` : problem.message), ". ", degraded];
 }
 

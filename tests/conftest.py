@@ -16,7 +16,6 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
-from tests import collection_locks
 from tests.rewriting import fixture_modules
 from tests.stages import running_in, stage_of
 from tests.tiers import mark_further_cases
@@ -45,9 +44,7 @@ settings.register_profile(
 settings.load_profile("house")
 
 
-def pytest_configure(config: pytest.Config) -> None:
-    if hasattr(config, "workerinput"):
-        config.pluginmanager.register(collection_locks)
+def pytest_configure() -> None:
     # A shell starts background jobs with SIGINT ignored, and the programs that tests interrupt
     # would inherit that. A handler is not inherited.
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:

@@ -31,7 +31,7 @@ from vastskyd.cli.output.dashboard import RATE_SAMPLES, Rates, Sample, page
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import ClusterLoad
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.errors import InvalidError, UnreachableError
+from vastskyd.model.errors import UnreachableError
 from vastskyd.model.ids import DiskId, JobId, NodeId
 from vastskyd.model.record import Record
 
@@ -350,9 +350,3 @@ def test_the_volume_list_measures_only_on_request(run: Run, cluster: FakeCluster
     assert re.search(r"MAY FAIL +USED +LAST BACKUP +IOPS +BYTES/S +LATENCY +MESSAGE$", titles)
     assert re.match(r"b .* 1\.0 GiB +- +1200 +128\.0 MiB +1\.50 ms +rebuilding$", first)
     assert re.match(r"a .* \?( +-){5}$", second)
-
-
-def test_load_is_unknown_with_an_older_manager(run: Run, cluster: FakeCluster) -> None:
-    refusal = InvalidError("unknown request 'show_load'")
-    cluster.refuse = lambda each: refusal if isinstance(each, requests.ShowLoad) else None
-    assert re.search(r"^data .*( +\?){3} +rebuilding", run("volume", "list", "--load").stdout, re.M)

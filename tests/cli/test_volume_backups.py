@@ -293,12 +293,3 @@ def test_dry_run_names_the_effects_of_a_new_id(run: Run, cluster: FakeCluster, c
         cluster.volumes = (replace(VOLUMES[0], head="", initiators=initiators),)
         said = " ".join(run("volume", *command, "--dry-run").stderr.split())
         assert ("by-id/" in said, "new target name" in said) == (True, bool(initiators))
-
-
-def test_compaction_warns_if_an_older_host_separates_the_backups(
-    run: Run, cluster: FakeCluster
-) -> None:
-    cluster.volumes = (replace(VOLUMES[0], head="", backups=(NIGHTLY,)),)
-    assert "standby" not in run("volume", "compact", "data", "--dry-run").stderr
-    cluster.nodes = (replace(cluster.nodes[0], version="0.5.0"), *cluster.nodes[1:])
-    assert "standby" in run("volume", "compact", "data", "--dry-run").stderr

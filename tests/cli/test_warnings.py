@@ -27,7 +27,8 @@ def test_a_waiting_job_prints_its_reason_once(
 ) -> None:
     monkeypatch.setattr(job_wait, "STALLED_S", stalled_s)
     monkeypatch.setattr(job_wait, "PAUSE_S", 0)
-    cluster.steps = [job(message=f"waiting for {second} s") for second in range(6)]
+    steps = (job(message=f"waiting for {second} s") for second in range(6))
+    cluster.steps = [msgspec.structs.replace(each, waiting=True) for each in steps]
     cluster.steps.append(job(state=JobState.DONE))
     done = run("node", "maintain", "store1")
     assert (done.exit_code, done.stderr.count("waiting for")) == (0, int(not stalled_s))
@@ -35,7 +36,7 @@ def test_a_waiting_job_prints_its_reason_once(
 
 @pytest.mark.parametrize(
     ("message", "waiting", "printed"),
-    [("queued", True, 1), ("copying waitlist", False, 0), ("waiting for a disk", None, 1)],
+    [("queued", True, 1), ("copying waitlist", False, 0)],
 )
 def test_the_manager_says_whether_a_job_waits(
     run: Run, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, message, waiting, printed

@@ -8,7 +8,6 @@ import msgspec
 
 from tests.dbus.fake_backups import FIRST, NAS, SECOND
 from tests.waiting import HANG_LIMIT_S
-from vastskyd.cli.volume_lists import names_in
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
@@ -293,6 +292,23 @@ _KINDS: dict[type[Record], JobKind] = {
 POLICY = VolumePolicy(
     name="prod", labels=("env=prod",), backup_every_s=0, standby=(NodeId("any"),), protected=True
 )
+
+
+def names_in(
+    volumes: tuple[views.VolumeView, ...], request: requests.ListVolumeNames
+) -> views.VolumeNames:
+    names = (
+        views.VolumeName(
+            id=each.id,
+            name=each.name,
+            size_bytes=each.size_bytes,
+            snapshots=tuple(one.name for one in each.snapshots if request.with_snapshots),
+            last_backups=tuple(one.last_backup for one in each.backups if one.last_backup),
+        )
+        for each in volumes
+        if each.name.startswith(request.prefix)
+    )
+    return views.VolumeNames(volumes=tuple(names))
 
 
 class FakeCluster:

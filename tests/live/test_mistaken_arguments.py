@@ -12,8 +12,8 @@ from tests.requirements import require_program
 from tools.releases.samples.interfaces import all_commands
 from vastskyd.cli.main import main
 from vastskyd.manager.service import Manager
-from vastskyd.model.api.requests import ChangeRequest, SetCluster, SetVolume
-from vastskyd.model.errors import FailedError, InvalidError
+from vastskyd.model.api.requests import ChangeRequest
+from vastskyd.model.errors import FailedError
 from vastskyd.simulator.kernel.parity_md import FakeParityMd
 from vastskyd.simulator.live.session import Session, open_session
 
@@ -63,7 +63,7 @@ SETTINGS = [
     ("volume set data --label a --copies 4", 7, "host"),
     ("volume set idle --standby host3 --layout raid5", 4, "host3"),
     ("volume set data --label a --shared", 4, "attached"),
-    ("volume set idle --transport iscsi --cache write-back", 4, "write-back"),
+    ("volume set idle --transport iscsi --cache write-back", 4, "encrypt"),
     ("volume set vm --no-shared --cache write-back", 4, "write-back"),
 ]
 # These only read.
@@ -105,20 +105,19 @@ def test_nothing_changes(session: Session, monkeypatch: pytest.MonkeyPatch) -> N
     sent, execute = [], Manager._execute_change
 
     async def only_dry_runs(manager: Manager, request: ChangeRequest, may_wait: bool) -> object:
-        if isinstance(request, SetVolume | SetCluster):  # as a manager of 0.5.0
-            raise InvalidError("unknown request 'set_volume'")
         if request.dry_run:
             return await execute(manager, request, may_wait)
         sent.append(request)
         raise FailedError("this is not a dry run")
 
     before = ctl(session, "volume list --json").stdout
-    for line, status, _ in SETTINGS:
-        assert ctl(session, line).exit_code == status, line
+    for line, status, text in SETTINGS:
+        done = ctl(session, line)
+        assert (done.exit_code, text in done.stderr) == (status, True), f"{line}: {done.stderr}"
     assert settings_in(ctl(session, "volume list --json").stdout) == settings_in(before)
 
     monkeypatch.setattr(Manager, "_execute_change", only_dry_runs)
-    for line, status, text in (*MISTAKES, *SETTINGS):
+    for line, status, text in MISTAKES:
         done = ctl(session, line.format(backup=backup))
         assert (sent, done.exit_code) == ([], status), f"{line}: {done.stderr}"
         assert text in done.stderr, line

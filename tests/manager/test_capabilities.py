@@ -18,6 +18,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_new_managers, check_support
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobKind, JobState
+from vastskyd.model.cluster.lost_ranges import Salvage, SalvageOrder
 from vastskyd.model.cluster.records import CacheMode, Layout, Transport
 from vastskyd.model.cluster.serving import Mount, Serving
 from vastskyd.model.errors import ConflictError, UnreachableError
@@ -27,7 +28,8 @@ from vastskyd.model.state.capabilities import REPORTED_NAMES, Capability, Scope,
 from vastskyd.model.state.reported_state import NodeReportedState
 
 MOUNT = Serving(initiators=(), user="", secret="", mount=Mount())
-SPLIT = {"split_from": "0" * 16}
+SALVAGING = {"salvage": Salvage(order=SalvageOrder(job="j", sources=()))}
+IF_BLANK = {"serving": replace(MOUNT, mount=Mount(if_blank=True))}
 
 
 def report_of(release: str) -> NodeReportedState:
@@ -53,12 +55,12 @@ def test_a_release_lacks_exactly_the_later_rows(version: str) -> None:
 
 def test_names_suffice_and_unknown_ones_are_ignored() -> None:
     names = (*REPORTED_NAMES, "later")
-    assert not missing_from(replace(report_of("0.5.0"), capabilities=names))
+    assert not missing_from(replace(report_of("0.7.0"), capabilities=names))
 
 
 def test_a_standby_needs_the_volumes_initiator() -> None:
     context = with_volume(transport=Transport.ISCSI)
-    other_runs(context, "0.5.0")
+    other_runs(context, "0.7.0")
     with pytest.raises(ConflictError, match="h2 cannot connect over iSCSI"):
         set_standby(context, requests.SetStandby(volume="v", heads=(OTHER,)))
     with pytest.raises(ConflictError, match="h2 cannot connect over iSCSI"):
@@ -67,7 +69,7 @@ def test_a_standby_needs_the_volumes_initiator() -> None:
 
 def test_a_new_transport_needs_the_initiator_on_each_standby() -> None:
     context = with_volume(transport=Transport.ISCSI, standby=(OTHER,))
-    report = replace(report_of("0.5.0"), transports=(Transport.ISCSI,))
+    report = replace(report_of("0.7.0"), transports=(Transport.ISCSI,))
     context.node_status[OTHER] = context.node_status[OTHER].with_report(report)
     with pytest.raises(ConflictError, match="h2 cannot connect over NBD"):
         set_volume_transport(
@@ -82,7 +84,7 @@ def test_a_linear_volume_fails_over_only_to_a_known_kernel(head: NodeId | None) 
     request = requests.FailoverVolume(volume="v", head=head)
     with pytest.raises(ConflictError, match="has not reported" if head else "no standby head"):
         failover_volume(context, request)
-    other_runs(context, "0.5.0")
+    other_runs(context, "0.7.0")
     assert failover_volume(context, request).state is JobState.RUNNING
 
 
@@ -95,26 +97,26 @@ def test_job_kinds_and_layouts_that_a_peer_cannot_decode_wait_for_all_hosts() ->
 
 
 def test_an_older_host_is_refused_as_a_standby_head_and_as_a_manager() -> None:
-    context = with_volume(**SPLIT)
-    other_runs(context, "0.6.0")
-    with pytest.raises(ConflictError, match="split brain is not supported on h2"):
+    context = with_volume(**IF_BLANK)
+    other_runs(context, "0.7.0")
+    with pytest.raises(ConflictError, match="has been attached is not supported on h2"):
         set_standby(context, requests.SetStandby(volume="v", heads=(OTHER,)))
     with pytest.raises(ConflictError, match="which is in use, is not supported on h2"):
         check_new_managers(context, [OTHER])
 
 
 def test_an_older_standby_blocks_only_new_settings_that_it_lacks() -> None:
-    context = with_volume(standby=(OTHER,), **SPLIT)
-    other_runs(context, "0.5.0")
+    context = with_volume(standby=(OTHER,), **IF_BLANK)
+    other_runs(context, "0.7.0")
     set_labels(context, requests.SetLabels(volume="v", add=("a",), remove=()))
-    with pytest.raises(ConflictError, match=r"a replaced volume.* is not supported on h2"):
-        check_support(context, replace(volume_of(context), identity="1" * 16))
+    with pytest.raises(ConflictError, match="salvaging lost blocks is not supported on h2"):
+        check_support(context, replace(volume_of(context), **SALVAGING))
 
 
 @pytest.mark.parametrize(
     "settings",
     [
-        SPLIT,
+        SALVAGING,
         {"cache": CacheMode.WRITE_BACK, "cached": True},
         {"shared": True},
         {"key_id": "0" * 16},
@@ -126,12 +128,12 @@ def test_a_failed_attach_names_what_the_head_lacks(settings: dict[str, object]) 
     context = replace(context, policy=replace(context.policy, attach_timeout_s=0))
     job = attach_volume(context, requests.AttachVolume(volume="v", head=OTHER))
     context.records.put(replace(volume_of(context), **settings))
-    if has_reported := settings is SPLIT:
-        other_runs(context, "0.6.0")
+    if has_reported := settings is SALVAGING:
+        other_runs(context, "0.7.0")
     reconcile(context)
     job = context.records.jobs[job.id]
     assert (job.state, job.error_code) == (JobState.FAILED, UnreachableError.code)
-    assert ("split brain" if has_reported else "h2 has not reported") in job.message
+    assert ("salvaging" if has_reported else "h2 has not reported") in job.message
     assert ("upgrade vastskyd" in job.hint) is has_reported
 
 

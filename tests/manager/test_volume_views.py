@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.dbus.fake_cluster import names_in
 from tests.manager.reconcile_fixtures import cluster, extent_id, new_context
-from vastskyd.cli.volume_lists import names_in
 from vastskyd.manager.derived.queries import QUERIES
 from vastskyd.manager.derived.views import list_nodes
 from vastskyd.manager.derived.volume_views import count_volumes, list_volume_names, list_volumes

@@ -93,18 +93,18 @@ async def test_errors_keep_their_meaning(lab: Lab) -> None:
 
 @pytest.mark.parametrize("level", range(OLDEST))
 @pytest.mark.parametrize(("message", "older"), [("Hello", S1), ("Welcome", M1)])
-async def test_a_release_before_0_5_is_refused_but_not_taken_for_dead(
+async def test_a_release_before_0_7_is_refused_but_not_taken_for_dead(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, message: str, older: str, level: int
 ) -> None:
     kind = getattr(hello, message)
     monkeypatch.setattr(hello, message, lambda **members: kind(**members | {"level": level}))
     manager, storage = await lab.node(M1), await lab.node(S1)
     address = M1, (HOST,), manager.hub.port
-    with pytest.raises(DeniedError, match=f"node {older} runs a vastskyd older than 0.5.0"):
+    with pytest.raises(DeniedError, match=f"node {older} runs a vastskyd older than 0.7.0"):
         await storage.hub.reach(*address, ASKED, BOUND_S)
     storage.hub.keep(*address)
     await until(lambda: storage.hub.refusal(M1))
-    assert f"upgrade {older} to 0.6.0" in storage.hub.refusal(M1).hint
+    assert f"upgrade {older};" in storage.hub.refusal(M1).hint
     assert manager.seen == storage.changes == []
     assert await storage.hub.probe(*address)
 
@@ -143,4 +143,4 @@ async def test_the_code_of_a_release_is_served_or_told_to_upgrade(lab: Lab, vers
                 print(error.hint)
         asyncio.run(main())"""
     printed = await asyncio.to_thread(run_python, version, "-c", program)
-    assert (b"Done" if RELEASES[version].level >= OLDEST else b"upgrade s1 to 0.6.0") in printed
+    assert (b"Done" if RELEASES[version].level >= OLDEST else b"upgrade s1;") in printed

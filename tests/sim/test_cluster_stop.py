@@ -8,7 +8,6 @@ import pytest
 from tests.sim import backups, served, sharing, stores
 from tests.sim.cluster import REBUILD_DELAY_S, SimCluster
 from tests.sim.fixtures.hosts import declare_lost, maintain, shut_down, skip, still_running
-from tests.sim.fixtures.releases import run_older
 from tests.sim.health import faults
 from tests.sim.parity import create_parity
 from tests.sim.shapes import INSTANT, PLAIN_HARDWARE, converged, simulate, simulated
@@ -289,16 +288,6 @@ def test_two_hosts_with_large_or_many_volumes(count: int, size_bytes: int) -> No
 
     hardware, disk_bytes = INSTANT, max(2 * size_bytes, 2048 * MIB)
     simulate(body, lambda: converged(1, 2, disks=1, disk_bytes=disk_bytes, hardware=hardware))
-
-
-def test_older_manager_prevents_stop_and_replacement(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        for request in (STOP, requests.ReplaceNode(node=NodeId("n3"))):
-            with pytest.raises(ConflictError, match="not supported on n2"):
-                await cluster.ask(request)
-
-    run_older(monkeypatch, {"n2"}, "0.5.0")
-    simulate(body, partial(three, 3))
 
 
 @simulated(three)

@@ -189,8 +189,7 @@ def test_copy_may_be_formatted_only_if_its_source_was_blank(run: Run) -> None:
     run(body, TWO_HOSTS)
 
 
-@pytest.mark.parametrize("is_older", [False, pytest.param(True, marks=pytest.mark.long)])
-def test_page_of_snapshots_fetches_only_its_volumes(run: Run, is_older: bool) -> None:
+def test_page_of_snapshots_fetches_only_its_volumes(run: Run) -> None:
     async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
         for name in "abcde":
             await driver.create(name, parameters={"thin": "true"})
@@ -199,8 +198,6 @@ def test_page_of_snapshots_fetches_only_its_volumes(run: Run, is_older: bool) ->
         whole, ask, fetched = await driver("ListSnapshots"), driver.ask, []
 
         async def counted(request: object, answer: type) -> object:
-            if is_older and answer is views.VolumeNames:
-                raise errors.InvalidError("unknown request")
             found = await ask(request, answer)
             fetched.extend(found.volumes if answer is views.VolumeList else ())
             return found
@@ -210,7 +207,7 @@ def test_page_of_snapshots_fetches_only_its_volumes(run: Run, is_older: bool) ->
             fetched.clear()
             page = await driver("ListSnapshots", max_entries=2, starting_token=token)
             assert page["entries"] == whole["entries"][first : first + 2]
-            assert is_older or len(fetched) <= 3
+            assert len(fetched) <= 3
             token = page["next_token"]
         assert not token
 

@@ -106,7 +106,7 @@ def test_a_choice_during_the_change_stands(chosen: str, after_s: int) -> None:
 
 @pytest.mark.parametrize("why", ["chosen", "upgraded", "storage hosts", "older release"])
 def test_the_only_manager_stays(why: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    run_older(monkeypatch, ["n2"] if why == "older release" else [], "0.5.0")
+    run_older(monkeypatch, ["n2"] if why == "older release" else [], "0.7.0")
 
     async def body(cluster: SimCluster) -> None:
         if why == "chosen":

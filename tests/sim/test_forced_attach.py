@@ -20,12 +20,11 @@ from tests.sim.fixtures.managers import new_cluster
 from tests.sim.shapes import INSTANT, LARGE_POLICY, LARGE_TUNING, all_roles, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import JOINING_ROLES, LegState
-from vastskyd.model.errors import DeviceError, InvalidError
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MIB, TIB
 from vastskyd.simulator.kernel.array_members import LegBitmap
 from vastskyd.simulator.kernel.disks import FakeDisks
 from vastskyd.simulator.reinstallation import join, reinstall
-from vastskyd.storage.service import StorageRole
 
 
 def five_hosts(seed: int = 1, disks: int = 1, *, more: int = 0, **options) -> SimCluster:
@@ -117,15 +116,14 @@ async def test_head_that_was_off_causes_no_split_brain(cluster, after):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("cause", ["older", "unreadable", "slow"])
+@pytest.mark.parametrize("cause", ["unreadable", "slow"])
 @simulated(five_hosts)
 async def test_legs_are_kept_if_their_superblocks_are_unknown(cluster, monkeypatch, cause):
     async def refuse(*_):
         await asyncio.sleep(20 if cause == "slow" else 0)
-        raise InvalidError("unknown method") if cause == "older" else DeviceError("I/O error")
+        raise DeviceError("I/O error")
 
-    where = (StorageRole, "superblocks") if cause == "older" else (FakeDisks, "read_member")
-    monkeypatch.setattr(*where, refuse)
+    monkeypatch.setattr(FakeDisks, "read_member", refuse)
     await diverge(cluster)
     cluster.world.heal()
     await check_both(cluster)

@@ -29,7 +29,6 @@ from tests.sim.backups import (
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.legs import scrub
 from tests.sim.fixtures.recovery import RECORDED_S, lose, recover, says_so
-from tests.sim.fixtures.releases import run_older
 from tests.tiers import long_except
 from vastskyd.manager.rebuild.settings import settle_identities
 from vastskyd.manager.state.identities import inherited_plans
@@ -192,38 +191,28 @@ def test_rebuild_leaves_an_identity_to_one_volume(is_certain: bool) -> None:
     assert (found[1] == identity) == is_certain
 
 
-@pytest.mark.parametrize("how", long_except(["created", "renamed", "older-host"], "created"))
-def test_update_fails_after_a_volume_has_taken_the_name(
-    how: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("how", long_except(["created", "renamed"], "created"))
+def test_update_fails_after_a_volume_has_taken_the_name(how: str) -> None:
     async def body(cluster: SimCluster) -> None:
         target = await prepare(cluster)
         await cluster.do(BACK_UP)
         await cluster.do(STANDBY)
         await write(cluster, 0)
         await cluster.do(BACK_UP)
-        if how == "older-host":
-            await change_id(cluster, "compacted")
-            await cluster.do(RESTORE)
-            with pytest.raises(ConflictError, match="not supported on n2"):
-                await cluster.ask(REPLACE)
-        else:
-            await cluster.detach()
-            await cluster.ask(requests.RenameVolume(volume="v", name="broken"))
-            new = requests.CreateVolume(name="v", size_bytes=16 * MIB)
-            await cluster.do(new if how == "created" else replace(RESTORE, name="v"))
+        await cluster.detach()
+        await cluster.ask(requests.RenameVolume(volume="v", name="broken"))
+        new = requests.CreateVolume(name="v", size_bytes=16 * MIB)
+        await cluster.do(new if how == "created" else replace(RESTORE, name="v"))
         await cluster.do(BACK_UP)
         for request in (UPDATE, requests.PromoteVolume(volume="s")):
             assert cluster.state_of("v").id in (await fails(cluster, request, "Conflict")).message
         assert "standby-failed" in [each.kind for each in (await cluster.status()).worst_problems]
         assert cluster.state_of("s").origin.backup == target.backups[1].found.name
         await assert_restores(cluster, target.backups[2].grains, name="latest")
-        if how != "older-host":  # the original is still in use
-            await cluster.do(requests.CreateBackup(volume="broken"))
-            assert "broken@" in (await cluster.do(UPDATE)).message
+        # The original is still in use.
+        await cluster.do(requests.CreateBackup(volume="broken"))
+        assert "broken@" in (await cluster.do(UPDATE)).message
 
-    if how == "older-host":
-        run_older(monkeypatch, {"n2"}, "0.5.0")
     simulate(body)
 
 

@@ -8,12 +8,8 @@ from tests.sim.cluster import SimCluster
 from tests.sim.shapes import simulate, simulated
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.requests import LoadOrder, ShowLoad
-from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import NodeId
-from vastskyd.model.protocol.peer_requests import MeasureLoad
-from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
-from vastskyd.node.agent import NodeAgent
 from vastskyd.simulator.kernel.blocks import IoTotals
 from vastskyd.simulator.kernel.statistics import FakeBlockStatistics
 
@@ -79,27 +75,16 @@ async def test_restarted_counters_and_renames_cause_no_false_rates(cluster: SimC
     assert iops((await measure(cluster, restart())).volumes) == [("old", 0)]
 
 
-@pytest.mark.parametrize("fault", ["freeze", "power_cut", "older"])
-def test_a_host_that_cannot_answer_is_unknown(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    route = NodeAgent.route
-
-    async def as_older(agent: NodeAgent, peer: NodeId, request: Record) -> Record:
-        if agent._node == "h2" and isinstance(request, MeasureLoad):
-            raise InvalidError("unknown request 'measure_load'")
-        return await route(agent, peer, request)
-
+@pytest.mark.parametrize("fault", ["freeze", "power_cut"])
+def test_a_host_that_cannot_answer_is_unknown(fault: str) -> None:
     async def body(cluster: SimCluster) -> None:
         await attach(cluster, one="h1", two="h2")
-        if fault == "older":
-            monkeypatch.setattr(NodeAgent, "route", as_older)
-        else:
-            getattr(cluster.world, fault)("h2")
+        getattr(cluster.world, fault)("h2")
         async with asyncio.timeout(3.5):
             load = await cluster.ask(ShowLoad())
         assert (iops(load.volumes), iops(load.heads)) == ([("one", 0)], [("h1", 0)])
         (why,) = load.unknown
         assert why.startswith("h2 ")
-        assert ("older vastskyd" in why) == (fault == "older")
 
     simulate(body, lambda: SimCluster(3))
 

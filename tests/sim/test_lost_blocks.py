@@ -9,7 +9,6 @@ from tests.metrics.scraping import Scraper
 from tests.sim.backups import BACK_UP, add_target, fails
 from tests.sim.cluster import APART, SimCluster, data_grain
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.replicas import (
     GRAINS,
     Replica,
@@ -244,19 +243,6 @@ async def test_a_database_rebuild_keeps_the_last_good_copy(cluster: SimCluster) 
     assert old.is_intact()
     assert await cluster.checker.write("h1", "v", BAD)
     await cluster.until("it is wiped", 30, lambda: not old.is_intact())
-
-
-@simulated(apart)
-async def test_lost_blocks_need_an_upgraded_head(
-    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    run_older(monkeypatch, ["h2"], "0.6.0")
-    cluster.world.kill_daemon("h2", 1)
-    await asyncio.sleep(10)
-    await lose_a_block(cluster)
-    await cluster.detach()
-    with pytest.raises(ConflictError, match="lack blocks is not supported on h2"):
-        await cluster.attach("v", "h2")
 
 
 @simulated(apart)

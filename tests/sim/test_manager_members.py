@@ -6,7 +6,6 @@ import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.managers import changes, have, leader, new_cluster, set_managers, settle_on
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import all_roles, simulate, simulated
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import Problem
@@ -223,17 +222,6 @@ def test_hung_check_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
         )
         (problem,) = await problems(cluster, "manager-fails")
         assert "the system disk does not respond" in problem.message
-
-    simulate(body, hosts)
-
-
-def test_manager_of_an_older_release_counts_while_online(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        older, other = await followers(cluster)
-        run_older(monkeypatch, {older}, "0.6.0")
-        cluster.world.shared.damaged.add(other)
-        await is_rebuilt(cluster, *THREE)
-        await cluster.do(requests.MaintainNode(node=other))
 
     simulate(body, hosts)
 

@@ -11,14 +11,12 @@ from tests.sim import backups, shapes, stores
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.csi import Driver, run_drivers
 from tests.sim.fixtures.recovery import RECORDED_S, heard, lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shares import new_share
 from tests.sim.sharing import TWO_HOSTS
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.cluster.records import CacheMode, Role
 from vastskyd.model.errors import (
-    ConflictError,
     ExistsError,
     InvalidError,
     NotFoundError,
@@ -227,18 +225,6 @@ async def test_settings_outlive_their_policy_in_a_rebuild(cluster: SimCluster) -
     assert set(cluster.state().nodes) == {"n1", "n2"}
     await cluster.ask(requests.BeginRecovery())
     assert not (await heard(cluster)).notes, "--again keeps them"
-
-
-@pytest.mark.long
-def test_older_host_prevents_policies(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        with pytest.raises(ConflictError, match="a policy is not supported on n2"):
-            await policy(cluster)
-        with pytest.raises(ConflictError, match="any is not supported on n2"):
-            await cluster.ask(volume(standby=("any",)))
-
-    run_older(monkeypatch, ["n2"], "0.5.0")
-    stores.simulate(body, hosts=2)
 
 
 def test_storage_class_selects_a_policy(tmp_path: Path) -> None:

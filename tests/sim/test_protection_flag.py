@@ -250,21 +250,6 @@ async def test_volume_that_is_updated_cannot_be_protected(cluster: SimCluster) -
     await protect(cluster, "s")
 
 
-def test_older_host_prevents_protection(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await create(cluster)
-        for request in (
-            requests.SetProtected(volume="v", protected=True),
-            requests.CreateVolume(name="w", size_bytes=8 * MIB, protected=True),
-        ):
-            with pytest.raises(ConflictError, match="not supported on n2"):
-                await cluster.ask(request)
-        await protect(cluster, protected=False)
-
-    run_older(monkeypatch, ["n2"], "0.5.0")
-    stores.simulate(body, hosts=2)
-
-
 def test_csi_driver_keeps_the_scheduled_snapshots(tmp_path: Path) -> None:
     async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
         await driver.create("v")

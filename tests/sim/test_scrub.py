@@ -7,13 +7,11 @@ from msgspec.structs import replace
 
 from tests.sim import runs
 from tests.sim.cluster import ALONE, POLICY, TUNING, SimCluster
-from tests.sim.fixtures.hosts import still_running
 from tests.sim.fixtures.legs import all_equal, data, flip, leg_of, scrub
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.volumes import legs_on
 from tests.sim.parity import parity_cluster
-from tests.sim.shapes import simulate, simulated
+from tests.sim.shapes import simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -156,21 +154,6 @@ async def test_copy_of_an_undecided_leg_has_no_vote(cluster: SimCluster, records
     assert data(cluster) == before
     assert await cluster.checker.write("h1", "v", 0)
     assert (await scrub(cluster)).message == "no difference in 8.0 MiB"
-
-
-def test_older_head_gets_no_scrub_that_it_would_decide_by_vote(monkeypatch) -> None:
-    async def body(cluster: SimCluster) -> None:
-        await undecided(cluster)
-        await cluster.do(requests.SetCopies(volume="v", copies=3))
-        before = data(cluster)
-        with pytest.raises(ConflictError, match="not supported on h1"):
-            await cluster.ask(requests.ScrubVolume(volume="v", keep="s1"))
-        job = await cluster.start_job(requests.ScrubVolume(volume="v"))
-        assert "needs an upgrade" in await still_running(cluster, job)
-        assert data(cluster) == before
-
-    run_older(monkeypatch, {"h1"}, "0.5.0")
-    simulate(body, lambda: SimCluster(1))
 
 
 @simulated(lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))

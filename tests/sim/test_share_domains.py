@@ -7,13 +7,11 @@ import pytest
 from tests.model.join_fixtures import PASSWORD, TEXT, edited
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.recovery import RECORDED_S, lose, reboot_all, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import simulate, simulated
 from tests.sim.shares import LAN, add_user, new_share, served, share_view
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.join_file import secret_of
-from vastskyd.model.protocol.levels import adapt_request
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import ServiceStatus
 
@@ -104,18 +102,6 @@ def test_a_share_without_a_controller_fails_and_stays(monkeypatch: pytest.Monkey
 
     monkeypatch.setattr("vastskyd.simulator.kernel.volume_target.ServiceStatus", status)
     simulate(scenario, lambda: SimCluster(5))
-
-
-def test_an_older_host_prevents_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def scenario(cluster: SimCluster) -> None:
-        with pytest.raises(ConflictError, match="not supported on h2"):
-            await cluster.ask(member(head="h1"))
-
-    run_older(monkeypatch, {"h2"}, "0.6.0")
-    simulate(scenario, lambda: SimCluster(4))
-    for request in (member(), RENEWAL):
-        with pytest.raises(ConflictError, match="older vastskyd"):
-            adapt_request(request, 4)
 
 
 @simulated(lambda: SimCluster(1))

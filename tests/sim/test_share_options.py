@@ -6,8 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import SimCluster
-from tests.sim.fixtures.releases import run_older
-from tests.sim.shapes import simulate, simulated
+from tests.sim.shapes import simulated
 from tests.sim.shares import LAN, add_user, new_share, served, share_view
 from vastskyd.head.share_sessions import LISTED_MAX
 from vastskyd.model.api import requests, views
@@ -38,18 +37,6 @@ async def test_options_reach_the_head_and_the_view(cluster: SimCluster) -> None:
     assert share.streams
     for each in (share, await share_view(cluster)):
         assert (each.time_machine, each.users[0].read_only) == (True, True)
-
-
-def test_a_share_beside_an_older_head_has_only_the_older_options(monkeypatch) -> None:
-    async def scenario(cluster: SimCluster) -> None:
-        await cluster.do(new_share(head="h2"))
-        assert not served(cluster, "h2").serving.share.needs_level_5
-        for request in (*CHANGES, requests.ListShareSessions(volume="docs")):
-            with pytest.raises(ConflictError, match="not supported on h2"):
-                await cluster.ask(request)
-
-    run_older(monkeypatch, {"h2"}, "0.6.0")
-    simulate(scenario, lambda: SimCluster(2))
 
 
 def test_an_older_manager_is_not_left_to_ignore_an_option() -> None:

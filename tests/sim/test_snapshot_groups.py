@@ -10,7 +10,6 @@ import pytest
 from tests.sim.cluster import SimCluster
 from tests.sim.fixtures.fault_plans import ScriptedFaults
 from tests.sim.fixtures.recovery import lose, recover
-from tests.sim.fixtures.releases import run_older
 from tests.sim.shapes import converged, simulated
 from tests.tiers import long_except
 from vastskyd.model.api import requests
@@ -316,20 +315,6 @@ async def test_refused_group_leaves_nothing(cluster: SimCluster) -> None:
     await cluster.detach("db")
     await cluster.do(group("db", "log", "db", name=""))
     assert len({name.partition("@")[2] for name in await names(cluster)}) == 2
-
-
-@simulated(two_hosts)
-async def test_head_of_0_5_0_gets_no_group(
-    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    await attach(cluster, *VOLUMES, thin=True)
-    inject(cluster, "take_in_group", 1, Fault(FaultKind.CRASH))
-    run_older(monkeypatch, older := set[str](), "0.5.0")
-    job = await cluster.start_job(group())
-    older.add(HEAD)
-    await assert_failed(cluster, job, "its head was downgraded")
-    with pytest.raises(ConflictError, match="not supported on n2"):
-        await cluster.ask(group())
 
 
 @pytest.mark.long

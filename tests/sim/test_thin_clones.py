@@ -13,8 +13,6 @@ from tests.sim.fixtures.recovery import lose, recover
 from tests.sim.fixtures.snapshots import HEAD, OTHER, at_the_end, copied, fail_steps, make, write_to
 from tests.sim.shapes import converged, simulate, simulated
 from tests.tiers import long_except
-from vastskyd.head.planning import pool_actions
-from vastskyd.head.planning.assembly import Plan
 from vastskyd.model.api import requests
 from vastskyd.model.api.changed_ranges import RangeCollector
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -175,21 +173,6 @@ def test_clone_that_its_source_outgrew_is_extended(meanwhile: str, caplog) -> No
     simulate(body, small)
     overflows = [each for each in caplog.records if "needs more space" in each.message]
     assert {each.levelname for each in overflows} == {"INFO"}
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("head", ["has other words", "runs 0.5.0"])
-@simulated(small)
-async def test_size_of_an_outgrown_clone_is_reported_in_either_form(
-    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch, head: str
-) -> None:
-    if head == "runs 0.5.0":
-        monkeypatch.setattr(Plan, "with_pool", lambda plan, **_: plan)
-    else:
-        monkeypatch.setattr(pool_actions, "overflow_message", lambda _: "it lacks ")
-    await outgrow(cluster)
-    await cluster.until("it is copied", 900, lambda: not cluster.state_of("v").pool.clones)
-    assert await cluster.find("w")
 
 
 def test_clone_of_a_fragmented_volume_includes_merged_gaps(monkeypatch: pytest.MonkeyPatch) -> None:

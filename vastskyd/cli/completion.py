@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 import click
 
 from vastskyd.cli import connect
-from vastskyd.cli.volume_lists import ask_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.record import Record
@@ -57,7 +56,7 @@ def _volumes(incomplete: str, *, with_snapshots: bool = False) -> tuple[views.Vo
     request = requests.ListVolumeNames(
         prefix=prefix, with_snapshots=with_snapshots, limit=requests.PAGE_MAX
     )
-    answer = _quietly(lambda client: ask_names(client, request))
+    answer = _quietly(lambda client: client.ask(request, views.VolumeNames))
     return answer.volumes if answer else ()
 
 

@@ -3,7 +3,7 @@
 import re
 import sys
 import time
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 import msgspec
@@ -131,20 +131,7 @@ def change_now(
     view: Callable[[], Record] = requests.Done,
 ) -> None:
     """Sends a request that starts no job, then prints `text`, or the result of `view` as JSON."""
-    change_settings(client, {"": request}, options, text, view=view)
-
-
-def change_settings(
-    client: Client,
-    changes: Changes,
-    options: RequestOptions,
-    text: str,
-    *,
-    view: Callable[[], Record] = requests.Done,
-    dependent: Container[str] = (),
-) -> None:
-    """Sends several requests like `change_now`. See `send_settings`."""
-    send_settings(client, options.apply_each(changes), dependent)
+    client.ask(options.apply(request), Record)
     if options.dry_run:
         print_accepted()
     elif wants_json():
@@ -153,15 +140,12 @@ def change_settings(
         say(text if outcome().changed else f"{text} (nothing changed)")
 
 
-def send_settings(client: Client, changes: Changes, dependent: Container[str]) -> None:
-    """Validates all requests, then sends them in order. The `dependent` ones become valid only
-    through earlier ones, so the caller has checked them."""
-    independent = [each for name, each in changes.items() if name not in dependent]
-    is_dry_run = any(each.dry_run for each in independent)
-    if len(changes) > 1 and not is_dry_run:
-        for request in independent:
+def send_settings(client: Client, changes: Changes) -> None:
+    """Validates all requests, then sends them in order."""
+    if len(changes) > 1 and not any(each.dry_run for each in changes.values()):
+        for request in changes.values():
             validate(client, request)
-    for request in independent if is_dry_run else changes.values():
+    for request in changes.values():
         client.ask(request, Record)
 
 
@@ -290,8 +274,7 @@ def _reason_printer() -> Callable[[Job], None]:
     def show(job: Job) -> None:
         nonlocal last, since_s
         reason = re.sub(r"\d+", "", job.message)  # without countdowns
-        waits = "wait" in reason if job.waiting is None else job.waiting  # None from 0.5.0
-        waits |= job.kind in (JobKind.RETIRE, JobKind.MAINTAIN)
+        waits = job.waiting or job.kind in (JobKind.RETIRE, JobKind.MAINTAIN)
         if last != (job.done_bytes, reason):
             last, since_s = (job.done_bytes, reason), time.monotonic()
         elif waits and reason not in printed and time.monotonic() - since_s >= STALLED_S:

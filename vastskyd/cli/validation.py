@@ -11,11 +11,8 @@ from vastskyd.cli.outcome import outcome
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import (
     DeniedError,
-    FailedError,
-    InvalidError,
     NotFoundError,
     UnreachableError,
-    VastskyError,
 )
 
 Changes = Mapping[str, requests.ChangeRequest]
@@ -25,12 +22,6 @@ _WITHOUT_PASSWORD = (
     requests.DeleteVolume, requests.DetachVolume, requests.ScrubVolume,
     requests.FailNode, requests.RemoveNode, requests.ResumeNode,
 )  # fmt: skip
-# How a running vastskyd and a manager refuse a newer request.
-_UNKNOWN = ("the running vastskyd does not understand", "unknown request")
-
-
-def is_unknown_request(error: VastskyError) -> bool:
-    return isinstance(error, InvalidError | FailedError) and error.message.startswith(_UNKNOWN)
 
 
 def validate(client: Client, request: requests.ChangeRequest) -> None:

@@ -13,7 +13,6 @@ from contextlib import suppress
 from vastskyd.cli import exit_codes
 from vastskyd.cli.client import Client
 from vastskyd.cli.output.text import say
-from vastskyd.cli.volume_lists import ask_names
 from vastskyd.drivers import claims
 from vastskyd.drivers.local_host import LocalHost
 from vastskyd.model.api import requests, views
@@ -73,7 +72,7 @@ async def _attach_snapshot(host: claims.Host, volume: str, snapshot: str) -> Non
 
 def _list(client: Client, label: str) -> None:
     request = requests.ListVolumeNames(labels=(label,), limit=requests.PAGE_MAX)
-    found = ask_names(client, request).volumes
+    found = client.ask(request, views.VolumeNames).volumes
     volumes = [{"name": each.name, "size_bytes": each.size_bytes} for each in found]
     sys.stdout.write(json.dumps({"volumes": volumes}) + "\n")
 

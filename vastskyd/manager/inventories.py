@@ -3,7 +3,7 @@
 from vastskyd.manager.rebuild.ages import without_copies
 from vastskyd.manager.rules.attachment.forced_attaches import forced_attaches
 from vastskyd.manager.state.cluster_state import ClusterState
-from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import DiskId, ExtentId, NodeId
 from vastskyd.model.ondisk.disk_metadata import DiskDescription
 from vastskyd.model.protocol import peer_requests
@@ -41,8 +41,5 @@ async def read_inventory(
 async def _superblocks(
     peers: Peers, node: NodeId, request: peer_requests.ReadSuperblocks
 ) -> dict[ExtentId, ArrayMember]:
-    try:
-        answer = await peers.call(node, request, _DESCRIBE_TIMEOUT_S)
-    except InvalidError:  # releases before 0.7.0 lack the method
-        return {}
+    answer = await peers.call(node, request, _DESCRIBE_TIMEOUT_S)
     return answer.members if isinstance(answer, peer_requests.Superblocks) else {}

@@ -14,7 +14,7 @@ from vastskyd.model.api.requests import LoadOrder, ShowLoad
 from vastskyd.model.api.statistics import ShowStatistics
 from vastskyd.model.api.views import ClusterLoad, Load
 from vastskyd.model.cluster.records import AttachmentState
-from vastskyd.model.errors import ConflictError, InvalidError, VastskyError
+from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import MeasureLoad, ReadStatistics
 from vastskyd.model.record import Record
@@ -60,7 +60,5 @@ class Statistics:
     async def _ask(self, node: NodeId) -> ClusterLoad:
         try:
             return cast(ClusterLoad, await self._peers.call(node, MeasureLoad(), _LOAD_TIMEOUT_S))
-        except InvalidError:
-            return ClusterLoad(unknown=(f"{node} runs an older vastskyd",))
         except VastskyError as error:
             return ClusterLoad(unknown=(f"{node} did not measure: {error.message}",))

@@ -15,11 +15,6 @@ def match(patterns: tuple[str, ...], names: tuple[str, ...]) -> str:
     return next((p for p in patterns if any(fnmatchcase(name, p) for name in names)), "")
 
 
-def is_in_use(in_use: bool, found: str) -> bool:
-    """Returns `in_use` of a candidate. Releases before 0.6.0 have only its description."""
-    return in_use or found.startswith("in use:")
-
-
 def kernel_path(paths: Iterable[str]) -> str:
     """Returns the disk's kernel device path, which users usually type, or an empty string.
 

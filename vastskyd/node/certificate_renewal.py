@@ -33,7 +33,6 @@ from vastskyd.model.protocol.certificates import (
 from vastskyd.model.record import Record
 from vastskyd.node.managers import Managers
 from vastskyd.peers.hello import removal_message
-from vastskyd.peers.messages import SAME_VERSION
 from vastskyd.ports.host import Clock
 from vastskyd.ports.peers import Handler, Peers
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -282,12 +281,7 @@ class Certificates:
             if (leader := self._managers.leader) == self._node:
                 raise  # the host tries again
         relayed = peer_requests.RelayJoin(join=request)
-        try:
-            answer = await self._peers.call(leader, relayed, _RELAY_TIMEOUT_S)
-        except InvalidError as error:
-            if error.hint == SAME_VERSION:  # the leader runs an older release
-                error.hint = "create a new token, which names the current leader"
-            raise
+        answer = await self._peers.call(leader, relayed, _RELAY_TIMEOUT_S)
         return msgspec.convert(answer, peer_requests.Joined)
 
     async def _admit(self, request: peer_requests.Join) -> peer_requests.Joined:

@@ -108,7 +108,7 @@ def _check_level(node: NodeId, level: int, purpose: Purpose, me: Identity) -> No
         raise DeniedError(
             f"node {node} runs a vastskyd older than {OLDEST_RELEASE}, which the release on"
             f" {me.node} does not support",
-            hint=f"upgrade {node} to 0.6.0 first; see Upgrading in the manual",
+            hint=f"upgrade {node}; see Upgrading in the manual",
         )
 
 

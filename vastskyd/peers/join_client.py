@@ -16,7 +16,6 @@ from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import (
     DamagedError,
     DeniedError,
-    InvalidError,
     UnreachableError,
     VastskyError,
 )
@@ -105,12 +104,6 @@ async def _apply(
     stream, ca_pem = await _any_manager(token, now_s, limits)
     try:
         joined = await _ask(stream, request, limits)
-    except InvalidError as error:
-        # Managers before 0.7.0 refuse this member.
-        if not (request.survivor and "unknown field `survivor`" in error.message):
-            raise
-        plain = msgspec.structs.replace(request, survivor=False)
-        return await _apply(token, plain, now_s, limits)
     finally:
         await stream.close()
     if not isinstance(joined, Joined):

@@ -13,7 +13,6 @@ from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import interactive, paint, say
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.model.api import requests, views
-from vastskyd.model.disk_selection import is_in_use
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import format_size
 
@@ -66,7 +65,7 @@ def list_(all_: bool, node: str, match: str, state: str, watch: bool) -> None:
 
         def show(found: views.DiskList) -> None:
             print_table(_COLUMNS, [_row(each) for each in found.disks])
-            free = sum(not is_in_use(each.in_use, each.message) for each in unlisted)
+            free = sum(not each.in_use for each in unlisted)
             if free and interactive():
                 say(f"\n{free} more can be enrolled: `vastskyctl disk list --all`")
 
@@ -76,7 +75,7 @@ def list_(all_: bool, node: str, match: str, state: str, watch: bool) -> None:
 def _row(view: views.DiskView) -> tuple[str, ...]:
     free = format_size(view.free_bytes) if view.id else ""
     size = format_size(view.size_bytes)
-    state = "in-use" if is_in_use(view.in_use, view.message) else paint(view.state)
+    state = "in-use" if view.in_use else paint(view.state)
     name = short_name(view)
     return (
         view.node, name, size, free, state, view.disk_class, view.serial, view.id, view.path,

@@ -6,17 +6,13 @@ from typing import TypeVar
 from vastskyd.cli.connect import Client
 from vastskyd.cli.output.table import Column, Row
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import FailedError, InvalidError
 from vastskyd.model.units import format_size
 
 T = TypeVar("T", views.VolumeView, views.NodeView, views.DiskView)
 
 
 def ask_load(client: Client, sort: requests.LoadOrder) -> views.ClusterLoad:
-    try:
-        return client.ask(requests.ShowLoad(sort=sort), views.ClusterLoad)
-    except (FailedError, InvalidError) as error:  # how older releases refuse the request
-        return views.ClusterLoad(unknown=(f"{error.message}; {error.hint}",))
+    return client.ask(requests.ShowLoad(sort=sort), views.ClusterLoad)
 
 
 def load_columns(prefix: str = "", spare: int = 0) -> tuple[Column, ...]:

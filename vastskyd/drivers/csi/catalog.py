@@ -10,7 +10,7 @@ from typing import Any, Final
 from vastskyd.drivers.claims import Host
 from vastskyd.drivers.csi.arguments import BLOCK, MINIMUM_BYTES, Access
 from vastskyd.model.api import requests, views
-from vastskyd.model.errors import FailedError, InvalidError, NotFoundError
+from vastskyd.model.errors import InvalidError, NotFoundError
 from vastskyd.model.ids import is_volume_id, volume_name
 
 DRIVER_NAME: Final = "csi.vastsky.org"
@@ -91,10 +91,7 @@ class Catalog:
         request = requests.ListVolumeNames(
             labels=(KIND_LABEL,), with_snapshots=True, limit=requests.PAGE_MAX
         )
-        try:
-            names = await self._host.ask(request, views.VolumeNames)
-        except (InvalidError, FailedError):  # how an older manager refuses it
-            return await self.select()
+        names = await self._host.ask(request, views.VolumeNames)
         found = []
         for each in sorted(names.volumes, key=lambda each: each.id):
             if count > 0 and any(f"{each.id}@{name}" >= first for name in each.snapshots):

@@ -20,7 +20,7 @@ from vastskyd.head.planning.leg_wait import Search
 from vastskyd.head.planning.masks import endangered, is_logged, may_mask, path_to_search
 from vastskyd.head.planning.observed import ObservedDevices, ObservedLeg, kernel_name, member_state
 from vastskyd.model.device_names import MASK_PARTS, LegName, MaskName
-from vastskyd.model.errors import InvalidError, VastskyError
+from vastskyd.model.errors import VastskyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.peer_requests import BadSectors, FindBadSectors
 from vastskyd.model.ranges import Range, difference, merged, total_bytes
@@ -309,7 +309,7 @@ class Masks:
                 while held and not await self._kernel.dm.is_drained(held):
                     await self._clock.sleep(_DRAIN_POLL_S)
                 found = await self.find(leg, path, SEARCH_EFFORTS_S[: count + 1][-1])
-        except (TimeoutError, InvalidError):  # an older release does not know the request
+        except TimeoutError:
             return ()
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             what = f"search leg {leg.extent} for bad sectors"

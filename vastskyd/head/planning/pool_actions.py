@@ -2,7 +2,7 @@
 
 from vastskyd.head.planning.actions import DeviceAction
 from vastskyd.head.planning.clone_extents import extent_table, fits, packed_contents
-from vastskyd.model.cluster.pools import GroupMember, PoolStep, overflow_message, thin_clone_devices
+from vastskyd.model.cluster.pools import GroupMember, PoolStep, thin_clone_devices
 from vastskyd.model.device_names import (
     CipherName,
     CloneExtentName,
@@ -122,7 +122,7 @@ class MapCloneSource(DeviceAction, frozen=True):
             ranges = await kernel.pools.mapped_ranges(pool, original)
             if not fits(source, ranges):
                 needed_bytes = sum(each.length_bytes for each in ranges)
-                message = f"{overflow_message(source.device)}{needed_bytes}"
+                message = f"the clone needs more space: {needed_bytes} bytes"
                 raise CloneOverflowError(message, source.device, needed_bytes)
             path = await _activate(kernel, pool, metadata, source.metadata_bytes)
             contents = packed_contents(source, device, path, ranges)

@@ -22,7 +22,7 @@ from vastskyd.model.api.requests import EnrolDisk, RetireDisk, SetSmartIgnored
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Role, Severity
-from vastskyd.model.disk_selection import FROM_DISKS, is_in_use
+from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import ConflictError, ExistsError, NotFoundError, UnreachableError
 from vastskyd.model.ids import DiskId
 from vastskyd.model.state.reported_state import CandidateStatus
@@ -107,7 +107,7 @@ def _check_not_enrolled(
 
 
 def _not_empty_hint(context: PlanningContext, disk: CandidateStatus, request: EnrolDisk) -> str:
-    if is_in_use(disk.in_use, disk.found):
+    if disk.in_use:
         return f"`lsblk -f {disk.path}` on {request.node} shows what uses it; stop that first"
     wipe = f"to destroy its contents: `vastskyctl disk enrol {request.node}:{request.path} --wipe`"
     if was_missed(context, request.node, disk):

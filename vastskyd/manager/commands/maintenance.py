@@ -8,7 +8,6 @@ from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
 from vastskyd.manager.state.absences import is_released, stopped_nodes
 from vastskyd.manager.state.context import NotYetError, PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.api.requests import MaintainNode, ResumeNode, StopCluster
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.maintenance import (
@@ -20,7 +19,6 @@ from vastskyd.model.cluster.maintenance import (
 )
 from vastskyd.model.cluster.records import Node, Severity
 from vastskyd.model.errors import CancelledError, ConflictError, InvalidError
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.times import format_duration
 
 
@@ -140,7 +138,6 @@ def _with_earlier_plan(context: PlanningContext, node: Node) -> Node:
 
 def hold_node(context: PlanningContext, node: Node, plan: Maintenance) -> None:
     """Starts or repeats the maintenance of a stop or a replacement, which cancels any other."""
-    check_cluster(context, Capability.HOST_PROCEDURES)
     old = node.maintenance
     if old is None or (old.stopped, old.replacing) != (plan.stopped, plan.replacing):
         _resume(context, node)

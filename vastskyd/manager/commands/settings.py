@@ -15,7 +15,7 @@ from vastskyd.manager.commands.transports import check_initiators, check_volume_
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.sector_sizes import differing_disks, sector_bytes
-from vastskyd.manager.state.support import all_managers, check_cluster, check_heads, check_support
+from vastskyd.manager.state.support import check_heads, check_support
 from vastskyd.manager.state.volumes import check_detached, check_name_free
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -26,7 +26,6 @@ from vastskyd.model.cluster.volume_settings import values_of
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import ANY_HEAD, NodeId, volume_name
 from vastskyd.model.record import Record
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import SECTOR_BYTES
 
 
@@ -152,8 +151,8 @@ def set_volume(
 def standby_heads(context: PlanningContext, heads: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
     for name in heads:
         if name == ANY_HEAD and name not in context.records.nodes:
-            check_policies(context, "--standby any")
-        elif Role.HEAD not in context.records.node(name).roles:
+            continue
+        if Role.HEAD not in context.records.node(name).roles:
             raise ConflictError(f"node {name} does not have the head role", hint=HEAD_ROLE_HINT)
     if len(set(heads)) != len(heads):
         raise InvalidError(
@@ -170,11 +169,6 @@ def _check_standby(context: PlanningContext, volume: Volume) -> None:
     for head in heads:
         if context.node_status[head].online:
             check_service_head(context, head, volume)
-
-
-def check_policies(context: PlanningContext, what: str) -> None:
-    if not context.records.the_cluster().policies:  # else they must apply with a manager down, too
-        check_cluster(context, Capability.POLICIES, what, all_managers(context))
 
 
 def check_guest_sectors(context: PlanningContext, volume: Volume) -> None:
@@ -195,7 +189,6 @@ _CHECKS: Final[Mapping[str, Callable[[PlanningContext, Volume], None]]] = {
     "shared": lambda _, volume: check_not_shared_and_served(volume),
     "cache": check_cache,
     "for_guest": check_guest_sectors,
-    "protected": lambda context, _: check_policies(context, "protecting a volume"),
 }
 
 SETTERS: Final[Mapping[type[Record], Callable[[PlanningContext, Any], None]]] = {

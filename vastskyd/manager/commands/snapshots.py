@@ -19,7 +19,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.encryption import check_formatted
 from vastskyd.manager.state.pools import find_snapshot, free_name, time_name
 from vastskyd.manager.state.space.pool_growth import snapshot_error
-from vastskyd.manager.state.support import check_cluster, check_online_hosts
+from vastskyd.manager.state.support import check_online_hosts
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached
 from vastskyd.model.api.requests import (
     AttachSnapshot,
@@ -51,7 +51,6 @@ from vastskyd.model.errors import (
     NotFoundError,
 )
 from vastskyd.model.ids import snapshot_content, snapshot_name
-from vastskyd.model.state.capabilities import Capability
 
 EVERY_MIN_S = 60.0
 _EVERY_MAX_DAYS = 36_500
@@ -99,7 +98,6 @@ def _check_group(context: PlanningContext, volumes: list[Volume], name: str) -> 
         where = ", ".join(f"{volume} is on {head}" for head, volume in heads.items())
         hint = "attach them to one head, or stop their writers and create separate snapshots"
         raise ConflictError(f"snapshots at one instant need one head, but {where}", hint=hint)
-    check_cluster(context, Capability.SNAPSHOT_GROUPS, also=heads)
 
 
 def _with_new_snapshot(

@@ -34,7 +34,6 @@ def create_policy(context: PlanningContext, request: r.CreatePolicy) -> None:
         raise errors.ExistsError(f"there is a policy {name} already", hint="use --replace")
     if len(others) >= POLICIES_MAX:
         raise errors.ConflictError(f"a cluster has at most {POLICIES_MAX} policies")
-    settings.check_policies(context, "a policy")
     _check_effect(context, request.policy)
     others.append(_checked(context, request.policy))
     others.sort(key=lambda each: (-len(each.labels), each.name))

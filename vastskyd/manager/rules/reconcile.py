@@ -50,7 +50,6 @@ from vastskyd.manager.state.extension import JobType, Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
 from vastskyd.manager.state.kept_legs import release_kept_legs
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
-from vastskyd.model.memo import Memo
 
 _Rule = Callable[[PlanningContext], None]
 _Table = Mapping[Phase, tuple[_Rule, ...]]
@@ -72,9 +71,9 @@ class BrokenRuleError(Exception):
 def reconcile(context: PlanningContext, skipped: Collection[str] = ()) -> None:
     """Applies the rules, except those in `skipped`, until none changes anything more. Raises
     BrokenRuleError if a rule fails; the caller then starts again without it."""
-    tables: list[_Table] = [dict(_RULES), *(dict(each.rules) for each in context.extensions)]
+    tables: list[_Table] = [_RULES, *(each.rules for each in context.extensions)]
     deferred = _AFTER_FIRST_REPORTS if awaited_hosts(context) else ()
-    once, *repeated = _phases(tables, dict(context.job_types), {*deferred, *skipped})
+    once, *repeated = _phases(tables, context.job_types, {*deferred, *skipped})
     # Only once, because a report may move a leg by a single state. The next change follows when the
     # head reports that it has received this one.
     _apply(once, context)
@@ -85,7 +84,6 @@ def reconcile(context: PlanningContext, skipped: Collection[str] = ()) -> None:
             return
 
 
-@Memo
 def _phases(tables: list[_Table], job_types: _JobTypes, omitted: set[object]) -> list[list[_Rule]]:
     """Returns the rules of each phase. `omitted` holds phases, rules and names of rules."""
     block_layer, *features = tables

@@ -39,8 +39,6 @@ def hosts_without(
     scope, nodes, statuses = capability.row.scope, context.records.nodes, context.node_status
     even_offline = nodes if scope is Scope.ALL else all_managers(context)
     needed = {*also, *reported_hosts(context, even_offline)}
-    if scope is Scope.ONLINE:
-        needed.update(node for node in nodes if statuses[node].online)
     return sorted(node for node in needed if not statuses[node].has(capability))
 
 

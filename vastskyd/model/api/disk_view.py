@@ -5,7 +5,7 @@ import msgspec
 from vastskyd.model.api.views import DiskView, SmartView
 from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.smart import SmartReading
-from vastskyd.model.disk_selection import is_in_use, kernel_path
+from vastskyd.model.disk_selection import kernel_path
 from vastskyd.model.ids import DiskId, NodeId
 from vastskyd.model.state.desired_state import ManagerDiskInfo
 from vastskyd.model.state.reported_state import (
@@ -71,6 +71,6 @@ def candidate_view(node: NodeId, candidate: CandidateStatus, message: str) -> Di
         free_bytes=0,
         state=CANDIDATE,
         message=message,
-        in_use=is_in_use(candidate.in_use, candidate.found),
+        in_use=candidate.in_use,
         device=kernel_path((candidate.path, *candidate.aliases)),
     )

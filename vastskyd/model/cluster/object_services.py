@@ -3,8 +3,6 @@
 from collections.abc import Mapping
 from typing import ClassVar, Final
 
-from msgspec.structs import replace
-
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.record import SparseRecord
 
@@ -125,10 +123,6 @@ class ObjectService(SparseRecord):
 
     def digest(self) -> str:
         return digest_of(self)
-
-    def at_level_4(self) -> "ObjectService":
-        """Returns what a head of release 0.5.0 or 0.6.0 decodes."""
-        return replace(self, config=replace(self.config, keeps_files=False))
 
     def grants(self) -> tuple[str, ...]:
         """Returns a digest of each access key, and of the settings of the SpreadOSD API."""

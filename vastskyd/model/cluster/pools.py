@@ -121,12 +121,6 @@ def thin_clone_devices(device: int) -> tuple[int, int]:
     return device - 2, device - 1
 
 
-def overflow_message(device: int) -> str:
-    """Returns the error about a thin clone that is too small. The size that it needs follows.
-    Releases before 0.6.0 neither send nor read the fields of PoolReport that say the same."""
-    return f"the clone of thin device {device} needs more space; in bytes: "
-
-
 class SnapshotSchedule(SparseRecord):
     """How often a volume gets automatic snapshots, and how many of them are kept."""
 

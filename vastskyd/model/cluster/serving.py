@@ -111,16 +111,6 @@ class Share(SparseRecord):
     domain: Domain | None = None
 
     @property
-    def needs_level_5(self) -> bool:
-        return (
-            self.streams
-            or self.time_machine
-            or self.domain is not None
-            or any(each.all_squash or each.insecure for each in self.nfs)
-            or any(user.read_only for user in self.users)
-        )
-
-    @property
     def protocols(self) -> tuple[str, ...]:
         """Those of "nfs" and "smb" that are enabled."""
         return tuple(name for name, used in (("nfs", self.nfs), ("smb", self.smb)) if used)

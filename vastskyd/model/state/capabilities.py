@@ -13,7 +13,6 @@ import msgspec
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, needs_alignment_check, uses_parity
 from vastskyd.model.cluster.records import Cluster, Role, Volume
-from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, NodeReportedState
 
 ALIGNMENT_FAULT: Final = "mishandles misaligned direct I/O"
@@ -24,8 +23,6 @@ class Scope(Enum):
     """The hosts that must have a capability before a request can start to use it."""
 
     NONE = "none"
-    MANAGERS = "managers"
-    ONLINE = "managers and online hosts"
     ALL = "all hosts"
 
 
@@ -76,55 +73,6 @@ class Capability(Enum):
     def __init__(self, row: Row) -> None:
         self.row = row
 
-    SCRUB_WITHOUT_VOTE = Row("a scrub that ignores the majority", "0.6.0", roles=(Role.HEAD,))
-    IDENTITIES = Row(
-        "a replaced volume, or one that has kept its backups in a compaction,",
-        "0.6.0",
-        Scope.ALL,
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.identity,
-    )
-    POLICIES = Row(
-        "a protected volume, a policy or `--standby any`",
-        "0.6.0",
-        Scope.ALL,  # storage hosts record the flag, and an import checks it on the head
-        roles=(Role.MANAGER,),
-        volumes=lambda volume: volume.protected or ANY_HEAD in volume.standby,
-        cluster=lambda cluster: cluster.policies,
-    )
-    HOST_PROCEDURES = Row("replacing a node, or stopping the cluster,", "0.6.0", Scope.MANAGERS)
-    SNAPSHOT_GROUPS = Row(
-        "a snapshot of several volumes at one instant",
-        "0.6.0",
-        Scope.ONLINE,  # storage hosts record the group for a rebuild of the database
-        roles=(Role.MANAGER,),
-        volumes=lambda volume: volume.pool and volume.pool.group,
-    )
-    BAD_SECTORS = Row("the repair of bad sectors", "0.7.0", roles=(Role.HEAD, Role.STORAGE))
-    LOST_BLOCKS = Row(
-        "a volume whose legs lack blocks",
-        "0.7.0",
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.lacks_blocks,
-    )
-    SPLIT_BRAINS = Row(
-        "the second volume of a split brain",
-        "0.7.0",
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: volume.split_from,
-    )
-    SHARE_OPTIONS = Row(
-        "a share with named streams, Time Machine, a domain, read-only users, `insecure` or"
-        " `all_squash`",
-        "0.7.0",
-        Scope.ALL,  # storage hosts record them for a rebuild of the database
-        roles=_MANAGER_AND_HEAD,
-        volumes=lambda volume: (
-            volume.serving and volume.serving.share and volume.serving.share.needs_level_5
-        ),
-        for_repair=False,
-    )
-    SHARE_SESSIONS = Row("listing or ending SMB sessions", "0.7.0", roles=(Role.HEAD,))
     SALVAGE = Row(
         "salvaging lost blocks",
         "0.8.0",
@@ -180,14 +128,10 @@ class Capability(Enum):
 
 _BY_NAME: Final = {each.name.lower(): each for each in Capability}
 
-# Every peer has these, but managers of 0.5.0 and 0.6.0 still check for them.
+# Every peer has these, but managers of 0.7.0 and 0.8.0 still check for them.
 _BASELINE: Final = (
-    "mirror", "layout_changes", "pools", "device_changes", "iscsi_exports", "nvme_exports",
-    "several_managers", "parity", "unzeroed_pools", "thin_clones", "guest_disks", "labels",
-    "placement", "shared_volumes", "encryption", "write_back", "mounts", "backups", "secret_nqn",
-    "awaiting_hosts", "replacing_changes", "sealing", "patches", "shared_write_back",
-    "backup_comparison", "standby_volumes", "scrub_choice", "store_options", "bucket_host_names",
-    "deferred_deletion", "node_settings", "compaction",
+    "scrub_without_vote", "identities", "policies", "host_procedures", "snapshot_groups",
+    "bad_sectors", "lost_blocks", "split_brains", "share_options", "share_sessions",
 )  # fmt: skip
 
 REPORTED_NAMES: Final = (*_BASELINE, *(name for name, each in _BY_NAME.items() if each.row.release))

@@ -98,7 +98,7 @@ def schedule(
         }
         if not off and given.get("every_s") != 0:
             changes = {name: _with_settings(client, each, given) for name, each in changes.items()}
-        send_settings(client, options.apply_each(changes), ())
+        send_settings(client, options.apply_each(changes))
         if options.dry_run:
             print_accepted()
             return

@@ -15,7 +15,7 @@ from vastskyd.cli.commands.cluster.key import key
 from vastskyd.cli.commands.cluster.recover import recover
 from vastskyd.cli.completion import node_names
 from vastskyd.cli.connect import Client, ask_local, connect
-from vastskyd.cli.job_wait import change_now, change_settings, check_request, start_job
+from vastskyd.cli.job_wait import change_now, check_request, start_job
 from vastskyd.cli.notices import warn
 from vastskyd.cli.options import (
     Choice,
@@ -29,7 +29,6 @@ from vastskyd.cli.options import (
 )
 from vastskyd.cli.outcome import excused, outcome, wants_json
 from vastskyd.cli.output.text import print_json, print_result, say
-from vastskyd.cli.validation import is_unknown_request
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import (
@@ -182,16 +181,11 @@ def set_(
 
 
 def _send_settings(client: Client, request: requests.SetCluster, options: RequestOptions) -> None:
-    """Sends one request. Only an older release gets one for each setting."""
-    text, parts = "set cluster settings: done", request.parts()
+    """A single setting keeps its own method, which polkit rules may name."""
+    first, *others = request.parts().values()
     view = partial(client.ask, requests.ShowStatus(), views.ClusterStatus)
-    if len(parts) > 1:
-        try:
-            return change_now(client, request, options, text, view=view)
-        except VastskyError as error:
-            if not is_unknown_request(error):
-                raise
-    return change_settings(client, parts, options, text, view=view)
+    text = "set cluster settings: done"
+    change_now(client, request if others else first, options, text, view=view)
 
 
 def _warn_without_space(client: Client) -> None:

@@ -1,7 +1,6 @@
 """Defines `vastskyctl cluster recover`."""
 
 import time
-from contextlib import suppress
 
 import click
 
@@ -61,8 +60,7 @@ def recover(
             request = requests.FinishRecovery(without_missing=without_missing, abandon=abandon)
             view = _rebuild(client, view, request, again=again, yes=yes)
         elif again and not view.why:
-            with suppress(ConflictError):  # an older manager has no such preview
-                view = client.ask(requests.ShowRecovery(again=True), views.RecoveryView)
+            view = client.ask(requests.ShowRecovery(again=True), views.RecoveryView)
     if wants_json():
         print_json(view, changed=bool(view.why) or not dry_run)
     elif dry_run and not view.why:

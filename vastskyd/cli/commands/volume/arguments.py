@@ -195,16 +195,12 @@ def this_head(client: Client) -> NodeId:
     return NodeId(here.node)
 
 
-def check_head(
-    client: Client, head: str, key_id: str = "", settings: tuple[object, ...] = ()
-) -> None:
-    """Checks a head for a volume or settings that do not exist yet, which a dry run cannot do."""
+def check_head(client: Client, head: str, key_id: str = "") -> None:
+    """Checks a head for a volume that does not exist yet, which a dry run cannot do."""
     for node in client.ask(requests.ListNodes(node=head), views.NodeList).nodes:
         if Role.HEAD not in node.roles:
             raise ConflictError(
                 f"{head} does not have the head role", hint="`vastskyctl node list` shows the roles"
             )
-        if lacking := " and ".join(each for each in node.unsupported if each in settings):
-            raise ConflictError(f"{head} does not support {lacking}", hint="choose another head")
         if key_id and node.state == "online" and key_id not in node.key_ids:
             raise ConflictError(f"{head} lacks the volume's key {key_id}", hint=load_hint(head))

@@ -153,7 +153,7 @@ def compact(name: str, wait: bool, options: RequestOptions) -> None:
     request = requests.CompactVolume(volume=name)
     with connect() as client:
         if not (volume := ask_volume(client, name)).head:
-            _announce_compaction(client, volume)
+            announce_new_id(volume)
         if wait or options.no_wait or options.dry_run:
             start_job(client, request, options)
             return
@@ -166,15 +166,6 @@ def compact(name: str, wait: bool, options: RequestOptions) -> None:
         report_end(job)
     elif not wants_json():
         say(f"volume {job.about} can be attached; its space returns when job {job.id} ends")
-
-
-def _announce_compaction(client: Client, volume: views.VolumeView) -> None:
-    announce_new_id(volume)
-    if volume.backups and volume.identity in ("", volume.id):
-        nodes = client.ask(requests.ListNodes(), views.NodeList).nodes
-        if any(node.version == "0.5.0" for node in nodes):
-            say("while a host runs 0.5.0, its backups start again: the existing ones never expire,"
-                " and standby volumes must be created again", err=True)  # fmt: skip
 
 
 class _PendingSnapshot:

@@ -7,7 +7,7 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from vastskyd.cli.commands.volume.arguments import ask_volume, check_head, name_argument
+from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
 from vastskyd.cli.commands.volume.layout_options import (
     NO_LEGS,
     Legs,
@@ -17,13 +17,11 @@ from vastskyd.cli.commands.volume.layout_options import (
 )
 from vastskyd.cli.completion import class_names, standby_names
 from vastskyd.cli.connect import Client, connect
-from vastskyd.cli.job_wait import change_now, change_settings, send_settings, start_job
+from vastskyd.cli.job_wait import change_now, start_job
 from vastskyd.cli.options import DURATION, Choice, RequestOptions, job_options, not_empty, option
-from vastskyd.cli.validation import is_unknown_request, validate
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transport
-from vastskyd.model.errors import ConflictError, VastskyError
 
 
 @click.command("set")
@@ -146,38 +144,11 @@ def _with_schedule(
 
 
 def _send(client: Client, request: requests.SetVolume, options: RequestOptions) -> None:
-    """Sends one request. Only an older release gets one for each setting, with the job last."""
-    name, parts = request.volume, options.apply_each(request.parts())
-    whole = options.apply(request) if len(parts) > 1 else next(iter(parts.values()))
-    job = parts.pop("copies", None) or parts.pop("class", None)
-    text, view = f"set {name}: done", partial(ask_volume, client, name)
-    try:
-        if job is None:
-            return change_now(client, whole, options, text, view=view)
-        return start_job(client, whole, options)
-    except VastskyError as error:
-        if not is_unknown_request(error):
-            raise
-    dependent = _check_combination(client, request)
-    if job is None:
-        return change_settings(client, parts, options, text, view=view, dependent=dependent)
-    if not job.dry_run:
-        validate(client, job)
-    send_settings(client, parts, dependent)
-    return start_job(client, job, options)
-
-
-def _check_combination(client: Client, request: requests.SetVolume) -> tuple[str, ...]:
-    """Checks what the separate dry runs of an older release do not see. Returns the parts whose
-    dry run would fail only because an earlier part is not applied yet."""
-    settings = (request.layout, request.transport, request.shared and "shared")
-    for head in request.standby or ():
-        check_head(client, head, settings=settings)
-    if request.cache is not CacheMode.WRITE_BACK or request.transport is None:
-        return ()
-    now = ask_volume(client, request.volume)
-    if request.transport is not Transport.NBD:
-        message = f"volume {now.name} cannot use write-back with these settings"
-        raise ConflictError(message, hint="write-back needs --transport nbd")
-    is_suitable = now.layout is Layout.RAID1 and now.copies > 1 and now.service is None
-    return ("cache",) if is_suitable and request.transport is not now.transport else ()
+    """A single setting keeps its own method, which polkit rules may name."""
+    name, parts = request.volume, request.parts()
+    whole = request if len(parts) > 1 else next(iter(parts.values()))
+    if "copies" in parts or "class" in parts:
+        start_job(client, whole, options)
+    else:
+        view = partial(ask_volume, client, name)
+        change_now(client, whole, options, f"set {name}: done", view=view)

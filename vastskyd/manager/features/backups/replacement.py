@@ -12,14 +12,12 @@ from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.new_ids import new_volume_id
 from vastskyd.manager.state.pools import is_thin
 from vastskyd.manager.state.space.geometry import full_copies
-from vastskyd.manager.state.support import all_managers, check_cluster
 from vastskyd.manager.state.volumes import WAIT_HINT, check_created, check_detached, check_name_free
 from vastskyd.model.api.requests import ReplaceVolume
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.volume_settings import BACKED_UP, KEPT_BY_REPLACEMENT, values_of
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import MIB
 
 
@@ -63,7 +61,6 @@ def _losses(old: Volume, new: Volume) -> Iterator[str]:
 def _check(context: PlanningContext, old: Volume, new: Volume) -> None:
     if old.id == new.id:
         raise InvalidError(f"volume {old.name} cannot replace itself")
-    check_cluster(context, Capability.IDENTITIES, also=all_managers(context))
     check_created(new)
     for volume in (old, new):
         check_detached(volume)

@@ -14,7 +14,6 @@ from vastskyd.manager.state.services import is_stopped, mount_problem, service_r
 from vastskyd.model.api.views import StoreState
 from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import LegCondition, ServiceReport, VolumeCondition
 
 
@@ -23,9 +22,6 @@ def current_report(context: PlanningContext, volume: Volume) -> ServiceReport | 
     report, wanted = service_report(context, volume), object_service(context.records, volume)
     if report is None or volume.serving is None or report.settings != volume.serving.digest():
         return None
-    head = head_of(volume)
-    if wanted and head and not context.node_status[head].has(Capability.SPLIT_BRAINS):
-        wanted = wanted.at_level_4()
     # Until its file system exists, a volume is only mounted.
     is_creating = volume.serving.mount is not None and volume.serving.mount.create
     digest = "" if wanted is None or is_creating else wanted.digest()

@@ -22,7 +22,6 @@ from vastskyd.manager.state.leg_status import may_be_outdated, recorded_legs, vo
 from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_data_bytes
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.split_brains import check_one_history
-from vastskyd.manager.state.support import all_managers, check_reported, hosts_without
 from vastskyd.manager.state.volumes import WAIT_HINT, check_detached
 from vastskyd.model.api.requests import CloneVolume, CompactVolume
 from vastskyd.model.api.views import VolumeView
@@ -34,7 +33,6 @@ from vastskyd.model.cluster.records import Segment, Volume
 from vastskyd.model.cluster.volume_settings import KEPT_BY_COMPACTION, values_of
 from vastskyd.model.errors import BusyError, CancelledError, ConflictError, DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.units import MIB, format_size
 
 _PREFIX = "compacting-"
@@ -50,11 +48,9 @@ def compact_volume(context: PlanningContext, request: CompactVolume) -> Job:
         return context.instant_job(JobKind.CHANGE, source.id, source.name, outcome)
     _prepare_source(context, source)
     source = context.records.volumes[source.id]
-    check_reported(context, all_managers(context))  # their releases decide about the identity
     clone_request = CloneVolume(volume=source.id, name=_PREFIX + source.id, near=source.home or "")
     values = values_of(source, KEPT_BY_COMPACTION) | {"name": clone_request.name, "backups": ()}
-    if not hosts_without(context, Capability.IDENTITIES):
-        values["identity"] = source.repository
+    values["identity"] = source.repository
     clone = replace(add_clone(context, clone_request, compacts=True), **values)
     context.records.update(clone, replaces=Replacement(source=source.id, name=source.name))
     return context.start_job(JobKind.COMPACT, clone.id, source.name, missing_bytes(context, clone))

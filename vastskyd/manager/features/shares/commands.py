@@ -16,11 +16,10 @@ from vastskyd.manager.commands.service_heads import choose_heads, with_head
 from vastskyd.manager.commands.volumes import attach_volume, create_volume, detach_volume
 from vastskyd.manager.features.shares.domain import changed_domain, check_dns, new_domain
 from vastskyd.manager.features.shares.rules import start_share_job
-from vastskyd.manager.features.shares.state import check_options, find_share, is_share
+from vastskyd.manager.features.shares.state import find_share, is_share
 from vastskyd.manager.rules.deletion import check_deletion, check_no_clones
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.support import hosts_without, reported_hosts
 from vastskyd.manager.state.volumes import name_taken
 from vastskyd.model.api import requests
 from vastskyd.model.api.views import NfsAccess
@@ -44,7 +43,6 @@ from vastskyd.model.errors import (
 )
 from vastskyd.model.ids import volume_name
 from vastskyd.model.join_file import account_of
-from vastskyd.model.state.capabilities import Capability
 
 
 def create_share(context: PlanningContext, request: requests.CreateShare) -> Job:
@@ -99,11 +97,10 @@ def _record_share(
         nfs=_networks(request.nfs),
         smb=request.smb or bool(request.domain_join),
         domain=new_domain(context, request),
-        streams=not reported_hosts(context, hosts_without(context, Capability.SHARE_OPTIONS)),
+        streams=True,
         time_machine=request.time_machine,
     )
     _check(volume.name, address, share)
-    check_options(context, Share(), share)
     serving = Serving(
         initiators=(),
         user="",
@@ -134,7 +131,6 @@ def set_share(context: PlanningContext, request: requests.SetShare) -> Job:
         domain=changed_domain(context, volume.name, old.domain, request),
     )
     _check(volume.name, address, share)
-    check_options(context, old, share)
     gateway = serving.gateway if request.gateway is None else request.gateway
     serving = msgspec.structs.replace(
         serving, address=address, gateway=checked_gateway(address, gateway), share=share

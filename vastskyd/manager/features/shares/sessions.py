@@ -7,14 +7,12 @@ from collections.abc import Callable
 from vastskyd.manager.features.shares.state import find_share
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
-from vastskyd.manager.state.support import check_hosts
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.serving import MOUNT_ROOT, Share
 from vastskyd.model.errors import ConflictError, InvalidError, UnreachableError
 from vastskyd.model.join_file import account_of
 from vastskyd.model.protocol.peer_requests import FindSessions
 from vastskyd.model.record import Record
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.ports.peers import Peers
 
 _ANSWER_S = 20.0
@@ -45,7 +43,6 @@ async def query_sessions(
         )
     if not context.node_status[on.head].online:
         raise UnreachableError(f"head {on.head} is unreachable", hint=unreachable_hint(on.head))
-    check_hosts(context, Capability.SHARE_SESSIONS, [on.head])
     return await peers.call(on.head, query, _ANSWER_S)
 
 

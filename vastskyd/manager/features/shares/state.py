@@ -1,11 +1,9 @@
 """Finds shares among the volumes, and checks that the hosts support their settings."""
 
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import check_cluster
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.serving import Serving, Share
 from vastskyd.model.errors import NotFoundError
-from vastskyd.model.state.capabilities import Capability
 
 _LIST_HINT = "`vastskyctl share list` shows the shares"
 
@@ -23,9 +21,3 @@ def find_share(context: PlanningContext, text: str) -> tuple[Volume, Serving, Sh
     if volume.serving is None or volume.serving.share is None:
         raise NotFoundError(f"volume {volume.name} is not a share", hint=_LIST_HINT)
     return volume, volume.serving, volume.serving.share
-
-
-def check_options(context: PlanningContext, old: Share, new: Share) -> None:
-    """Raises ConflictError if a host would ignore a setting."""
-    if new.needs_level_5 and not (old.needs_level_5 or new.streams):
-        check_cluster(context, Capability.SHARE_OPTIONS, "this option")

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 import msgspec
 
 from vastskyd.manager.features.shares.rules import start_share_job
-from vastskyd.manager.features.shares.state import check_options, find_share
+from vastskyd.manager.features.shares.state import find_share
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.api.requests import AddShareUser, RemoveShareUser, SetSharePassword
 from vastskyd.model.cluster.jobs import Job
@@ -74,6 +74,5 @@ def _put(context: PlanningContext, volume: Volume, users: Iterable[ShareUser]) -
     _, serving, old = find_share(context, volume.id)
     share = msgspec.structs.replace(old, users=tuple(sorted(users, key=lambda user: user.name)))
     check_share(volume.name, share)
-    check_options(context, old, share)
     volume = context.records.update(volume, serving=msgspec.structs.replace(serving, share=share))
     return start_share_job(context, volume)

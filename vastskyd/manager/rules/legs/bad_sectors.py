@@ -22,7 +22,6 @@ from vastskyd.model.cluster.lost_ranges import (
 from vastskyd.model.cluster.records import Layout, Segment, Severity, Volume
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ranges import Range, difference, merged, total_bytes
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import (
     LegCondition,
     LegStatus,
@@ -38,8 +37,8 @@ _OUTSIDE = {IN_METADATA: LostPlace.METADATA, IN_POOL: LostPlace.POOL}
 
 def follow_bad_sectors(context: PlanningContext) -> None:
     for before in context.volumes():
-        status, on = volume_status(context, before), before.attachment
-        if not (status and on and context.node_status[on.head].has(Capability.BAD_SECTORS)):
+        status = volume_status(context, before)
+        if not (status and before.attachment):
             continue
         volume, is_complete = before, status.condition is VolumeCondition.ACTIVE
         if volume.holders != status.holders:

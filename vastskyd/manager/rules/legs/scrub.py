@@ -14,7 +14,6 @@ from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
 from vastskyd.manager.state.context import PlanningContext, disk_name, find_disk
 from vastskyd.manager.state.leg_status import active_legs, is_attached
 from vastskyd.manager.state.node_status import host_error
-from vastskyd.manager.state.support import check_hosts
 from vastskyd.manager.state.waits import Obstacle
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
@@ -36,7 +35,6 @@ from vastskyd.model.errors import (
     from_code,
 )
 from vastskyd.model.ids import DiskId, ExtentId, VolumeId
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import ScrubState, ScrubStatus, SegmentStatus
 from vastskyd.model.times import has_passed
 from vastskyd.model.units import format_size
@@ -50,7 +48,6 @@ TRIES_MAX = 3
 # The shortest time between a scrub that failed or skipped a segment, and the next.
 AGAIN_S = 86_400.0
 
-_WITHOUT_VOTE = Capability.SCRUB_WITHOUT_VOTE
 _DISKS_BUSY = "its disks are busy with rebuilds or other scrubs"
 _ADVICE = (
     "verify the data there with a file system check or application checksums, rewrite what is "
@@ -70,7 +67,7 @@ def begin_scrub(
     keep: str = "",
 ) -> Job:
     """Starts a scrub. Only a user may ask for `rewrite_parity`: it makes wrong data look right."""
-    kept = _kept_legs(context, volume, attachment, keep) if keep else ()
+    kept = _kept_legs(context, volume, keep) if keep else ()
     total_bytes = sum(segment.length_bytes for segment in volume.segments)
     job = context.start_job(JobKind.SCRUB, volume.id, volume.name, total_bytes)
     scrub = Scrub(
@@ -80,9 +77,7 @@ def begin_scrub(
     return job
 
 
-def _kept_legs(
-    context: PlanningContext, volume: Volume, attachment: Attachment, name: str
-) -> tuple[ExtentId, ...]:
+def _kept_legs(context: PlanningContext, volume: Volume, name: str) -> tuple[ExtentId, ...]:
     """Returns the in-sync legs on the node or disk, at most one of each segment."""
     records, show = context.records, f"`vastskyctl volume show {volume.name}` lists its legs"
     if any(segment.parity for segment in volume.segments):
@@ -98,8 +93,6 @@ def _kept_legs(
             f"volume {volume.name} has several copies on {name}",
             hint=f"name a disk with --keep {name}:PATH; {show}",
         )
-    if volume.copies > 2:
-        check_hosts(context, _WITHOUT_VOTE, [attachment.head])
     return tuple(extent for legs in found for extent in legs)
 
 
@@ -140,13 +133,7 @@ def _may_scrub_detached(context: PlanningContext, volume: Volume) -> bool:
     heads = sum(Role.HEAD in node.roles for node in context.records.nodes.values())
     running = len(context.all_running_jobs(JobKind.SCRUB))
     has_turn = volume.attachment is not None or running < heads
-    statuses = (context.node_status[node] for node in context.records.nodes)
-    # With an older release, a scrub can cost a leg for each bad sector.
-    return (
-        has_turn
-        and all(s.has(Capability.BAD_SECTORS) for s in statuses if s.seen)
-        and all(segment.initialised for segment in volume.segments)
-    )
+    return has_turn and all(segment.initialised for segment in volume.segments)
 
 
 def _is_due(context: PlanningContext, volume: Volume) -> bool:
@@ -247,10 +234,6 @@ def _obstacle(context: PlanningContext, volume: Volume, scrub: Scrub) -> str:
         return f"a leg of segment {segment.index} is being moved"
     if segment.change is not None:
         return f"the layout of segment {segment.index} is being changed"
-    may_outvote = len(segment.legs) > 2 and not segment.parity
-    head = context.node_status[attachment.head]
-    if may_outvote and (segment.undecided_bytes or scrub.keep) and not head.has(_WITHOUT_VOTE):
-        return f"its head {attachment.head} would trust a doubtful majority, and needs an upgrade"
     reported = _segment_status(context, volume, scrub)
     good = set(segment.in_sync())
     if reported is not None:  # without a report yet, a running scrub continues

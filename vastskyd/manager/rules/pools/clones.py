@@ -21,7 +21,6 @@ from vastskyd.model.cluster.pools import (
     Pool,
     StepKind,
     ThinClone,
-    overflow_message,
     thin_clone_devices,
     tree_bytes,
 )
@@ -131,12 +130,9 @@ def _follow_overflow(context: PlanningContext, volume: Volume, source: CloneSour
     status, clone = volume_status(context, volume), context.records.volumes.get(source.clone)
     if clone is None or status is None:
         return
-    if status.pool is not None and status.pool.failed_device == source.device:
-        needed_bytes = status.pool.needed_bytes
-    elif (text := status.message.removeprefix(overflow_message(source.device))).isdecimal():
-        needed_bytes = int(text)
-    else:
+    if status.pool is None or status.pool.failed_device != source.device:
         return
+    needed_bytes = status.pool.needed_bytes
     try:
         _extend(context, volume, source, clone, needed_bytes)
     except (NoSpaceError, ConflictError) as error:

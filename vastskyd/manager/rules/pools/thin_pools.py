@@ -41,7 +41,6 @@ from vastskyd.model.cluster.records import AttachmentState, Severity, Volume
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId
-from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.reported_state import PoolReport
 from vastskyd.model.times import has_passed
 from vastskyd.model.units import format_size
@@ -289,11 +288,9 @@ def _member_error(
     hint = "no snapshot of the group was kept; try again"
     if group_epoch(volume) != member.epoch:
         return ConflictError("it was attached, detached or moved meanwhile", hint=hint)
-    if member.epoch and volume.attachment and (status := volume_status(context, volume)):
-        if not context.node_status[volume.attachment.head].has(Capability.SNAPSHOT_GROUPS):
-            return ConflictError("its head was downgraded", hint=hint)
-        if status.pool and status.pool.failed_device == member.device:
-            return DeviceError(status.message, hint=hint)
+    status = volume_status(context, volume) if member.epoch and volume.attachment else None
+    if status and status.pool and status.pool.failed_device == member.device:
+        return DeviceError(status.message, hint=hint)
     if has_passed(_GROUP_WAIT_S, snapshot.made_s, context.wall_s):
         return BusyError(f"its group was not ready within {_GROUP_WAIT_S:g} s", hint=hint)
     return _space_error(context, volume, snapshot)
