@@ -60,8 +60,9 @@ async def test_status_names_a_volume_without_a_log(cluster: SimCluster) -> None:
 @pytest.mark.parametrize("is_attached", [True, pytest.param(False, marks=pytest.mark.long)])
 @simulated(lambda: parity_cluster(0, 2))
 async def test_the_rebuild_waits_for_the_administrator(
-    cluster: SimCluster, is_attached: bool
+    cluster: SimCluster, is_attached: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("vastskyd.head.planning.assembly.REFUSES_WRITES", "has another message")
     head, other = await degrade(cluster)
     segment = cluster.state_of("v").segments[0]
     source = cluster.state().extents[segment.in_sync()[0]]

@@ -70,6 +70,7 @@ from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
 from vastskyd.model.state.reported_state import (
     REFUSES_WRITES,
     LegCondition,
+    VolumeCause,
     VolumeCondition,
     VolumeStatus,
 )
@@ -155,7 +156,10 @@ def plan_volume(
     there = (device is not None and device.usable) if spec.exposed else _runs(draft, segments)
     condition = VolumeCondition.ACTIVE if there else VolumeCondition.ASSEMBLING
     message = "" if there else draft.waits_for
-    status = _with_failure(_status(spec, active, condition, message), spec, segments)
+    status = _status(spec, active, condition, message)
+    if message and draft.cause:
+        status = msgspec.structs.replace(status, cause=draft.cause.value)
+    status = _with_failure(status, spec, segments)
     if spec.id in observed.volumes:
         size_bytes = observed.volumes[spec.id].size_bytes
         size_bytes += HEADER_BYTES if spec.crypt and size_bytes and not spec.shared else 0
@@ -251,10 +255,12 @@ def _with_failure(
     ]
     if not broken:
         return status
+    refuses = any(s.array and s.array.refuses_writes and not s.array.broken for s in segments)
     return msgspec.structs.replace(
         status,
         condition=VolumeCondition.FAILED,
         message=broken[0],
+        cause=VolumeCause.REFUSES_WRITES.value if refuses else "",
         error_code=DeviceError.code,
         hint=f"run `vastskyctl volume detach {spec.name}`, and attach it again",
     )

@@ -28,7 +28,7 @@ from vastskyd.manager.state.leg_status import leg_statuses, required_segments, v
 from vastskyd.manager.state.pools import has_metadata, is_growing, pool_report
 from vastskyd.manager.state.space.marks import new_legs, targets_of
 from vastskyd.manager.state.space.reserve import evacuation_shortage
-from vastskyd.manager.state.waits import Copying, Lack, Obstacle, Waiting, joined
+from vastskyd.manager.state.waits import Copying, Lack, Obstacle, Outage, Waiting, joined
 from vastskyd.model.api.requests import JobStarted
 from vastskyd.model.cluster.disks import Extent, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
@@ -400,7 +400,7 @@ def maintenance_obstacle(context: PlanningContext, job: Job) -> str:
     node = context.records.node(job.subject)
     reasons = obstacles(context, node, node.maintenance) if node.maintenance else ()
     # Moves are the job's own work, even while they wait for a head.
-    lasting = "; ".join(each for each in reasons if type(each) in (Waiting, Lack))
+    lasting = "; ".join(each for each in reasons if type(each) in (Waiting, Lack, Outage))
     is_checked = node.maintenance and node.maintenance.replacing  # a shortage refuses the request
     leaving = legs_of(context, node) if job.total_bytes and not is_checked else ()
     return lasting or evacuation_shortage(context, leaving) or awaited_return(context, node)

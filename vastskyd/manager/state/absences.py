@@ -12,7 +12,7 @@ from vastskyd.manager.state.first_reports import (
 )
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import join_names
-from vastskyd.manager.state.waits import Lack
+from vastskyd.manager.state.waits import Outage
 from vastskyd.model.cluster.disks import SERVING, DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, Node, Volume
@@ -175,7 +175,8 @@ def waiting_for_nodes(context: PlanningContext, nodes: Iterable[NodeId]) -> str:
     """Returns a message that names the unreachable nodes; empty if all are online."""
     offline = sorted({node for node in nodes if not context.node_status[node].online})
     verb = "is" if len(offline) == 1 else "are"
-    return Lack(f"waiting for {', '.join(offline)}, which {verb} unreachable") if offline else ""
+    message = Outage(f"waiting for {', '.join(offline)}, which {verb} unreachable")
+    return message if offline else ""
 
 
 def waiting_for_disks(context: PlanningContext, extents: Iterable[ExtentId]) -> str:
@@ -183,7 +184,7 @@ def waiting_for_disks(context: PlanningContext, extents: Iterable[ExtentId]) -> 
     is out of service; empty if all are usable."""
     disks = [disk for disk in map(context.records.disk_of, extents) if disk is not None]
     lost = (
-        Lack(f"waiting for disk {disk_name(disk)}, which is {disk.state}")
+        Outage(f"waiting for disk {disk_name(disk)}, which is {disk.state}")
         for disk in disks
         if disk.state not in SERVING
     )

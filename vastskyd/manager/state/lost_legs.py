@@ -18,13 +18,12 @@ from vastskyd.model.cluster.records import Attachment, AttachmentState, LegState
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.model.state.quorum import (
-    MAY_BE_STALE,
     recovery_candidates,
     recovery_quorum,
     recovery_set,
     spare_legs,
 )
-from vastskyd.model.state.reported_state import ExtentCondition, VolumeStatus
+from vastskyd.model.state.reported_state import ExtentCondition, VolumeCause, VolumeStatus
 
 _RESTORE = "restore the missing hosts or disks; or, if they are permanently lost,"
 _POWER_OFF = "power off any unreachable head of the volume"
@@ -133,7 +132,7 @@ def stale_leg_advice(context: PlanningContext, volume: Volume, note: str) -> str
 
 def assembly_message(context: PlanningContext, volume: Volume, status: VolumeStatus) -> str:
     """Returns the head's message with advice. A head cannot tell a lost leg from a late one."""
-    if not status.message.endswith(MAY_BE_STALE):
+    if not status.has_cause(VolumeCause.STALE_LEG):
         return status.message
     legs = (leg for segment in required_segments(volume) for leg in segment.in_sync())
     if all(_can_connect(context, leg) for leg in legs):

@@ -18,7 +18,12 @@ class Lack(Obstacle):
     """A host, a disk or space is missing now, of which a dry run warns."""
 
 
+class Outage(Lack):
+    """A host is unreachable or a disk is out of service, and may return."""
+
+
 def joined(*parts: str, by: str = "") -> str:
     """Joins the parts into a message of the most serious class among them."""
     kinds = {type(each) for each in parts if each}
-    return next((each for each in (Lack, Obstacle, Waiting) if each in kinds), str)(by.join(parts))
+    by_severity = (Lack, Outage, Obstacle, Waiting)
+    return next((each for each in by_severity if each in kinds), str)(by.join(parts))

@@ -279,8 +279,19 @@ class SegmentStatus(SparseRecord):
     """No leg can read some of its blocks."""
 
 
-REFUSES_WRITES = "refuses writes: its last in-sync leg had an I/O error"
-"""Ends the message of a volume that has failed for this reason, in all releases."""
+class VolumeCause(StrEnum):
+    """Why a volume is not active, where the manager acts on the reason."""
+
+    REFUSES_WRITES = "refuses-writes"
+    STALE_LEG = "stale-leg"
+
+
+# Releases before 0.9.0 neither send nor read the cause, and have these messages instead.
+_OLD_ENDINGS = {
+    VolumeCause.REFUSES_WRITES: "refuses writes: its last in-sync leg had an I/O error",
+    VolumeCause.STALE_LEG: "may be stale, because the volume was not detached there",
+}
+REFUSES_WRITES = _OLD_ENDINGS[VolumeCause.REFUSES_WRITES]
 
 
 class VolumeCondition(StrEnum):
@@ -384,6 +395,7 @@ class VolumeStatus(SparseRecord):
         "holders": 6,
         "salvage": 6,
         "blocking": 6,
+        "cause": 7,
     }
 
     id: VolumeId
@@ -414,6 +426,11 @@ class VolumeStatus(SparseRecord):
     """One for each `raid1` segment whose legs may lack blocks."""
     salvage: SalvageStatus | None = None
     blocking: tuple[BlockingSector, ...] = ()
+    cause: str = ""
+    """A `VolumeCause`, if one applies. It is a string so that later releases can add values."""
+
+    def has_cause(self, cause: VolumeCause) -> bool:
+        return self.cause == cause if self.cause else self.message.endswith(_OLD_ENDINGS[cause])
 
     @property
     def has_bad_sectors(self) -> bool:

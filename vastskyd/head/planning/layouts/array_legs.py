@@ -26,7 +26,7 @@ from vastskyd.model.state.quorum import (
     recovery_quorum,
     stale_leg_note,
 )
-from vastskyd.model.state.reported_state import LegCondition, LegStatus
+from vastskyd.model.state.reported_state import LegCondition, LegStatus, VolumeCause
 from vastskyd.ports.md import MdArray, MemberState
 
 
@@ -163,6 +163,7 @@ def legs_to_start(
         need = 1
     late = [leg.node for leg in expected if leg.extent in draft.awaited and not leg.condemned]
     suspect = {leg.extent: leg.node for leg in committed if leg.suspect}
+    cause = None
     if len(there) + others < need:
         why = f", {need} needed"
     elif late or (patient and comes):
@@ -170,11 +171,11 @@ def legs_to_start(
     elif segment.spec.initialised and not (
         parity or has_all_writes(len(committed), found, suspect)
     ):
-        why = f"; {stale_leg_note(suspect.values())}"
+        why, cause = f"; {stale_leg_note(suspect.values())}", VolumeCause.STALE_LEG
     else:
         return there
     draft.wait_for(
-        segment.spec, f"{len(there)} of {len(committed)} in-sync legs are connected{why}"
+        segment.spec, f"{len(there)} of {len(committed)} in-sync legs are connected{why}", cause
     )
     return None
 

@@ -11,6 +11,7 @@ from vastskyd.head.planning.observed import LegFailure, ObservedDevices, Observe
 from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.desired_state import SegmentSpec, VolumeSpec
+from vastskyd.model.state.reported_state import VolumeCause
 
 
 @dataclass
@@ -30,18 +31,20 @@ class Draft:
     waits_for: str = ""
     journals: Mapping[int, ObservedSegment] = field(default_factory=dict)
     is_target: bool = False
+    cause: VolumeCause | None = None  # of `waits_for`
 
-    def wait(self, reason: str) -> None:
-        self.waits_for = self.waits_for or reason
+    def wait(self, reason: str, cause: VolumeCause | None = None) -> None:
+        if not self.waits_for:
+            self.waits_for, self.cause = reason, cause
 
-    def wait_for(self, segment: SegmentSpec, reason: str) -> None:
+    def wait_for(self, segment: SegmentSpec, reason: str, cause: VolumeCause | None = None) -> None:
         """Names the segment or journal. The volume never waits for a layout change's journal."""
         if not is_journal(segment.index):
-            self.wait(f"segment {segment.index}: {reason}")
+            self.wait(f"segment {segment.index}: {reason}", cause)
         elif not self.waits_for:
             for each in self.spec.segments:
                 if each.parity is not None and each.parity.journal == segment.index:
-                    self.wait(f"the journal of segment {each.index}: {reason}")
+                    self.wait(f"the journal of segment {each.index}: {reason}", cause)
 
     def only_connects(self) -> bool:
         """Returns whether all planned actions run in the background."""

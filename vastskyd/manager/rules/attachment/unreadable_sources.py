@@ -12,7 +12,7 @@ from vastskyd.manager.state.leg_status import leg_statuses, volume_status
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import AttachmentState, Segment, Severity, Volume
 from vastskyd.model.errors import DeviceError
-from vastskyd.model.state.reported_state import REFUSES_WRITES
+from vastskyd.model.state.reported_state import VolumeCause
 
 
 def suspend_failed_rebuilds(context: PlanningContext) -> None:
@@ -33,7 +33,7 @@ def suspend_failed_rebuilds(context: PlanningContext) -> None:
                 _suspend(context, context.records.volumes[volume.id], segment)
         if on.mending and failed:
             begin_attachment(context, context.records.volumes[volume.id], on.head, mending=True)
-        elif not on.mending and status.message.endswith(REFUSES_WRITES):
+        elif not on.mending and status.has_cause(VolumeCause.REFUSES_WRITES):
             message = f"volume {volume.name}: writes have failed after a read error, so its writers"
             message += " are killed and it is attached again"
             context.event(Severity.ERROR, "source-unreadable", volume.id, message)

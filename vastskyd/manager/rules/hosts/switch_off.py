@@ -35,7 +35,7 @@ from vastskyd.manager.state.space.geometry import count_domains
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.uses import use_on
-from vastskyd.manager.state.waits import Lack, Obstacle, Waiting, joined
+from vastskyd.manager.state.waits import Lack, Obstacle, Outage, Waiting, joined
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
@@ -224,7 +224,8 @@ def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) 
 
 def stuck_data(context: PlanningContext, node: Node) -> list[str]:
     """Returns the reasons why not all legs of a node that is being emptied can move."""
-    found = [e for e in _remaining_data(context, node) if not e.startswith(("moving", "waiting"))]
+    obstacles = (each for each in _remaining_data(context, node) if isinstance(each, Obstacle))
+    found = [str(each) for each in obstacles if not isinstance(each, Outage)]
     return found or list(filter(None, [evacuation_shortage(context, legs_of(context, node))]))
 
 
