@@ -786,6 +786,15 @@
         <annotation name="org.gtk.GDBus.DocString" value="A human-readable message, as in the property Message." />
       </arg>
     </signal>
+    <signal name="ImportantWarning">
+      <annotation name="org.gtk.GDBus.DocString" value="Repeats a Warning that even an unattended client should show, such as one about lost data." />
+      <arg name="serial" type="u">
+        <annotation name="org.gtk.GDBus.DocString" value="The serial number of the call's message." />
+      </arg>
+      <arg name="message" type="s">
+        <annotation name="org.gtk.GDBus.DocString" value="A human-readable message, as in the property Message." />
+      </arg>
+    </signal>
     <property name="Version" type="s" access="read">
       <annotation name="org.gtk.GDBus.DocString" value="The version of the running vastskyd." />
       <annotation name="org.freedesktop.DBus.Property.EmitsChangedSignal" value="const" />

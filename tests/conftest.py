@@ -20,6 +20,7 @@ from tests.rewriting import fixture_modules
 from tests.stages import running_in, stage_of
 from tests.tiers import mark_further_cases
 from tools.slow_tests import SLOW_TESTS
+from vastskyd.cli import notices
 
 ROOT = Path(__file__).resolve().parent.parent
 VAGRANT = ROOT / "tests/vagrant"
@@ -29,6 +30,7 @@ PACKAGE_LIMIT_S = 900
 SHARED_PROCESSES = ("shared_bus", "window")  # fixtures whose processes outlive a test
 
 pytest.register_assert_rewrite(*fixture_modules())
+notices.SYSLOG = os.devnull  # keeps warnings out of this machine's journal
 
 # The same examples in every run. `--hypothesis-profile thorough` draws more, and new ones.
 settings.register_profile(

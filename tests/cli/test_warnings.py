@@ -1,16 +1,25 @@
 """vastskyctl prints the manager's warnings, and without a terminal why a job waits."""
 
 import json
-from pathlib import Path
+import os
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from unittest.mock import Mock
 
+import click
 import msgspec
 import pytest
+from click.testing import Result
 
-from tests.cli.conftest import Run
+from tests.cli.conftest import Run, runner
 from tests.dbus.fake_cluster import STATUS, FakeCluster, job
 from vastskyd.cli import job_wait, notices
+from vastskyd.cli.main import Program
+from vastskyd.cli.output.text import say, summarize
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
+from vastskyd.model.errors import FailedError
 
 
 @pytest.mark.usefixtures("attended")
@@ -78,36 +87,76 @@ def test_salvage_warns_before_it_asks(run: Run, cluster: FakeCluster, monkeypatc
     assert [each.dry_run for each in sent] == [True]
 
 
-def test_a_script_gets_only_the_warnings_of_0_6_0(run: Run, cluster: FakeCluster) -> None:
-    old = "no standby head is left for a"
-    cluster.wrong_answer = requests.JobStarted(job=job(name=""), warnings=(old, "a new one"))
+@pytest.fixture
+def journal(monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
+        listener.bind("")
+        listener.setblocking(False)
+        monkeypatch.setattr(notices, "SYSLOG", listener.getsockname())
+        yield listener
+
+
+def test_only_marked_warnings_reach_standard_error(
+    run: Run, cluster: FakeCluster, journal: socket.socket
+) -> None:
+    cluster.wrong_answer = requests.JobStarted(
+        job=job(name=""), warnings=("any text", "do not erase it"), important_warnings=("any text",)
+    )
     for more in ((), ("--json",)):
         done = run("node", "maintain", "store1", "--dry-run", *more)
-        assert (done.stderr, "a new one" in done.stdout) == (f"warning: {old}\n", True)
+        assert (done.stderr, done.stdout.count("do not erase")) == ("warning: any text\n", 1)
+    assert json.loads(done.stdout)["important_warnings"] == ["any text"]
+    with pytest.raises(BlockingIOError):
+        journal.recv(999)
 
 
-@pytest.mark.parametrize(
-    "warning",
-    [
-        "do not erase s1:/dev/sdb before the rebuild of v has ended",
-        "volume v: its kept legs are wiped, although no rebuild has shown",
-        "volume v has lost 4 KiB to bad sectors",
-    ],
-)
-def test_a_script_is_warned_of_lost_data(run: Run, cluster: FakeCluster, warning: str) -> None:
-    cluster.wrong_answer = requests.JobStarted(job=job(name=""), warnings=(warning,))
-    assert run("node", "maintain", "store1", "--dry-run").stderr == f"warning: {warning}\n"
+def warn_and(*steps: Callable[[str], object]) -> Result:
+    program = Program("vastskyctl")
+
+    @program.command()
+    def act() -> None:
+        notices.note("a note")
+        notices.warn("careful")
+        for step in steps:
+            step("text")
+
+    return runner().invoke(program, ["act"])
 
 
-def test_the_warnings_of_0_6_0_are_still_recognized() -> None:
-    package = Path(notices.__file__).parents[1]
-    files = (each for part in ("manager", "model") for each in (package / part).rglob("*.py"))
-    source = "".join(each.read_text() for each in files)
-    assert [each for each in notices.ALWAYS_PRINTED if each not in source] == []
+def test_a_warning_follows_only_a_summary(journal: socket.socket) -> None:
+    for steps, printed in (
+        ((summarize,), "text\nwarning: careful\n"),
+        ((), ""),
+        ((click.echo,), "text\n"),
+        ((say, summarize), "text\ntext\n"),
+        ((summarize, say), "text\ntext\n"),
+    ):
+        done = warn_and(*steps)
+        assert (done.exit_code, done.stdout, done.stderr) == (0, printed, "")
+        assert journal.recv(999) == b"<12>vastskyctl[%d]: act: warning: careful" % os.getpid()
 
 
-def test_a_script_gets_no_new_hint_of_a_job_that_succeeds(run: Run, cluster: FakeCluster) -> None:
-    steps = [job(hint="a port is closed", done_bytes=count) for count in range(4)]
+@pytest.mark.parametrize("error", [FailedError, click.UsageError, KeyboardInterrupt])
+def test_every_failure_prints_the_warnings(error: type[BaseException]) -> None:
+    done = warn_and(summarize, Mock(side_effect=error("no")))
+    assert (done.stdout, done.stderr.count("warning: careful")) == ("text\n", 1)
+
+
+def test_a_full_journal_does_not_block(journal: socket.socket, monkeypatch) -> None:
+    monkeypatch.setattr(notices, "_SYSLOG_TIMEOUT_S", 0.01)
+    with suppress(BlockingIOError):
+        while True:
+            journal.sendto(b"x", journal.getsockname())
+    assert warn_and(summarize).stdout == "text\nwarning: careful\n"
+
+
+@pytest.mark.parametrize("expected_end_s", [0.0, 2e9])
+def test_a_script_gets_only_the_hint_about_zeroing(
+    run: Run, cluster: FakeCluster, journal: socket.socket, expected_end_s: float
+) -> None:
+    step = msgspec.structs.replace(job(hint="advice"), expected_end_s=expected_end_s)
+    steps = [msgspec.structs.replace(step, done_bytes=count) for count in range(4)]
     cluster.steps = [*steps, job(state=JobState.DONE)]
     done = run("volume", "create", "new", "1T")
-    assert (done.exit_code, done.stderr) == (0, "")
+    assert (done.exit_code, done.stderr) == (0, "hint: advice\n" if expected_end_s else "")
+    assert expected_end_s or journal.recv(999).endswith(b"volume create: hint: advice")

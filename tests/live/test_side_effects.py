@@ -106,9 +106,11 @@ def test_a_cron_job_sends_no_mail(session: Session) -> None:
     for line in (
         "volume create used 8M --attach host2 --if-not-exists",
         "policy create k --keep 5 --replace",
+        "policy create empty --idempotency-key repeated",
         "cluster set --manager host1 --dry-run",
     ):
-        assert ctl(session, line).stderr == "", line
+        done = ctl(session, line)
+        assert (done.stderr, "warning: " in done.stdout) == ("", True), line
         assert result(session, line)["warnings"], line
     script = "vastskyctl volume set a --label x >/dev/null; vastskyctl volume rename a b 2>&1"
     done = subprocess.run(

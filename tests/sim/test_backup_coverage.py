@@ -171,7 +171,10 @@ async def test_retention_keeps_matching_backups_of_a_store(cluster: SimCluster) 
 @shapes.simulated(lambda: SimCluster(1))
 async def test_removed_head_of_a_folder_is_reported(cluster: SimCluster) -> None:
     await cluster.do(located(URL, head="h2"))
-    assert "mount its folder" in (await cluster.ask(requests.RemoveNode(node="h2"))).warnings[0]
+    assert (
+        "mount its folder"
+        in (await cluster.ask(requests.RemoveNode(node="h2"))).important_warnings[0]
+    )
     assert (await nas(cluster)).head == ""
     assert any("mount its folder" in note for note in (await cluster.status()).notes)
     await cluster.do(located(URL, head="h1"))

@@ -68,7 +68,9 @@ async def test_removing_the_only_standby_head(cluster: SimCluster) -> None:
         await cluster.ask(REMOVE)
     cluster.world.power_cut("spare")
     await asyncio.sleep(45)
-    (warning,) = (each for each in (await cluster.ask(REMOVE)).warnings if "standby" in each)
+    (warning,) = (
+        each for each in (await cluster.ask(REMOVE)).important_warnings if "standby" in each
+    )
     assert warning.startswith("no standby head is left for docs and v;")
     assert "docs and v" in (await has_problems(cluster, "failover-missing"))["failover-missing"]
     await cluster.ask(requests.SetStandby(volume="v", heads=()))

@@ -150,7 +150,7 @@ async def test_volume_in_use_is_named_and_stays(cluster: SimCluster, shared: boo
     await written(cluster, "v", "n3", near="n3", shared=shared)
     cluster.world.hosts["n3"].mount("v")
     dry_run = await cluster.ask(replace("n3", dry_run=True))
-    assert dry_run.warnings == ("programs on n3 must close v",)
+    assert dry_run.important_warnings == ("programs on n3 must close v",)
     failed = await cluster.job(await cluster.start_job(replace("n3")))
     assert "in use: v (mounted" in failed.message
     assert leg_hosts(cluster) == {"n1", "n2"}
@@ -166,7 +166,7 @@ async def test_volume_in_use_is_named_and_stays(cluster: SimCluster, shared: boo
 @simulated(partial(hosts, 3, 3))
 async def test_two_remaining_hosts_get_one_manager(cluster: SimCluster) -> None:
     started = await cluster.ask(replace("n1", "n3"))
-    assert started.warnings == ("too few heads remain: the managers will be n2",)
+    assert started.important_warnings == ("too few heads remain: the managers will be n2",)
     assert (await cluster.job(started.job)).state is JobState.DONE
     await is_gone(cluster, "n1")
     assert await managers(cluster) == {"n2"}
@@ -196,11 +196,14 @@ async def test_refusals_name_what_cannot_move(cluster: SimCluster) -> None:
 async def test_dry_run_names_heads_and_folders(cluster: SimCluster) -> None:
     await backups.add_target(cluster, "nas", "/nas")
     head = cluster.state().backup_targets["nas"].head
-    assert "backup target nas" in (await cluster.ask(replace(head, dry_run=True))).warnings[0]
+    assert (
+        "backup target nas"
+        in (await cluster.ask(replace(head, dry_run=True))).important_warnings[0]
+    )
     await cluster.ask(requests.RemoveBackupTarget(name="nas"))
     await written(cluster, "v", "n2", standby=("n3",))
     await cluster.do(requests.SetNode(node=NodeId("n1"), roles=("storage",)))
-    (warning,) = (await cluster.ask(replace("n3", dry_run=True))).warnings
+    (warning,) = (await cluster.ask(replace("n3", dry_run=True))).important_warnings
     assert warning == "no head can replace n3 as a standby of v"
     await cluster.do(maintain("n3"))
     with pytest.raises(ConflictError, match="no other head can take over v"):

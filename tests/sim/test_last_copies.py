@@ -138,7 +138,7 @@ async def test_a_stopped_rebuild_needs_it(cluster: SimCluster, layout: Layout) -
         with pytest.raises((BusyError, ConflictError), match="last copy"):
             await cluster.ask(request)
         await asyncio.sleep(1.3)  # the head retries the source meanwhile
-    assert "kept legs are wiped" in plan.warnings[0]
+    assert "kept legs are wiped" in plan.important_warnings[0]
     await plug_in(cluster, kept)
     assert is_kept(cluster, kept)
     assert "volume salvage v" in "".join((await cluster.status()).problems)

@@ -131,7 +131,7 @@ def test_removed_target_and_head_are_reported() -> None:
         await cluster.ask(requests.RemoveBackupTarget(name="nas"))
         await cluster.ask(requests.RemoveNode(node="h"))
         assert await problems(cluster) == ["bad-policy"]
-        assert len((await cluster.ask(volume())).warnings) == 2
+        assert len((await cluster.ask(volume())).important_warnings) == 2
         view = await cluster.volume("v")
         assert (view.standby, view.backups, view.protected) == (("n2",), (), True)
         found = await sources(cluster)

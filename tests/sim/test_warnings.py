@@ -56,7 +56,7 @@ async def test_commands_warn_of_a_host_in_maintenance(cluster: SimCluster) -> No
     single = requests.SetCopies(volume="v", copies=1)
     assert not await dry_run(cluster, single)
     await cluster.start_job(requests.RetireDisk(disk=cluster.state().disks_of("n1")[0].id))
-    warnings = (await cluster.ask(single)).warnings
+    warnings = (await cluster.ask(single)).important_warnings
     assert warnings == ("volume v will need n2, which is in maintenance",)
 
 

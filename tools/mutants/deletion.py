@@ -141,8 +141,15 @@ MUTANTS = (
         "script-is-not-warned-of-lost-data",
         "a script gives up a possible last copy without a warning",
         "vastskyd/cli/notices.py",
-        ("(*_RELEASED, *_DATA_LOSS)", "_RELEASED"),
-        "tests/cli/test_warnings.py::test_a_script_is_warned_of_lost_data",
+        ("if important or state.always_warns:", "if state.always_warns:"),
+        "tests/cli/test_warnings.py::test_only_marked_warnings_reach_standard_error",
+    ),
+    mutant(
+        "warning-follows-data",
+        "a warning is appended to a password that a script reads",
+        "vastskyd/cli/notices.py",
+        ("(state.has_data or state.as_json)", "state.as_json"),
+        "tests/cli/test_warnings.py::test_a_warning_follows_only_a_summary",
     ),
     mutant(
         "protected-data-is-formatted",

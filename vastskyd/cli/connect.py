@@ -57,7 +57,7 @@ def _observe(client: Client, request: Record, result: Record | VastskyError) -> 
                     note(f"{'would change' if is_dry_run else 'changed'} {each}")
             if not isinstance(result, views.Initialised):  # its command prints the warnings
                 for each in getattr(result, "warnings", ()):
-                    warn(each)
+                    warn(each, important=each in getattr(result, "important_warnings", ()))
 
 
 @contextmanager

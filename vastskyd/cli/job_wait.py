@@ -8,12 +8,12 @@ from contextlib import contextmanager, suppress
 
 import msgspec
 
+from vastskyd.cli import notices
 from vastskyd.cli.batch import Batch
 from vastskyd.cli.connect import Client, partly_done
-from vastskyd.cli.notices import may_print
 from vastskyd.cli.options import RequestOptions
 from vastskyd.cli.outcome import outcome, wants_json
-from vastskyd.cli.output.text import print_json, print_result, say
+from vastskyd.cli.output.text import print_json, print_result, say, summarize
 from vastskyd.cli.validation import Changes, validate, validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import KINDS, Job, JobKind, JobState
@@ -137,7 +137,7 @@ def change_now(
     elif wants_json():
         print_json(view())
     else:
-        say(text if outcome().changed else f"{text} (nothing changed)")
+        summarize(text if outcome().changed else f"{text} (nothing changed)")
 
 
 def send_settings(client: Client, changes: Changes) -> None:
@@ -160,7 +160,7 @@ def change_each(
     done = batch.each(changes, lambda name: client.ask(changes[name], requests.Done))
     if not (dry_run or wants_json()):
         for name in done:
-            say(f"{verb} {name}: done")
+            summarize(f"{verb} {name}: done")
     batch.end(f"the others {'can be' if dry_run else 'were'} {participle}")
     if dry_run:
         print_accepted()
@@ -219,7 +219,7 @@ def report_end(job: Job) -> None:
     """Prints the job's result, or raises its error."""
     check_job(job)
     if not wants_json():
-        say(_outcome(job))
+        summarize(_outcome(job))
 
 
 def _outcome(job: Job) -> str:
@@ -285,14 +285,20 @@ def _reason_printer() -> Callable[[Job], None]:
 
 
 def _with_hint(show: Callable[[Job], None]) -> Callable[[Job], None]:
-    """Extends `show` to print the first hint of a running job."""
-    is_printed = False
+    """Extends `show` to print the first hint of a running job. A script gets only those that it
+    always has: about a change of managers, and about the time that zeroing will take."""
+    is_printed = is_logged = False
 
     def show_with_hint(job: Job) -> None:
-        nonlocal is_printed
-        if job.hint and not is_printed and (job.kind is JobKind.MANAGE or may_print(job.hint)):
-            is_printed = True
-            say(f"hint: {job.hint}", err=True)
+        nonlocal is_printed, is_logged
+        if job.hint and not is_printed:
+            is_zeroing = job.kind is JobKind.CREATE and job.expected_end_s > 0
+            if is_zeroing or job.kind is JobKind.MANAGE or notices.is_attended():
+                is_printed = True
+                say(f"hint: {job.hint}", err=True)
+            elif not is_logged:
+                is_logged = True
+                notices.write_to_journal(f"hint: {job.hint}")
         show(job)
 
     return show_with_hint

@@ -12,8 +12,9 @@ from vastskyd import __version__
 from vastskyd.cli import exit_codes
 from vastskyd.cli.aliases import Group
 from vastskyd.cli.lazy_commands import LazyCommands
+from vastskyd.cli.notices import append_warnings, print_withheld
 from vastskyd.cli.outcome import outcome
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.text import print_json, say, summarize
 from vastskyd.cli.signals import clean_up_on_sigterm
 from vastskyd.model.errors import VastskyError
 from vastskyd.model.record import Record
@@ -66,21 +67,26 @@ class Program(Group):
         json_errors = "--json-errors" in ctx.args  # a usage error leaves the options unparsed
         as_json = json_errors or "--json" in ctx.args
         try:
-            return super().invoke(ctx)
+            status = super().invoke(ctx)
         except (VastskyError, click.UsageError) as error:
             is_excused = error in outcome().excused
             if is_excused and not as_json:
-                say(f"skipped: {error.message}")
+                summarize(f"skipped: {error.message}")
+                append_warnings()
             elif isinstance(error, VastskyError) and not is_excused:
                 exit_codes.print_error(error)
             # With plain --json, released scripts may take empty output for a failure.
             if (as_json if is_excused else json_errors) and not outcome().has_json:
                 print_json(Record(), one_line=True, changed=False)
             if isinstance(error, click.UsageError):
+                print_withheld()
                 raise
             ctx.exit(exit_codes.OK if is_excused else exit_codes.exit_code(error))
         except KeyboardInterrupt:
+            print_withheld()
             ctx.exit(exit_codes.INTERRUPTED)
+        append_warnings()
+        return status
 
 
 def _print_abort(aborted: click.Abort) -> int:

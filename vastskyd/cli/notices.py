@@ -1,37 +1,23 @@
-"""Prints warnings and notes so that a command that was silent in a script stays silent.
+"""Delivers warnings and notes without disturbing scripts.
 
-Any text on standard error makes cron send mail, and some callers take it for a failure.
+Any text on standard error makes cron send mail, and some callers take it for a failure. Standard
+output may carry data. The journal is always possible.
 """
 
 import os
+import socket
 import sys
-from typing import Final
+from contextlib import suppress
 
 import click
 
 from vastskyd.cli.outcome import outcome
+from vastskyd.cli.output.text import cell, plain
+from vastskyd.cli.simulation import is_simulated
 
-_RELEASED: Final = (
-    " by policy ",
-    "no standby head is left for ",
-    " was removed: mount its folder ",
-    " is in maintenance, and may be switched off",
-    ", which is in maintenance",
-    "too few heads remain: ",
-    " must close ",
-    "the folder of backup target ",
-    "no head can replace ",
-    "the job may have to wait: ",
-    "zeroing the space of ",
-)
-"""Identifies the manager's warnings and hints that scripts for 0.6.0 receive. Managers send them as
-plain text. Do not add to this list."""
-
-_DATA_LOSS: Final = (" to bad sectors", "do not erase ", "its kept legs are wiped")
-"""Identifies the warnings of lost blocks, or of giving up what may be their last copy. A silent
-success would be a wrong result."""
-
-ALWAYS_PRINTED: Final = (*_RELEASED, *_DATA_LOSS)
+SYSLOG = "/dev/log"
+_USER_WARNING = 12  # the facility and priority of syslog(3)
+_SYSLOG_TIMEOUT_S = 0.5  # syslog(3) would wait for a hung journal without a limit
 
 
 def is_attended() -> bool:
@@ -42,33 +28,58 @@ def is_attended() -> bool:
         return False
 
 
-def may_print(message: str) -> bool:
-    """Whether a command that succeeds may write the message to standard error."""
-    return is_attended() or any(each in message for each in ALWAYS_PRINTED)
+def _is_dry_run() -> bool:
+    return bool(click.get_current_context().params.get("dry_run"))
 
 
-def note(line: str) -> None:
-    """Prints the line for a person. A script gets it only in a dry run, or before an error."""
+def note(line: str, *, is_warning: bool = False) -> None:
+    """Prints the line for a person. A script gets it in a dry run, before an error, or, if it is a
+    warning, from `append_warnings`."""
     if is_attended():
-        click.echo(line, err=True)
-    elif click.get_current_context().params.get("dry_run") and not outcome().as_json:
-        click.echo(line)
+        click.echo(plain(line), err=True)
+    elif _is_dry_run() and not outcome().as_json:
+        click.echo(plain(line))
     else:
-        outcome().withheld.append(line)
+        outcome().withheld.append((plain(line), is_warning))
 
 
-def warn(message: str, *, always: bool = False) -> None:
-    """Notes the warning once, and adds it to the JSON output. `always` is for a case in which no
-    release has succeeded silently."""
-    if message in outcome().warnings:
+def warn(message: str, *, important: bool = False) -> None:
+    """Delivers the warning once. An `important` one goes to standard error even in a script: it
+    concerns a loss of data, or a case in which no release has succeeded silently."""
+    state, line = outcome(), f"warning: {message}"
+    if message in state.warnings:
         return
-    outcome().warnings.append(message)
-    if always or outcome().always_warns or may_print(message):
-        click.echo(f"warning: {message}", err=True)
+    state.warnings.append(message)
+    write_to_journal(line)
+    if important or state.always_warns:
+        state.important_warnings.append(message)
+        click.echo(plain(line), err=True)
     else:
-        note(f"warning: {message}")
+        note(line, is_warning=True)
+
+
+def write_to_journal(line: str) -> None:
+    """Logs a line that a script may discard. Omits the arguments, which may contain a token."""
+    if sys.stderr.isatty() or _is_dry_run() or is_simulated():
+        return
+    command = click.get_current_context().command_path.partition(" ")[2]
+    entry = f"<{_USER_WARNING}>vastskyctl[{os.getpid()}]: {command}: {cell(line)}"
+    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
+        journal.settimeout(_SYSLOG_TIMEOUT_S)
+        journal.connect(SYSLOG)
+        journal.send(entry.encode(errors="replace"))
+
+
+def append_warnings() -> None:
+    """Prints the withheld warnings of a successful command after its summary. Output that is empty
+    or has data stays as it is."""
+    state = outcome()
+    if state.has_summary and not (state.has_data or state.as_json):
+        for line, is_warning in state.withheld:
+            if is_warning:
+                click.echo(line)
 
 
 def print_withheld() -> None:
     while outcome().withheld:
-        click.echo(outcome().withheld.pop(0), err=True)
+        click.echo(outcome().withheld.pop(0)[0], err=True)

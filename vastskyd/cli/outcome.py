@@ -21,9 +21,12 @@ class Outcome(msgspec.Struct):
     excused: list[VastskyError] = []
     skipped: set[str] = set()
     warnings: list[str] = []
+    important_warnings: list[str] = []
     changed_settings: list[str] = []
     always_warns: bool = False
-    withheld: list[str] = []
+    withheld: list[tuple[str, bool]] = []  # each line, and whether it is a warning
+    has_summary: bool = False
+    has_data: bool = False  # any standard output other than a summary
 
 
 def outcome() -> Outcome:

@@ -45,6 +45,7 @@ class Reply(NamedTuple):
     changed: bool = True  # False if its sender has sent the signal Unchanged for the call
     warnings: tuple[str, ...] = ()
     changed_settings: tuple[str, ...] = ()
+    important_warnings: tuple[str, ...] = ()
 
 
 class BlockingConnection:
@@ -79,7 +80,7 @@ class BlockingConnection:
     def call(self, call: Call, deadline_s: float) -> Reply:
         """Returns the reply, which may be an error. Raises InvalidError if the call is too long."""
         self._serial += 1
-        signals = deque[tuple[str, Any]](maxlen=200)  # with the sender, who may be any local user
+        signals = deque[tuple[str, Any]](maxlen=400)  # with the sender, who may be any local user
         try:
             self._send(_serialize(call, self._serial), deadline_s)
             while True:
@@ -90,10 +91,12 @@ class BlockingConnection:
                 field = message.header.fields.get
                 if field(HeaderFields.reply_serial) == self._serial:
                     own = [each for sender, each in signals if sender == field(HeaderFields.sender)]
-                    warnings = tuple(each[1] for each in own if each[0] == "Warning")
-                    settings = tuple(each[1] for each in own if each[0] == "SettingChanged")
+                    texts = (
+                        tuple(each[1] for each in own if each[0] == name)
+                        for name in ("Warning", "SettingChanged", "ImportantWarning")
+                    )
                     error, body = field(HeaderFields.error_name, ""), _unwrap(message.body)
-                    return Reply(error, body, ("Unchanged",) not in own, warnings, settings)
+                    return Reply(error, body, ("Unchanged",) not in own, *texts)
                 if message.body[:1] == (self._serial,):
                     signal = (field(HeaderFields.member), *message.body[1:])
                     signals.append((field(HeaderFields.sender), signal))

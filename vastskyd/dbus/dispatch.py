@@ -138,6 +138,10 @@ class Service:
             self.exported.send_to_caller(call, "SettingChanged", line)
         for warning in getattr(answer, "warnings", ()):
             self.exported.send_to_caller(call, "Warning", warning)
+            if not getattr(request, "dry_run", True):  # a change, whose caller may not listen
+                log.info("%s of %s: warning: %s", method.name, call.path, warning)
+        for warning in getattr(answer, "important_warnings", ()):
+            self.exported.send_to_caller(call, "ImportantWarning", warning)
         return method.out_signature, method.answer_body(answer)
 
     async def _authorize(self, method: Method, ref: ObjectRef | None, call: Message) -> Record:

@@ -260,6 +260,10 @@ MANAGER = Interface(
             " of a dry run would wait for. Sent only to the caller, before the reply.",
             (("serial", "u"), ("message", "s")),
         ),
+        Signal(
+            "ImportantWarning", "Repeats a Warning that even an unattended client should show, such"
+            " as one about lost data.", (("serial", "u"), ("message", "s")),
+        ),
     ),
 )  # fmt: skip
 

@@ -126,7 +126,11 @@ class _Process:
     def _ask(self, request: Record, interactive: bool) -> object:
         answer = self._wait_for(partial(self._daemon, request))
         if isinstance(answer, JobStarted) and getattr(request, "dry_run", False):  # as over D-Bus
-            return Done(changed=answer.changed, warnings=answer.warnings)
+            return Done(
+                changed=answer.changed,
+                warnings=answer.warnings,
+                important_warnings=answer.important_warnings,
+            )
         return answer
 
     def _sleep(self, duration_s: float) -> None:

@@ -10,6 +10,7 @@ from itertools import zip_longest
 import click
 import msgspec
 
+from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import cell, has_screen, heading
 from vastskyd.cli.output.wrap import fold, pad, terminal_size, width
 
@@ -34,6 +35,7 @@ def print_table(columns: Sequence[Column], rows: Sequence[Row]) -> None:
     filled = [tuple(each or "-" for each in row) for row in rows]
     for lines in lay_out(columns, filled, max_width):
         for line in lines:
+            outcome().has_data = True
             click.echo(line)
 
 

@@ -41,8 +41,15 @@ def plain(text: str) -> str:
 def say(text: str = "", *, err: bool = False, hang: int | None = None) -> None:
     """Prints text, wrapping long lines on a terminal. `hang` is the indent of continuation
     lines."""
+    outcome().has_data |= not err
     max_width = stream_width(sys.stderr if err else sys.stdout)
     click.echo(wrapped(plain(text), max_width, hang), err=err)
+
+
+def summarize(text: str) -> None:
+    """Prints what a command has done. Unlike other output, this may be followed by warnings."""
+    outcome().has_summary = True
+    click.echo(wrapped(plain(text), stream_width(sys.stdout), None))
 
 
 def cell(text: str) -> str:
@@ -84,6 +91,8 @@ def print_json(record: Record, *, one_line: bool = False, changed: bool | None =
         members["changed_settings"] = state.changed_settings
     if state.warnings:
         members["warnings"] = state.warnings
+    if state.important_warnings:
+        members["important_warnings"] = state.important_warnings
     if isinstance(error := sys.exception(), click.UsageError):
         error = InvalidError(error.format_message(), hint="see `vastskyctl COMMAND --help`")
     if isinstance(error, VastskyError) and error not in state.excused:

@@ -143,7 +143,7 @@ def _warn_of_maintenance(context: PlanningContext, volume: Volume) -> None:
         if segment.layout is None and all(in_maintenance(context, [leg]) for leg in kept):
             hosts |= in_maintenance(context, kept)
     for host in sorted(hosts):
-        context.warnings.append(f"volume {volume.name} will need {host}, which is in maintenance")
+        context.warn_always(f"volume {volume.name} will need {host}, which is in maintenance")
 
 
 def _confirm(context: PlanningContext, volume: Volume, *, resumes: bool) -> Job:

@@ -37,6 +37,8 @@ from vastskyd.model.record import Record
 
 REMEMBERED_MAX = 1000
 REMEMBERED_S = 86_400.0
+_WARNINGS_MAX = 8
+_WARNING_LENGTH_MAX = 500
 _KEY_LENGTH_MAX = 128
 _ASKED_BY_LENGTH_MAX = 128
 
@@ -66,9 +68,13 @@ def execute(context: PlanningContext, issuer: Issuer, request: ChangeRequest) ->
         answer = msgspec.structs.replace(answer, changed=bool(changed), changed_settings=lines)
     head = records.nodes.get(NodeId(getattr(request, "head", "")))
     if head and head.maintenance and not isinstance(request, DetachVolume):
-        context.warnings.append(f"{head.id} is in maintenance, and may be switched off at any time")
+        context.warn_always(f"{head.id} is in maintenance, and may be switched off at any time")
     if isinstance(answer, Done | JobStarted):
-        answer = msgspec.structs.replace(answer, warnings=tuple(context.warnings))
+        answer = msgspec.structs.replace(
+            answer,
+            warnings=tuple(context.warnings),
+            important_warnings=tuple(context.important_warnings),
+        )
     if request.idempotency_key:
         _remember(context, request, answer)
     return answer
@@ -152,24 +158,27 @@ def _answer_again(context: PlanningContext, request: ChangeRequest, before: Reme
             hint="generate a new key for each request, for example with `uuidgen`, and reuse it"
             " only for retries",
         )
+    # The first answer may have been lost. No warning is important, since retries have been silent.
     if not before.job:
-        return Done(changed=False)
+        return Done(changed=False, warnings=before.warnings)
     job = context.records.jobs.get(before.job)
     if job is None:
         raise ConflictError(
             f"this request was already executed by job {before.job}, which is no longer kept",
             hint="`vastskyctl status` and `vastskyctl volume list` show its result",
         )
-    return JobStarted(job=job, changed=False)
+    return JobStarted(job=job, changed=False, warnings=before.warnings)
 
 
 def _remember(context: PlanningContext, request: ChangeRequest, answer: Record) -> None:
+    warnings = [*dict.fromkeys((*context.important_warnings, *context.warnings))]
     context.records.put(
         Remembered(
             key=request.idempotency_key,
             digest=_digest(request),
             job=answer.job.id if isinstance(answer, JobStarted) else JobId(""),
             at_s=context.wall_s,
+            warnings=tuple(each[:_WARNING_LENGTH_MAX] for each in warnings[:_WARNINGS_MAX]),
         )
     )
     remembered = context.records.remembered.values()

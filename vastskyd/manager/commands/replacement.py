@@ -64,7 +64,7 @@ def _change_managers(context: PlanningContext, node: Node, first: NodeId | None)
     wanted = [*others, *spare[:1]] if others else [node.id, *spare[:2]]
     if others and heads.issubset(present):
         wanted.pop()
-        context.warnings.append(f"too few heads remain: the managers will be {', '.join(wanted)}")
+        context.warn_always(f"too few heads remain: the managers will be {', '.join(wanted)}")
     elif len(wanted) < max(3, len(present)):
         message = f"too few heads can take the manager role of {node.id}"
         unable = list_names(heads.difference(present, spare))
@@ -84,10 +84,10 @@ def _check_movable(context: PlanningContext, node: Node) -> None:
         raise ConflictError(f"{node.id} cannot be replaced: {'; '.join(reasons)}", hint=_JOIN_HINT)
     volumes += used_on(context, node)
     if not context.is_dead(node.id) and (used := {v.name for v in volumes if not v.serving}):
-        context.warnings.append(f"programs on {node.id} must close {list_names(used)}")
+        context.warn_always(f"programs on {node.id} must close {list_names(used)}")
     for target in context.records.backup_targets.values():
         if target.head == node.id and target.access.url.startswith("/"):
-            context.warnings.append(f"the folder of backup target {target.name} is not moved")
+            context.warn_always(f"the folder of backup target {target.name} is not moved")
 
 
 def _replace_standby(
@@ -101,7 +101,7 @@ def _replace_standby(
     new = (heads if first in heads else sorted(apart, key=lambda head: head == last))[:1]
     standby = tuple(head for old in volume.standby for head in (new if old == node else [old]))
     if is_lost := not new and len(standby) < 2:
-        context.warnings.append(f"no head can replace {node} as a standby of {volume.name}")
+        context.warn_always(f"no head can replace {node} as a standby of {volume.name}")
     context.records.update(volume, standby=standby, lost_standby=is_lost)
 
 

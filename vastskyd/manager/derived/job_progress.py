@@ -79,7 +79,11 @@ def with_obstacle(context: PlanningContext, answer: Record) -> Record:
         message = kind.progress(context, job)[1]
         why = message if isinstance(message, Lack) else ""
     more = [f"the job may have to wait: {why}"] if why else []
-    return msgspec.structs.replace(answer, warnings=(*answer.warnings, *more))
+    return msgspec.structs.replace(
+        answer,
+        warnings=(*answer.warnings, *more),
+        important_warnings=(*answer.important_warnings, *more),
+    )
 
 
 def _rate(context: PlanningContext, job: Job, done_bytes: int) -> tuple[int, float]:

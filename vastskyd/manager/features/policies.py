@@ -147,7 +147,7 @@ def _apply(context: PlanningContext, volume: Volume, setting: str, policy: Volum
         _change(context, volume, setting, policy)
     except errors.VastskyError as error:
         result = replace(result, error=error.message)
-        context.warnings.append(message := f"volume {volume.name}: {result}")
+        context.warn_always(message := f"volume {volume.name}: {result}")
         context.event(Severity.WARNING, "policy-refused", volume.id, message)
     volume = context.records.volumes[volume.id]
     applied = (*volume.applied, (result, _checksum(volume, setting)))

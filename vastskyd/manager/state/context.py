@@ -134,6 +134,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     unrecorded_generations: Mapping[DiskId, int] = {}  # see AgeMonitor
     rivals: list[NodeId] = []
     warnings: list[str] = []
+    important_warnings: list[str] = []
     new_volumes: list[VolumeId] = []  # those that have yet to get the settings of policies
     started: set[str] = set()
     displaced: list[NodeId] = []  # managers that must give up the role before the command counts
@@ -267,6 +268,12 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         """Returns the subject's running job of this kind, which is started if there is none."""
         jobs = self.running_jobs(kind, subject=subject)
         return jobs[0] if jobs else self.start_job(kind, subject, about, total_bytes)
+
+    def warn_always(self, message: str) -> None:
+        """Adds a warning that even a script gets on standard error, so that cron sends mail. In an
+        existing command, only a loss of data justifies a new one."""
+        self.warnings.append(message)
+        self.important_warnings.append(message)
 
     def route_fault(self, job: Job) -> str:
         return job_fault(self.records, self.node_status, self.monotonic_s, job)

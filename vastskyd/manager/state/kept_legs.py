@@ -79,7 +79,7 @@ def check_single_copy(context: PlanningContext, volume: Volume) -> None:
         if disk and (error := last_copy_error(context, disk)):
             raise ConflictError(error.message, hint=error.hint)
     if wiped:
-        context.warnings.append(
+        context.warn_always(
             f"volume {volume.name}: its kept legs are wiped, although no rebuild has shown that the"
             " remaining copy is readable"
         )

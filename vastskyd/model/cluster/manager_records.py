@@ -56,12 +56,15 @@ class JoinSecret(SparseRecord):
 class Remembered(SparseRecord):
     """A request that was executed with an idempotency key."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"warnings": 7}
+
     key: str
     digest: str
     """A digest of the request."""
     job: JobId
     """The job that it started, or empty."""
     at_s: PointInTime
+    warnings: tuple[str, ...] = ()
 
 
 class KeptCa(SparseRecord):

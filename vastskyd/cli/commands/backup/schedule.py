@@ -19,7 +19,7 @@ from vastskyd.cli.job_wait import print_accepted, send_settings
 from vastskyd.cli.options import DURATION, F, RequestOptions, change_options, option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.backup import describe_schedule
-from vastskyd.cli.output.text import format_time, print_json, say
+from vastskyd.cli.output.text import format_time, print_json, summarize
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.backups import KEEP_MEMBERS
 from vastskyd.model.errors import InvalidError
@@ -150,7 +150,9 @@ def _report(view: views.VolumeView, request: requests.SetBackupSchedule) -> None
     status = _status(view, request.target)
     if not status.every_s:
         target = f" for {request.target}" if request.target else ""
-        say(f"volume {view.name} has no backup schedule{target}; its backups were not deleted")
+        summarize(
+            f"volume {view.name} has no backup schedule{target}; its backups were not deleted"
+        )
         return
-    say(f"volume {view.name} is backed up to {status.target} {describe_schedule(status)}")
-    say("a backup is running" if status.job else f"next backup: {format_time(status.next_s)}")
+    summarize(f"volume {view.name} is backed up to {status.target} {describe_schedule(status)}")
+    summarize("a backup is running" if status.job else f"next backup: {format_time(status.next_s)}")

@@ -28,7 +28,7 @@ from vastskyd.cli.options import (
     yes_option,
 )
 from vastskyd.cli.outcome import excused, outcome, wants_json
-from vastskyd.cli.output.text import print_json, print_result, say
+from vastskyd.cli.output.text import print_json, print_result, say, summarize
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.network import is_loopback
 from vastskyd.model.cluster.records import (
@@ -105,9 +105,11 @@ def init(**fields: Any) -> None:
     if wants_json() or request.dry_run:
         return
     if request.from_disks:
-        say("no old manager answered; if one is only off or cut off, it must not run again")
-        say("next: `vastskyctl cluster token`, then `vastskyctl join TOKEN` on each other host")
-        say("then: `vastskyctl cluster recover`, which also lists what you must set again")
+        summarize("no old manager answered; if one is only off or cut off, it must not run again")
+        summarize(
+            "next: `vastskyctl cluster token`, then `vastskyctl join TOKEN` on each other host"
+        )
+        summarize("then: `vastskyctl cluster recover`, which also lists what you must set again")
     else:
         _print_next_steps(host.addresses, single=request.single)
 
@@ -375,13 +377,15 @@ def _print_next_steps(addresses: tuple[str, ...], *, single: bool) -> None:
     joined = ", ".join(addresses)
     alone = any(map(is_loopback, addresses))
     if alone:
-        say(f"no other host can join this cluster: {joined} is a loopback address")
+        summarize(f"no other host can join this cluster: {joined} is a loopback address")
     elif single:
-        say(f"hosts that join later will connect to {joined}")
+        summarize(f"hosts that join later will connect to {joined}")
     if single or alone:
-        say("next: `vastskyctl disk list --all`, then `vastskyctl disk enrol PATH...`")
+        summarize("next: `vastskyctl disk list --all`, then `vastskyctl disk enrol PATH...`")
     else:
-        say("next: `vastskyctl cluster token`, then `vastskyctl join TOKEN` on each other host")
+        summarize(
+            "next: `vastskyctl cluster token`, then `vastskyctl join TOKEN` on each other host"
+        )
 
 
 def _report(host: views.Initialised, *, dry_run: bool) -> None:
@@ -390,9 +394,9 @@ def _report(host: views.Initialised, *, dry_run: bool) -> None:
         return
     node = f"node {host.node} ({', '.join(host.roles)})"
     if dry_run:
-        say(f"this host would be {node}, reachable at {', '.join(host.addresses)}")
+        summarize(f"this host would be {node}, reachable at {', '.join(host.addresses)}")
     else:
-        say(f"this host is {node} of cluster {host.cluster_name}")
+        summarize(f"this host is {node} of cluster {host.cluster_name}")
     for problem in host.problems:
         say(f"warning: {problem}", err=True)
     for warning in host.warnings:

@@ -14,7 +14,7 @@ from vastskyd.cli.job_wait import check_job, start_job, wait_visibly
 from vastskyd.cli.options import RequestOptions, job_options, json_option, not_empty, option
 from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.objects import note_outage, show_access, show_keys
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.text import print_json, summarize
 from vastskyd.cli.output.watch import print_answer, watch_options
 from vastskyd.cli.secrets import CommandWithSecret, file_option, secret_from
 from vastskyd.model.api import requests, views
@@ -133,4 +133,4 @@ def remove(store: str, name: str, options: RequestOptions) -> None:
     with connect() as client:
         found = change_store(client, store, request, options)
     if found is not None:
-        say(f"removed key {name} from object store {found.name}")
+        summarize(f"removed key {name} from object store {found.name}")

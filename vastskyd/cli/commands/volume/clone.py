@@ -30,7 +30,7 @@ from vastskyd.cli.options import (
     optional_size_bytes,
 )
 from vastskyd.cli.outcome import wants_json
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.text import print_json, say, summarize
 from vastskyd.cli.output.volume import announce_new_id
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.jobs import Job, JobState
@@ -165,7 +165,7 @@ def compact(name: str, wait: bool, options: RequestOptions) -> None:
     if job.state is not JobState.RUNNING:
         report_end(job)
     elif not wants_json():
-        say(f"volume {job.about} can be attached; its space returns when job {job.id} ends")
+        summarize(f"volume {job.about} can be attached; its space returns when job {job.id} ends")
 
 
 class _PendingSnapshot:
@@ -204,4 +204,4 @@ def _report_snapshot(job: Job, source: str, obstacle: str, *, wait: bool) -> Non
         )
     elif not wants_json():
         copying = f"; job {job.id} is copying its data" if is_running and not wait else ""
-        say(f"volume {job.about} is a clone of {source} and is ready for use{copying}")
+        summarize(f"volume {job.about} is a clone of {source} and is ready for use{copying}")

@@ -15,7 +15,7 @@ from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import check_request, start_jobs
 from vastskyd.cli.options import RequestOptions, job_options, option, yes_option
 from vastskyd.cli.outcome import wants_json
-from vastskyd.cli.output.text import print_json, say
+from vastskyd.cli.output.text import print_json, summarize
 from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests
 
@@ -77,7 +77,7 @@ def _delete_snapshots(client: Client, changes: Changes, batch: Batch) -> Changes
     snapshots = [name for name in changes if "@" in name]
     for name in batch.each(snapshots, lambda name: client.ask(changes[name], requests.Done)):
         if not wants_json():
-            say(f"deleted snapshot {name}")
+            summarize(f"deleted snapshot {name}")
     return {name: each for name, each in changes.items() if name not in snapshots}
 
 

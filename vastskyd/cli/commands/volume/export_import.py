@@ -17,7 +17,7 @@ from vastskyd.cli.completion import snapshots_of_argument
 from vastskyd.cli.connect import connect
 from vastskyd.cli.options import json_option, not_empty, option, yes_option
 from vastskyd.cli.outcome import wants_json
-from vastskyd.cli.output.text import print_json, print_result, say
+from vastskyd.cli.output.text import print_json, print_result, say, summarize
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.api import requests
 from vastskyd.model.errors import ConflictError
@@ -85,7 +85,7 @@ def export(name: str, file: str, format_: str | None, since: str, decrypt: bool,
     if wants_json():
         print_json(copy)
     elif file != "-":
-        say(f"exported {name} to {file}: {format_size(size_bytes)}")
+        summarize(f"exported {name} to {file}: {format_size(size_bytes)}")
 
 
 @click.command("import")

@@ -7,7 +7,7 @@ from vastskyd.cli.connect import connect
 from vastskyd.cli.job_wait import start_job
 from vastskyd.cli.options import RequestOptions, job_options, option, size_bytes
 from vastskyd.cli.outcome import wants_json
-from vastskyd.cli.output.text import say
+from vastskyd.cli.output.text import summarize
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.serving import mount_point
@@ -68,4 +68,4 @@ def grow(name: str, size: tuple[bool, int], with_fs: bool, options: RequestOptio
             file_system.grow(mounted)
         if not wants_json():
             outcome = "grows automatically" if is_served else "has grown"
-            say(f"the file system on {mounted} {outcome}")
+            summarize(f"the file system on {mounted} {outcome}")

@@ -80,7 +80,7 @@ def import_image(
             what = file if format_ == "raw" else f"the data in {file}"
             if not force:
                 raise InvalidError(f"{what} {doubt}", hint="to import it as it is, add --force")
-            warn(f"{what} {doubt}", always=True)
+            warn(f"{what} {doubt}", important=True)
         sector_bytes = contents.gpt_sector_bytes(header) or SECTOR_BYTES
         if format_ == "raw" and stat.S_ISBLK(before.st_mode):
             sector_bytes = int.from_bytes(fcntl.ioctl(fd, _BLKSSZGET, bytes(4)), sys.byteorder)
@@ -122,7 +122,7 @@ def import_stream(
     if create_snapshot:
         _check_snapshot(client, view, snapshot)
     if copy.decrypted and not view.key_id:
-        warn(f"{copy.volume} is encrypted, and {view.name} is not", always=True)
+        warn(f"{copy.volume} is encrypted, and {view.name} is not", important=True)
     with open_exclusive(volume_device(view.name), f"volume {view.name}") as fd:
         if copy.since:
             _check_base(client, view, copy)
@@ -170,7 +170,7 @@ def _check_target(view: views.VolumeView, origin: str, size_bytes: int, sector_b
             f" {view.sector_bytes}-byte sectors. Its partitions will not be found, and some file"
             " systems will not mount. To read them: `losetup --find --show --partscan"
             f" --sector-size {sector_bytes} {volume_device(view.name)}`",
-            always=True,
+            important=True,
         )
 
 

@@ -12,7 +12,7 @@ from vastskyd.cli.job_wait import change_now, print_accepted
 from vastskyd.cli.notices import note
 from vastskyd.cli.options import RequestOptions, change_options, option
 from vastskyd.cli.outcome import wants_json
-from vastskyd.cli.output.text import print_json, print_properties, say
+from vastskyd.cli.output.text import print_json, print_properties, summarize
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.serving import ServiceState, blank_check_s
 from vastskyd.model.errors import BusyError, ConflictError, FailedError
@@ -129,7 +129,7 @@ def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
         if wants_json():
             print_json(service)
     if not wants_json():
-        say(_outcome(view, service))
+        summarize(_outcome(view, service))
 
 
 def _await_start(

@@ -33,6 +33,8 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
     stopped = replace(old, name=name, serving=None, schedule=None, backups=())
     context.records.update(stopped, identity=new_volume_id(context))
     context.records.put(heir)
+    if new.lost_ranges:
+        context.warn_always(lost_note(replace(new, name=old.name)))
     context.warnings.extend(_losses(old, new))
     message = f"volume {new.name} has replaced volume {old.name}, which remains as {name}"
     context.event(Severity.INFO, "volume-renamed", new.id, message)
@@ -41,8 +43,6 @@ def replace_volume(context: PlanningContext, request: ReplaceVolume) -> None:
 def _losses(old: Volume, new: Volume) -> Iterator[str]:
     """Yields what the replacement lacks, with the commands that restore it."""
     name = old.name
-    if new.lost_ranges:
-        yield lost_note(replace(new, name=name))
     if full_copies(new.layout, new.copies) < full_copies(old.layout, old.copies):
         count = "--legs" if LAYOUTS[old.layout].parity_legs else "--copies"
         command = f"vastskyctl volume set {name} --layout {old.layout} {count} {old.copies}"

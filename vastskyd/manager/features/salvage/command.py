@@ -47,7 +47,8 @@ def salvage_volume(context: PlanningContext, request: SalvageVolume) -> Job:
     if not wanted:
         raise _no_source(context, volume, replicas, request.source)
     sources = _present(context, wanted)
-    context.warnings.extend(_warnings(context, volume, sources, is_chosen=bool(disks)))
+    for warning in _warnings(context, volume, sources, is_chosen=bool(disks)):
+        context.warn_always(warning)
     total_bytes = sum(volume.segments[n].length_bytes for n in {each.segment for each in sources})
     job = context.start_job(JobKind.SALVAGE, volume.id, volume.name, total_bytes)
     order = SalvageOrder(job=job.id, sources=tuple(each.id for each in sources), chosen=bool(disks))
@@ -122,7 +123,7 @@ def _present(context: PlanningContext, wanted: list[Extent]) -> list[Extent]:
         message = f"the replica on {join_names(list(_by_disk(context, absent)))} is unavailable"
         if absent == wanted:
             raise ConflictError(message, hint="bring its host or its disk back, and try again")
-        context.warnings.append(f"{message}, and is left out although it may be more recent")
+        context.warn_always(f"{message}, and is left out although it may be more recent")
     return list(filter(is_present, wanted))
 
 

@@ -95,7 +95,7 @@ def check_kept_legs(context: PlanningContext, disk: Disk, error: type[VastskyErr
     if found := last_copy_error(context, disk):
         raise error(found.message, hint=found.hint)
     if names := sorted({volume.name for volume, _ in kept_on(context.records, disk)}):
-        context.warnings.append(
+        context.warn_always(
             f"do not erase {disk_name(disk)} before the rebuild of {join_names(names)} has ended:"
             " its replaced leg is forgotten, and the other legs may have a bad sector"
         )

@@ -62,7 +62,7 @@ def remove(context: PlanningContext, node: Node) -> None:
         if exposed:
             raise ConflictError(f"{node.id} is the only standby head of {names}", hint=STANDBY_HINT)
     if exposed:
-        context.warnings.append(f"no standby head is left for {names}; {STANDBY_HINT}")
+        context.warn_always(f"no standby head is left for {names}; {STANDBY_HINT}")
     for volume in list(context.records.volumes.values()):
         if node.id in volume.standby:
             standby = tuple(head for head in volume.standby if head != node.id)
@@ -76,7 +76,7 @@ def remove(context: PlanningContext, node: Node) -> None:
         if target.head == node.id:
             context.records.update(target, head=NodeId(""))
             if target.access.url.startswith("/"):
-                context.warnings.append(lost_head_note(target.name, target.access.url))
+                context.warn_always(lost_head_note(target.name, target.access.url))
     context.records.delete(node)
     context.event(Severity.INFO, "node-removed", node.id, f"node {node.id} is removed")
 

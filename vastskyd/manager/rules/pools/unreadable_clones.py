@@ -37,7 +37,7 @@ def check_source(context: PlanningContext, source: Volume, snapshot: str) -> Non
         raise ConflictError(lost_note(part), hint=lost_hint(context, part))
     if unknown := tuple(each for each in source.lost_ranges if each.place in _MAYBE_UNUSED):
         note = lost_note(replace(source, lost_ranges=unknown))
-        context.warnings.append(f"{note}; the copy stops if it needs these blocks")
+        context.warn_always(f"{note}; the copy stops if it needs these blocks")
 
 
 def copy_error(context: PlanningContext, clone: Volume) -> DeviceError | None:

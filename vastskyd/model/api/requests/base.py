@@ -6,11 +6,13 @@ from typing import ClassVar
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.record import Record, SparseRecord
 
+_EFFECTS_ADDED = {"changed": 3, "warnings": 4, "changed_settings": 5, "important_warnings": 7}
+
 
 class Done(SparseRecord):
     """The command succeeded."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "warnings": 4, "changed_settings": 5}
+    ADDED: ClassVar[Mapping[str, int]] = _EFFECTS_ADDED
 
     changed: bool = True
     """Whether anything was changed, or would be without `--dry-run`."""
@@ -18,6 +20,8 @@ class Done(SparseRecord):
     """Consequences of the request, and in a dry run what its job would wait for."""
     changed_settings: tuple[str, ...] = ()
     """A line for each setting that was changed, with its old and its new value."""
+    important_warnings: tuple[str, ...] = ()
+    """Those of `warnings` that appear on standard error even in a script."""
 
 
 PAGE_MAX = 500
@@ -63,12 +67,13 @@ class Paged(UserRequest, kw_only=True):
 class JobStarted(Record):
     """The started job. It has no id for a dry run."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"changed": 3, "warnings": 4, "changed_settings": 5}
+    ADDED: ClassVar[Mapping[str, int]] = _EFFECTS_ADDED
 
     job: Job
     changed: bool = True
     warnings: tuple[str, ...] = ()
     changed_settings: tuple[str, ...] = ()
+    important_warnings: tuple[str, ...] = ()
 
 
 class JobRequest(ChangeRequest):
