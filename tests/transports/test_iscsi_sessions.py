@@ -113,18 +113,22 @@ def test_session_is_reset_if_its_socket_cannot_be_destroyed(log_in, monkeypatch)
     assert [each.number for each in reset] == [1]
 
 
-@pytest.mark.parametrize("is_revived", [False, True])
-async def test_failed_session_is_removed_after_its_leg(log_in, tmp_path, monkeypatch, is_revived):
+@pytest.mark.parametrize("cause", ["released", "revived", "replaced"])
+async def test_failed_session_is_removed_after_its_leg(log_in, tmp_path, monkeypatch, cause):
     log_in(1)
     holder = tmp_path / sessions.Sessions()()[0].disk_directory / "holders/dm-1"
     write(holder)
     write(tmp_path / "iscsi_session/session1", recovery_tmo=0)
     write(connection := tmp_path / "iscsi_connection/connection1:0", state="failed")
     monkeypatch.setattr(iscsid, "log_out", lambda *_: 0)
-    closing = asyncio.ensure_future(initiator.OpenIscsi(Threads()).disconnect("/dev/mock1"))
+    iscsi = initiator.OpenIscsi(Threads())
+    closing = asyncio.ensure_future(iscsi.disconnect("/dev/mock1"))
     assert not (await asyncio.wait([closing], timeout=0.2))[0]
-    if is_revived:
+    if cause == "revived":
         write(connection, state="up")
+    elif cause == "replaced":
+        closing.cancel()
+        closing = iscsi.disconnect("/dev/mock1", at_once=True)
     else:
         holder.rmdir()
     await asyncio.wait_for(closing, initiator._RELEASE_S - 1)

@@ -121,6 +121,20 @@ MUTANTS = (
         "tests/sim/test_late_writes.py::test_a_write_is_not_overtaken_by_its_first_try",
     ),
     mutant(
+        "revived-session-not-drained",
+        "a write of a session that iscsid has revived lands after the next login",
+        "vastskyd/head/legs/connections.py",
+        ("await self._remove_sessions(action)", "pass"),
+        "tests/head/test_logins.py::test_session_that_iscsid_revives_is_drained_again",
+    ),
+    mutant(
+        "overtaken-login-continues",
+        "a queued login relies on a drain from before the leg's last connection",
+        "vastskyd/head/legs/connections.py",
+        ("attempt.is_overtaken = True", "pass"),
+        "tests/head/test_logins.py::test_attempt_that_a_late_login_overtakes_starts_again",
+    ),
+    mutant(
         "paths-any-connection-will-do",
         "a leg takes a connection that is as old as the one that died",
         "vastskyd/head/planning/leg_paths.py",

@@ -73,10 +73,10 @@ class HostInitiator:
             path, endpoint, export_name, encryption, server, source_address, timeout_s
         )
 
-    async def disconnect(self, device: str) -> None:
+    async def disconnect(self, device: str, *, at_once: bool = False) -> None:
         by = {"/dev/nbd": Transport.NBD, "/dev/nvme": Transport.NVME}
         transport = next((by[each] for each in by if device.startswith(each)), Transport.ISCSI)
-        await self._all[transport].disconnect(device)
+        await self._all[transport].disconnect(device, at_once=at_once)
 
 
 async def shorten_timeouts(calls: Calls) -> None:

@@ -59,9 +59,10 @@ class Initiator(Protocol):
         certificate must be `server`'s. `encryption` applies only to NBD.
         """
 
-    async def disconnect(self, device: str) -> None:
+    async def disconnect(self, device: str, *, at_once: bool = False) -> None:
         """Closes the connection, if it exists. It counts as dead at once, and its requests fail
-        without waiting for the server, which may still execute them. The call may take longer."""
+        without waiting for the server, which may still execute them. The call may take longer.
+        With `at_once`, it does not wait for a leg to release the device."""
 
     def event_fd(self) -> int | None:
         """Returns a file descriptor that is readable when `take_events` has something to do, None

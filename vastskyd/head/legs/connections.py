@@ -27,7 +27,7 @@ from vastskyd.ports.host import ALL_DEVICES, Clock
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.route_monitor import Route, RouteMonitor
 from vastskyd.ports.tasks import cancel_all
-from vastskyd.ports.transport import Initiator
+from vastskyd.ports.transport import Initiator, LegPath
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 
 log = logging.getLogger(__name__)
@@ -59,10 +59,13 @@ class _Attempt:
 
     `is_busy`: the last failure was a timeout at a host that answers for other legs. `is_patient`:
     the request has the longer timeout for such hosts. `asked_s` is set while the host works on it.
+    `is_overtaken`: the leg has got a connection of this `turn` or a later one meanwhile.
     """
 
     task: asyncio.Task[None]
     server: NodeId
+    turn: int
+    is_overtaken: bool = False
     failures: int = 0
     message: str = ""
     is_busy: bool = False
@@ -154,6 +157,14 @@ class Connections:
             self._lost = {n for n in self._lost if n in names or not observed.covers(n.extent)}
         return frozenset(self._lost)
 
+    def note_paths(self, paths: Iterable[LegPath]) -> None:
+        """Must see each connection before a leg uses it. An abandoned login can complete after the
+        next attempt's drain, which then no longer covers all earlier writes."""
+        for path in paths if self._attempts else ():
+            attempt = self._attempts.get((path.name.extent, path.name.epoch))
+            if attempt and path.alive and path.name.turn >= attempt.turn:
+                attempt.is_overtaken = True
+
     async def stop(self) -> None:
         await cancel_all(*(each.task for each in self._attempts.values()), *self._probes.values())
 
@@ -172,7 +183,7 @@ class Connections:
             return
         connect = self._connect(key, action)
         task = asyncio.create_task(connect, name=f"connect {action.extent}")
-        attempt = self._attempts[key] = _Attempt(task, server)
+        attempt = self._attempts[key] = _Attempt(task, server, action.turn)
         if before is not None:
             attempt.failures, attempt.message = before.failures, before.message
             attempt.is_busy = before.is_busy
@@ -231,8 +242,10 @@ class Connections:
 
     async def _connect(self, key: _LegKey, action: Connect) -> None:
         try:
-            if not await self._is_connected(action):
-                await self._connect_once(action)
+            # The leg may have been connected since the action was planned.
+            earlier = await self._paths(action)
+            if not any(path.alive and path.name.turn >= action.turn for path in earlier):
+                await self._connect_once(action, has_earlier=bool(earlier))
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"leg {action.extent}", raised)
             attempt = self._attempts.get(key)
@@ -258,27 +271,36 @@ class Connections:
     def _makes_progress(self, server: NodeId) -> bool:
         return self._clock.monotonic_s() - self._connected_s.get(server, -math.inf) < _BUSY_S
 
-    async def _is_connected(self, action: Connect) -> bool:
-        """Returns whether the leg has been connected since the action was planned."""
-        return any(
-            path.alive
-            and (path.name.extent, path.name.epoch) == (action.extent, action.epoch)
-            and path.name.turn >= action.turn
-            for path in await self._initiator.paths({action.extent})
-        )
+    async def _paths(self, action: Connect) -> list[LegPath]:
+        paths, key = await self._initiator.paths({action.extent}), (action.extent, action.epoch)
+        return [path for path in paths if (path.name.extent, path.name.epoch) == key]
 
-    async def _connect_once(self, action: Connect) -> None:
-        address, cache = await self._end_paths(action)
+    def _is_overtaken(self, action: Connect) -> bool:
+        attempt = self._attempts.get((action.extent, action.epoch))
+        return attempt is not None and attempt.is_overtaken
+
+    async def _connect_once(self, action: Connect, *, has_earlier: bool) -> None:
+        async with self._asking[action.server]:
+            address, cache = await self._end_paths(action)
         self._set_silent(without(self.silent, [action.server]))
         if lost := {path for path in action.cached if path.cache != cache}:
             log.warning("leg %s: its disk may have lost unflushed writes", action.extent)
             self._lost |= lost
             return
         cache = (cache or NO_CACHE) if action.write_back else ""
-        is_login = action.endpoints[0].transport is not Transport.NBD
-        async with self._logins[action.server] if is_login else nullcontext():
+        transport = action.endpoints[0].transport
+        async with nullcontext() if transport is Transport.NBD else self._logins[action.server]:
             self._check_answers(action.server)
+            if has_earlier and transport is Transport.ISCSI and not self._is_overtaken(action):
+                await self._remove_sessions(action)
             await self._connect_by_any(address, action, cache)
+
+    async def _remove_sessions(self, action: Connect) -> None:
+        """iscsid can revive a session until it is removed, so only a drain after that is final.
+        Removing it before the host has answered would delay the release of a dead host's legs."""
+        for path in await self._paths(action):
+            await self._initiator.disconnect(path.device, at_once=True)
+        await self._end_paths(action)
 
     def _check_answers(self, server: NodeId) -> None:
         if server in self.silent:
@@ -287,6 +309,8 @@ class Connections:
     async def _connect_by_any(self, address: str, action: Connect, cache: str) -> None:
         by_answer = sorted(action.endpoints, key=lambda endpoint: endpoint.address != address)
         for endpoint in by_answer:
+            if self._is_overtaken(action):
+                return
             try:
                 with self._routes.connecting(self._route(action.server, action, endpoint.port)):
                     await self._connect_by(endpoint, action, cache)
@@ -305,16 +329,15 @@ class Connections:
             request = FlushPaths(extent=extent, epoch=epoch, write_back=action.write_back)
         addresses = tuple(endpoint.address for endpoint in action.endpoints)
         port = action.port or self._port
-        async with self._asking[action.server]:
-            self._check_answers(action.server)
-            # A repeated request would only add to the load. A new leg has no queued I/O.
-            is_patient = action.turn == 1 and self._makes_progress(action.server)
-            if attempt := self._attempts.get((extent, epoch)):
-                attempt.is_patient, attempt.asked_s = is_patient, self._clock.monotonic_s()
-            timeout_s = _BUSY_S if is_patient else _END_PATHS_TIMEOUT_S
-            answer, address = await self._peers.reach(
-                action.server, addresses, port, request, timeout_s
-            )
+        self._check_answers(action.server)
+        # A repeated request would only add to the load. A new leg has no queued I/O.
+        is_patient = action.turn == 1 and self._makes_progress(action.server)
+        if attempt := self._attempts.get((extent, epoch)):
+            attempt.is_patient, attempt.asked_s = is_patient, self._clock.monotonic_s()
+        timeout_s = _BUSY_S if is_patient else _END_PATHS_TIMEOUT_S
+        answer, address = await self._peers.reach(
+            action.server, addresses, port, request, timeout_s
+        )
         if attempt:
             attempt.asked_s = math.inf
         cache = answer.cache if isinstance(answer, Flushed) else ""

@@ -85,6 +85,7 @@ class LegWatch:
         legs `busy` may have been changed since the observation began."""
         stalls, now_s = self._stalls, self._clock.monotonic_s()
         stalls.follow(desired, observed)
+        self.connections.note_paths(observed.paths)
         signals = Signals(
             lost_caches=self.connections.lost_caches(observed),
             stalls=stalls.waiting,

@@ -294,7 +294,7 @@ class FakeNbd:
                 return served
         raise NotFoundError(f"{where} has no export {export_name}")
 
-    async def disconnect(self, device: str) -> None:
+    async def disconnect(self, device: str, *, at_once: bool = False) -> None:
         async with self._door.step("nbd.disconnect"):
             block = self._kernel.blocks.get(device.removeprefix("/dev/"))
             if isinstance(block, NbdBlock) and block.connected:

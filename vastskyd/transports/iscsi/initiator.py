@@ -148,12 +148,13 @@ class OpenIscsi:
         if outcome.status:
             raise _explained(outcome)
 
-    async def disconnect(self, device: str) -> None:
+    async def disconnect(self, device: str, *, at_once: bool = False) -> None:
         wanted = f"/dev/{Path(device).name}"
         for each in self._sessions():
             if each.device == wanted:
                 self._dead.add(each.number)
-                await _await_release(each)
+                if not at_once:
+                    await _await_release(each)
                 await self._close(each)
 
     async def _close(self, session: Session) -> None:

@@ -161,7 +161,7 @@ class LinuxNbd:
         self._alive[index], self._owners[index] = format_path(path), path.owner
         return f"/dev/nbd{index}"
 
-    async def disconnect(self, device: str) -> None:
+    async def disconnect(self, device: str, *, at_once: bool = False) -> None:
         index = int(os.path.basename(device).removeprefix("nbd"))
         if _backend(index) is None:
             return

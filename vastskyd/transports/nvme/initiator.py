@@ -159,7 +159,7 @@ class NvmeOverTcp:
             self._connecting.discard(path)
         return found.device
 
-    async def disconnect(self, device: str) -> None:
+    async def disconnect(self, device: str, *, at_once: bool = False) -> None:
         """Disconnects the device.
 
         Raises LateError if it is unused and the network has just gone silent: the kernel asks the
