@@ -6,9 +6,6 @@ from pathlib import Path
 import pytest
 
 from tests.fstab_generator import generated
-from tests.node.host_files import complete_host
-from vastskyd.model.cluster.records import Role
-from vastskyd.node.prerequisites import find_missing, needs_of
 
 TOP = Path(__file__).resolve().parents[1]
 PAGES = sorted([TOP / "README.md", *(TOP / "docs").rglob("*.md")])
@@ -41,13 +38,3 @@ def test_it_is_unmounted_before_vastskyd_stops(tmp_path: Path, line: str) -> Non
     """With x-systemd.wanted-by=, systemd 257 omits the ordering that _netdev implies."""
     unit = (generated(tmp_path, line) / "srv-data.mount").read_text()
     assert re.search(r"^After=(remote-fs-pre|vastsky-attach@data|vg-ours)\.", unit, re.M)
-
-
-def test_a_head_reports_the_entry_of_older_guides(tmp_path: Path) -> None:
-    root = complete_host(tmp_path / "root")
-    (root / "etc").mkdir(exist_ok=True)
-    old = "ext4 _netdev,x-systemd.wanted-by=dev-vastsky-data.device"
-    entries = [f"/dev/vastsky/data /a {old} 0 2", f" UUID=1\t/b {old}", f"#UUID=1 /c {old}", "x"]
-    (root / "etc/fstab").write_text("\n".join([*LINES, *entries]))
-    (problem,) = find_missing(needs_of([Role.HEAD], 1, nbd=True, tls=True), root)
-    assert problem.startswith("a shutdown can lose writes to /a, /b; ")

@@ -5,7 +5,6 @@ layout, iSCSI, NVMe, several managers) report what they lack when they are used.
 """
 
 import os
-import re
 import shutil
 from collections.abc import Collection, Iterator
 from pathlib import Path
@@ -25,12 +24,6 @@ from vastskyd.kernel.subprocesses import ENVIRONMENT
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.state.needs import PACKAGES
 
-_FSTAB_MAX_CHARACTERS = 1 << 20
-_WANTED = re.compile(r"x-systemd\.(wanted|required)-by=")
-_ORDERED = re.compile(
-    r"x-systemd\.(after|requires)=(remote-fs(-pre)?\.|vastskyd\.|vastsky-attach@)"
-)
-
 
 class Needs(msgspec.Struct):
     """The prerequisites of one host. `files` are names of units and udev rules."""
@@ -38,7 +31,6 @@ class Needs(msgspec.Struct):
     modules: list[str] = []
     programs: list[str] = []
     files: list[str] = []
-    ordered_mounts: bool = False
 
 
 def needs_of(roles: Collection[Role], networks: int, *, nbd: bool, tls: bool) -> Needs:
@@ -55,7 +47,6 @@ def needs_of(roles: Collection[Role], networks: int, *, nbd: bool, tls: bool) ->
     if Role.HEAD in roles:
         needs.modules += ["dm-multipath", "dm-round-robin", "raid1"]
         needs.programs.append("mdadm")
-        needs.ordered_mounts = True
         needs.files.append("vastsky-let-go.service")
         if networks > 1:
             needs.modules.append("dm-queue-length")
@@ -70,7 +61,6 @@ def find_missing(needs: Needs, root: Path = ROOT) -> tuple[str, ...]:
         *_check_files(needs.files, root),
         *_check_modules(needs.modules, root),
         *_check_programs(needs.programs, root),
-        *(_check_fstab(root) if needs.ordered_mounts else ()),
     )
 
 
@@ -86,27 +76,6 @@ def _check_files(names: list[str], root: Path) -> Iterator[str]:
             yield f"{name} is masked; remove the link {path}, and run `systemctl daemon-reload`"
     if missing:
         yield f"missing units or udev rules: {', '.join(missing)}; {INSTALL_HINT}"
-
-
-def _check_fstab(root: Path) -> Iterator[str]:
-    """With x-systemd.wanted-by=, systemd 257 omits the ordering that _netdev implies."""
-    try:
-        with (root / "etc/fstab").open(encoding="utf-8", errors="replace") as file:
-            lines = file.read(_FSTAB_MAX_CHARACTERS).splitlines()
-    except OSError:
-        return
-    entries = (each for each in map(str.split, lines) if len(each) > 3 and each[0][0] != "#")
-    unsafe = [
-        point
-        for device, point, _, options, *_ in entries
-        if device.startswith("/dev/vastsky/") or "=dev-vastsky-" in options
-        if _WANTED.search(options) and not _ORDERED.search(options)
-    ]
-    if unsafe:
-        yield (
-            f"a shutdown can lose writes to {', '.join(unsafe):.200}; add the option"
-            " x-systemd.after=remote-fs-pre.target in /etc/fstab, and run `systemctl daemon-reload`"
-        )
 
 
 def _check_programs(names: list[str], root: Path) -> Iterator[str]:
