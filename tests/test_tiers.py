@@ -41,3 +41,8 @@ def test_only_our_own_variable_makes_a_skip_fail(setting, outcome, monkeypatch):
 @pytest.mark.parametrize("script", [".ci/run", ".github/workflows/test.yml"])
 def test_our_own_ci_fails_on_a_skip(script):
     assert "VASTSKY_FAIL_ON_SKIP=1" in (ROOT / script).read_text().partition("./run test")[0]
+
+
+@pytest.mark.parametrize("script", [".ci/run", ".github/workflows/test.yml"])
+def test_our_own_ci_runs_both_stages(script):
+    assert "./run test --slow" in (ROOT / script).read_text().partition("./run test\n")[2]

@@ -15,7 +15,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90
     container:
       image: debian:13
       # Some tests need namespaces, FUSE or a writable /sys.
@@ -34,3 +34,4 @@ jobs:
           fetch-depth: 0 # compatibility tests run earlier releases from the history
           persist-credentials: false
       - run: VASTSKY_FAIL_ON_SKIP=1 ./run test
+      - run: VASTSKY_FAIL_ON_SKIP=1 ./run test --slow

@@ -38,6 +38,27 @@ def test_storm(seed: int) -> None:
     TransientStorm.run_seed(seed)
 
 
+class TornStripeError(Exception):
+    """Tells the expected failure from all other assertions of the storm."""
+
+
+@pytest.mark.xfail(
+    reason="known issue: failed journal of a degraded parity volume",
+    raises=TornStripeError,
+    strict=True,
+)
+@pytest.mark.parametrize("seed", regression_seeds(500334, 502152))
+def test_forced_attach_after_a_failed_journal_keeps_the_data(seed: int) -> None:
+    trace: list[str] = []
+    try:
+        TransientStorm.run_seed(seed, trace=trace)
+    except AssertionError as error:
+        is_forced = any("journal" in line and "with `--force`" in line for line in trace)
+        if is_forced and "right would be" in str(error):
+            raise TornStripeError from error
+        raise
+
+
 async def prepared(setup: Setup) -> TransientStorm:
     storm = TransientStorm(1, setup)
     await storm.prepare()
