@@ -30,8 +30,9 @@ CONDITIONS = {
 
 
 def is_uncached(spec: ExtentSpec) -> bool:
-    """Returns whether a head writes through the cache of its local disk. Parity requires that, and
-    with a remote leg each write already waits until it is durable there."""
+    """Returns whether the disk's write cache must be disabled while a head maps this extent
+    directly. Parity requires that, and with a remote leg each write already waits until it is
+    durable there."""
     return spec.recovery.parity is not None or len({leg.node for leg in spec.recovery.legs}) > 1
 
 
