@@ -155,7 +155,9 @@ def _comparable(plan: Plan) -> Plan:
     """Omits the usage of a pool, which is polled."""
     if plan.status is None or plan.status.pool is None:
         return plan
-    pool = replace(plan.status.pool, used_bytes=0, map_used_bytes=0, recent_bytes=0)
+    pool = replace(
+        plan.status.pool, used_bytes=0, map_used_bytes=0, recent_bytes=0, snapshot_bytes=0
+    )
     return replace(plan, status=replace(plan.status, pool=pool))
 
 

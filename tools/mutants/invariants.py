@@ -33,6 +33,13 @@ MUTANTS = (
         _cell("two-hosts-thin/host-down/maintain-head"),
     ),
     mutant(
+        "snapshots-take-the-reserve",
+        "the snapshots of a sparse volume take the space that other thin volumes need",
+        "vastskyd/manager/state/space/thin_reserve.py",
+        ("report.snapshot_bytes if report else 0", "0"),
+        "tests/sim/test_thin_reserve.py::test_only_the_volume_with_the_snapshots_blocks",
+    ),
+    mutant(
         "invariant-writes-proceed-in-maintenance",
         "a pool does not grow on its only host while that is in maintenance",
         "vastskyd/manager/state/space/pool_growth.py",

@@ -21,6 +21,7 @@ from vastskyd.head.planning.observed import (
     kernel_name,
 )
 from vastskyd.head.planning.pool_fill import FillMeter
+from vastskyd.head.planning.pools import volume_names
 from vastskyd.model.changes import by_id, changed_keys
 from vastskyd.model.cluster.parity import split_array_number
 from vastskyd.model.cluster.pools import PoolCondition
@@ -98,6 +99,7 @@ class Observer:
         self._kernel = kernel
         self._clock = clock
         self._fill = FillMeter()
+        self._measured: dict[VolumeId, PoolStatus] = {}  # when `snapshot_bytes` was last read
         self._combine = Memo(_combine)
         self._observed = ObservedDevices()
         self._desired = HeadDesiredState()
@@ -123,6 +125,8 @@ class Observer:
         old, self.specs = self.specs, by_id(desired.volumes)
         changed = list(changed_keys(old, self.specs))
         self._narrow(changed)
+        for volume in self._measured.keys() - self.specs.keys():
+            del self._measured[volume]
         self.changes.marked.update(
             changed, (use.volume for use in {*before.uses} ^ {*desired.uses})
         )
@@ -157,9 +161,41 @@ class Observer:
                 self.changes.own(array.device, parse_array_uuid(array.uuid)[0])
             self._pool_parts -= {each.device for each in shown.devices}
             self._pool_parts |= {each.device for each in shown.devices if PoolName.parse(each.uuid)}
-            pools = self._fill.look(shown.pools, self._clock.monotonic_s(), scope)
+            pools = await self._with_snapshot_bytes(shown)
+            pools = self._fill.look(pools, self._clock.monotonic_s(), scope)
             self._observed = self._combine(replace(shown, pools=pools))
         return self._observed
+
+    async def _with_snapshot_bytes(self, shown: _Shown) -> dict[PoolName, PoolStatus]:
+        """The query may wait for a commit. It is therefore made once for each rounded usage, and
+        never while a commit may be waiting for this pass."""
+        due = [name for name, status in shown.pools.items() if self._is_unmeasured(name, status)]
+        if due and all(path.alive for path in shown.paths):
+            await asyncio.gather(*(self._measure(name, shown.pools[name]) for name in due))
+        return shown.pools | {
+            name: replace(status, snapshot_bytes=last.snapshot_bytes)
+            for name, status in shown.pools.items()
+            if (last := self._measured.get(name.volume))
+        }
+
+    def _is_unmeasured(self, name: PoolName, status: PoolStatus) -> bool:
+        spec, last = self.specs.get(name.volume), self._measured.get(name.volume)
+        if spec is None or not (spec.attached and spec.exposed and spec.segments[0].map_bytes):
+            return False  # a thick volume has its whole size in any case
+        has_changed = last is None or last.used_bytes != status.used_bytes
+        return has_changed and status.step > 0 and not status.outdated
+
+    async def _measure(self, name: PoolName, status: PoolStatus) -> None:
+        if (spec := self.specs.get(name.volume)) is None:
+            return
+        try:
+            usage = await self._kernel.pools.usage(name, volume_names(spec)[1])
+        except NotFoundError:
+            return  # the volume's device follows its pool
+        except VastskyError:
+            usage = None
+        known = usage or self._measured.get(name.volume, status)
+        self._measured[name.volume] = replace(status, snapshot_bytes=known.snapshot_bytes)
 
     def next_s(self, now_s: float) -> float:
         return self._poll_s if self._poll_s > now_s else math.inf

@@ -52,6 +52,7 @@ class PoolStatus(msgspec.Struct, frozen=True):
     block_bytes: int = POOL_BLOCK_BYTES
     unknown: bool = False
     outdated: bool = False
+    snapshot_bytes: int = 0  # as in PoolReport; added by the head
 
 
 class PoolUsage(msgspec.Struct, frozen=True):

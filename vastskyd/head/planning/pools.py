@@ -267,5 +267,6 @@ def report_of(draft: Draft) -> PoolReport | None:
         snapshots=tuple(sorted(draft.observed.snapshots.get(draft.spec.id, {}))),
         snapshot_times=status.snapshot_times,
         recent_bytes=status.recent_bytes,
+        snapshot_bytes=status.snapshot_bytes,
         block_bytes=status.block_bytes,
     )

@@ -93,6 +93,15 @@ def _without_keys(order: CertificateOrder) -> KeyPair:
     raise FailedError("no certificates can be issued now")
 
 
+class ThinClaim(msgspec.Struct, frozen=True):
+    """The space that a thin volume may yet need (space/thin_reserve.py)."""
+
+    name: str
+    legs: int
+    needed_bytes: int
+    snapshot_bytes: int
+
+
 class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     """Holds the records, statuses and clocks of one reconciliation pass.
 
@@ -139,6 +148,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     started: set[str] = set()
     displaced: list[NodeId] = []  # managers that must give up the role before the command counts
     may_wait: bool = False
+    thin_claims: dict[int, list[ThinClaim]] = {}  # by sector size
     successor_ranks: dict[NodeId, dict[NodeId, int]] = {}
 
     def volumes(self) -> list[Volume]:

@@ -44,6 +44,8 @@ _SNAPSHOT_FIRST_MAX_BYTES = 20 * GIB  # more than is kept free for later snapsho
 _THRESHOLD_SHARE = 10
 _STEP_SHARE = 12
 STEP_MIN_BYTES = 32 * MIB
+# Smaller extensions would use up the volume's segments.
+DATA_MIN_BYTES = 8 * MIB
 # Fits one segment of the default size together with its metadata, and is zeroed in seven minutes
 # at 150 MB/s.
 _STEP_MAX_BYTES = 60 * GIB

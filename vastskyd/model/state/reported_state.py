@@ -313,6 +313,7 @@ class PoolReport(SparseRecord):
     ADDED: ClassVar[Mapping[str, int]] = {
         **dict.fromkeys(("snapshot_times", "recent_bytes", "block_bytes"), 2),
         **dict.fromkeys(("failed_device", "needed_bytes"), 4),
+        "snapshot_bytes": 7,
     }
 
     step: int
@@ -335,6 +336,8 @@ class PoolReport(SparseRecord):
     """The snapshot of a group, or the source of a thin clone, that the volume's error is about."""
     needed_bytes: int = 0
     """The size of the contents that do not fit into that clone."""
+    snapshot_bytes: int = 0
+    """The used space that a thin volume itself does not map; 0 if unknown."""
 
 
 class ServiceReport(SparseRecord):

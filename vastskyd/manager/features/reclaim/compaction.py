@@ -21,6 +21,7 @@ from vastskyd.manager.state.indexes import GROWN_POOL
 from vastskyd.manager.state.leg_status import may_be_outdated, recorded_legs, volume_status
 from vastskyd.manager.state.pools import allocated, is_thin, pool_report, thin_data_bytes
 from vastskyd.manager.state.space.shortage import join_names
+from vastskyd.manager.state.space.thin_reserve import free_by_domain, usable_bytes, with_all_legs
 from vastskyd.manager.state.split_brains import check_one_history
 from vastskyd.manager.state.volumes import WAIT_HINT, check_detached
 from vastskyd.model.api.requests import CloneVolume, CompactVolume
@@ -212,7 +213,22 @@ def volume_view(context: PlanningContext, volume: Volume, view: VolumeView) -> V
 def suggestions(context: PlanningContext) -> Iterator[str]:
     records = context.records
     grown = (records.volumes[each] for each in records.indexes.tagged.get(GROWN_POOL, ()))
-    spare = {v.name: _reclaimable_bytes(context, v) for v in grown}
-    if names := sorted(filter(spare.get, spare), key=lambda name: (-spare[name], name)):
-        size = format_size(sum(spare.values()))
-        yield f"`vastskyctl volume compact NAME` would return about {size} from {join_names(names)}"
+    spare = [(v, size_bytes) for v in grown if (size_bytes := _reclaimable_bytes(context, v))]
+    spare.sort(key=lambda each: (-each[1], each[0].name))
+    free = free_by_domain(context, context.free_spaces()) if spare else []
+    fitting = [each for each in spare if _may_fit(context, each[0], free)]
+    if named := fitting or spare:
+        size = format_size(sum(size_bytes for _, size_bytes in named))
+        gain = f"would return about {size} from {join_names([each.name for each, _ in named])}"
+        yield (
+            f"`vastskyctl volume compact NAME` {gain}"
+            if fitting
+            else f"compaction {gain}, but the disks lack the space for its copy; enrol disks, or"
+            ' see "Compacting on full disks" in the manual'
+        )
+
+
+def _may_fit(context: PlanningContext, volume: Volume, free: list[int]) -> bool:
+    report = pool_report(context, volume) if is_thin(volume) else None
+    data_bytes = report.used_bytes if report else volume.size_bytes
+    return with_all_legs(volume, data_bytes) <= usable_bytes(free, volume.copies)

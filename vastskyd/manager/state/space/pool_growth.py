@@ -19,10 +19,12 @@ from vastskyd.manager.state.absences import (
     describe_absences,
     is_released,
     is_restarting,
+    wiping_note,
     with_absences,
 )
 from vastskyd.manager.state.context import PlanningContext, placement_policy
 from vastskyd.manager.state.pools import (
+    DATA_MIN_BYTES,
     METADATA_MIN_BYTES,
     PoolSpace,
     awaits_extension,
@@ -37,7 +39,8 @@ from vastskyd.manager.state.space.leg_placement import class_choices, host_short
 from vastskyd.manager.state.space.new_segments import Placed, segments_max, suitable
 from vastskyd.manager.state.space.placement import FreeSpace, find_places
 from vastskyd.manager.state.space.sector_sizes import sector_size_note
-from vastskyd.manager.state.space.shortage import class_note
+from vastskyd.manager.state.space.shortage import class_note, list_names
+from vastskyd.manager.state.space.thin_reserve import deprived_volumes
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.pools import (
@@ -53,10 +56,8 @@ from vastskyd.model.cluster.records import Layout, Leg, Volume
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.state.reported_state import PoolReport
-from vastskyd.model.units import MIB, align_down, align_up, format_size
+from vastskyd.model.units import align_down, align_up, format_size
 
-# Smaller extensions would use up the volume's segments.
-_DATA_MIN_BYTES = 8 * MIB
 # A pool never shrinks, so it takes a reserve in advance only if that would fit this many times.
 _RESERVE_FACTOR = 4
 
@@ -161,7 +162,7 @@ def _snapshot_shortfall_bytes(volume: Volume, report: PoolReport) -> int:
     short_bytes = freeze_reserve_bytes(report.size_bytes) - (report.size_bytes - report.used_bytes)
     if short_bytes <= 0 or not snapshot_obstacle(report, volume.size_bytes):
         return 0
-    return align_up(max(_DATA_MIN_BYTES, short_bytes + 2 * freeze_reserve_bytes(short_bytes)))
+    return align_up(max(DATA_MIN_BYTES, short_bytes + 2 * freeze_reserve_bytes(short_bytes)))
 
 
 def _fits(context: PlanningContext, volume: Volume, report: PoolReport, data_bytes: int) -> bool:
@@ -181,7 +182,17 @@ def find_extension(
 def _extension_in_class(
     context: PlanningContext, volume: Volume, report: PoolReport, missing: PoolSpace
 ) -> Extension | None:
+    """The reserve for thin volumes only reduces the data space: never the number of copies, nor
+    the metadata, without which writes would fail."""
     sizes = [*_sizes(volume, report, missing)]
+    while found := _largest(context, volume, sizes):
+        if not (found.space.data_bytes and deprived_volumes(context, volume, found.placed)):
+            break
+        sizes = sizes[sizes.index(found.space) + 1 :]
+    return found
+
+
+def _largest(context: PlanningContext, volume: Volume, sizes: list[PoolSpace]) -> Extension | None:
     spaces = suitable(context, volume, context.free_spaces())
     found = _find(context, volume, sizes, spaces, usable_copies(context, volume))
     if found is None and _fits_with_absent(context, volume, sizes, spaces):
@@ -215,7 +226,7 @@ def _sizes(volume: Volume, report: PoolReport, missing: PoolSpace) -> Iterator[P
     left_bytes = metadata_left_bytes(volume.segments)
     available_bytes = left_bytes + report.map_size_bytes - report.map_used_bytes
     data_bytes = missing.data_bytes
-    while data_bytes >= _DATA_MIN_BYTES:
+    while data_bytes >= DATA_MIN_BYTES:
         needed_bytes = metadata_for(data_bytes, report.block_bytes)
         if needed_bytes <= available_bytes:
             wanted_bytes = max(missing.metadata_bytes, needed_bytes)
@@ -273,6 +284,9 @@ def growth_error(
         short_bytes = 0 if needed else _snapshot_shortfall_bytes(volume, report)
         if not short_bytes or _fits(context, volume, report, short_bytes):
             return None
+        sizes = [*_sizes(volume, report, PoolSpace(0, short_bytes))]
+        if error := _reserve_error(context, volume, sizes[:1]):
+            return error
         message = f"the disks lack the {format_size(short_bytes)} that its next snapshot needs"
         return with_absences(context, NoSpaceError(message, hint="enrol disks or delete volumes"))
     sizes = [*_sizes(volume, report, missing)]
@@ -283,6 +297,8 @@ def growth_error(
         return NoSpaceError(f"thin metadata is limited to {limit}", hint=trim)
     if len(volume.segments) >= segments_max(volume):
         return NoSpaceError(f"a volume has at most {segments_max(volume)} segments", hint=trim)
+    if error := _reserve_error(context, volume, sizes):
+        return error
     if _fits_with_absent(context, volume, sizes, suitable(context, volume, context.free_spaces())):
         nodes = absent_nodes(context)
         return NoSpaceError(describe_absences(context, nodes), hint=absence_hint(context, nodes))
@@ -290,6 +306,21 @@ def growth_error(
     cause = cause or f"the disks have no free space{sector_size_note(context, volume)}"
     error = NoSpaceError(cause, hint=f"{delete}enrol disks")
     return with_absences(context, error)
+
+
+def _reserve_error(
+    context: PlanningContext, volume: Volume, sizes: list[PoolSpace]
+) -> NoSpaceError | None:
+    """Returns an error if only the reserve keeps one of the sizes from the pool."""
+    found = _largest(context, class_choices(volume)[-1], sizes)
+    if not (names := found and deprived_volumes(context, volume, found.placed)):
+        return None
+    noun = "volumes" if names[1:] else "volume"
+    delete = "delete snapshots, or " if volume.pool and volume.pool.snapshots else ""
+    return NoSpaceError(
+        f"the remaining space is kept for thin {noun} {list_names(names)}{wiping_note(context)}",
+        hint=f"{delete}enrol disks",
+    )
 
 
 def snapshot_error(context: PlanningContext, volume: Volume) -> NoSpaceError | None:
