@@ -60,8 +60,9 @@ AREAS = {
     ),
     "shares": Area(
         "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@ vastsky-nfs@"
-        " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@",
-        "/test_share_ /test_shares_ /test_serve_",
+        " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@"
+        " needs.py readiness.py checklists.py standby_checks.py standby_heads.py",
+        "/test_share_ /test_shares_ /test_serve_ /test_standby_heads_",
     ),
     "shared": Area(
         "uses.py use_ hand_over.py",

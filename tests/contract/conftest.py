@@ -34,6 +34,7 @@ _SUITES = (
     "test_md_resize.py",
     "test_md_parity.py",
     "test_nbd.py",
+    "test_needs.py",
     "test_disks.py",
     "test_flushes.py",
     "test_smart.py",

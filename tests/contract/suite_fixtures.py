@@ -20,7 +20,7 @@ SUITES = {
     "transports": (
         "contract/test_nbd.py contract/test_exports.py transports/test_systemd_lab.py"
         " contract/test_use_servers.py",
-        "contract/test_kernel_targets.py contract/test_served_volumes.py"
+        "contract/test_kernel_targets.py contract/test_served_volumes.py contract/test_needs.py"
         " contract/test_slow_disk.py contract/test_late_writes.py",
     ),
     "disks": (

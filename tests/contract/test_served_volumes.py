@@ -20,6 +20,7 @@ from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.device_names import served_target
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.needs import Need, NeedKind, Unmet
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import ServedVolume
 
@@ -189,3 +190,23 @@ async def test_volumes_with_and_without_an_address_share_the_port(
     for address, target in ((own, served_target(plain.volume)), ("10.77.0.200", TARGET)):
         found = await aside(f"iscsiadm -m discovery -t sendtargets -o nonpersistent -p {address}")
         assert f"{address}:3260,1 {target}" in found
+
+
+async def test_what_keeps_a_unit_from_starting_is_found(world: LabWorld) -> None:
+    cases = {
+        "": {"state": "masked"},
+        "User=root": {"state": "bad-setting"},
+        "ExecStart=/opt/gone -f": {"lacks": Need(kind=NeedKind.PROGRAM, name="/opt/gone")},
+        "ExecStart=true\nUser=gone": {"lacks": Need(kind=NeedKind.USER, name="gone")},
+    }
+    expected = []
+    for number, (lines, found) in enumerate(cases.items()):
+        need = Need(kind=NeedKind.UNIT, name=f"unready-{number}.service")
+        path = Path("/run/systemd/system", need.name)
+        await asyncio.to_thread(path.write_text, lines and f"[Service]\n{lines}\n")
+        expected.append(Unmet(need=need, **found))
+    try:
+        await aside("systemctl daemon-reload")
+        assert await world.kernel.volume_target.unmet([each.need for each in expected]) == expected
+    finally:
+        await aside("rm /run/systemd/system/unready-*")

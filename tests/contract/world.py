@@ -14,6 +14,9 @@ from vastskyd.model.state.desired_state import Endpoint
 from vastskyd.ports.disks import Disks, Smart
 from vastskyd.ports.host import Kernel
 
+NOT_INSTALLED = "not-installed.service"
+"""No world has a unit, user, program or kernel module of this name."""
+
 
 @dataclass(frozen=True)
 class Served:

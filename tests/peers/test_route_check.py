@@ -1,12 +1,14 @@
 """Route checks with real sockets, between two network namespaces that a bridge connects."""
 
+import select
+import socket
 import sys
 
 import pytest
 
 from tests.transports.served.namespace import namespace
-
-pytestmark = pytest.mark.long
+from vastskyd.model.state.route_faults import Symptom
+from vastskyd.peers.route_check import check_route
 
 NETWORK = """
 mount -t tmpfs none /run
@@ -37,6 +39,7 @@ for line in sys.stdin:
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("prefix", ["192.0.2.", "2001:db8::"])
 def test_faults_are_told_apart(prefix: str) -> None:
     with namespace() as space:
@@ -59,3 +62,48 @@ def test_faults_are_told_apart(prefix: str) -> None:
         for kind in ("blackhole", "unreachable", "prohibit"):
             assert after(f"ip -n h1 route replace {kind} {prefix}2") == "no-route 0"
         assert after("ip -n h1 link delete lan") == "no-route 0"
+
+
+async def test_an_export_server_does_not_see_the_check() -> None:
+    address = "127.0.0.1"
+    with socket.create_server((address, 0)) as server:
+        where = address, address, server.getsockname()[1]
+        assert await check_route(*where, large=False) is None
+        assert not select.select([server], [], [], 0.3)[0]
+    assert await check_route(*where, large=False) == (Symptom.REFUSED, 0)
+
+
+# Answers each TCP packet with "port unreachable", like a firewall's `reject`.
+FIREWALL = """
+import socket, struct, sys
+is_v6 = ":" in sys.argv[1]
+link = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x86DD if is_v6 else 0x800))
+icmp = socket.socket(socket.AF_INET6 if is_v6 else socket.AF_INET, socket.SOCK_RAW, (1, 58)[is_v6])
+link.settimeout(60)
+print("ready", flush=True)
+while packet := link.recv(48):
+    if packet[6 if is_v6 else 9] == socket.IPPROTO_TCP:
+        kind = 0x104 if is_v6 else 0x303
+        checksum = -(kind + int.from_bytes(packet)) % 0xFFFF
+        icmp.sendto(struct.pack("!HH4x", kind, checksum) + packet, (sys.argv[1], 0))
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("prefix", ["192.0.2.", "2001:db8::"])
+def test_a_firewall_is_told_from_a_port_without_a_server(prefix: str) -> None:
+    code = CLIENT.replace('""', f'"{prefix}1"').replace("large=True", "large=False")
+    with namespace() as space:
+        space.sh(NETWORK)
+        client = space.start("ip", "netns", "exec", "h1", sys.executable, "-c", code)
+
+        def finds(host: int, symptom: str) -> bool:
+            client.stdin.write(f"{prefix}{host} 10810\n")
+            return client.stdout.readline() == f"{symptom} 0\n"
+
+        assert any(finds(2, "refused") for _ in range(20))
+        space.sh(f"ip -n h1 neighbour add {prefix}3 lladdr 02:00:00:00:00:03 dev lan")
+        assert finds(3, "silent")
+        words = ("ip", "netns", "exec", "h2", sys.executable, "-c", FIREWALL, f"{prefix}1")
+        assert space.start(*words).stdout.readline() == "ready\n"
+        assert any(finds(3, "blocked") for _ in range(5))

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 
-from tests.contract.world import Served
+from tests.contract.world import NOT_INSTALLED, Served
 from tests.sim.refusing import refuse_writes
 from vastskyd.model.cluster.records import Encryption, Role
 from vastskyd.model.device_names import BaseName, LegName, PathName
@@ -48,6 +48,7 @@ class SimWorld:
         self._world = world
         self._pids = 4711
         self._host = self._world.add_host(HEAD, Role.HEAD)
+        self._host.kernel.not_installed = {NOT_INSTALLED}
         ports = self._world.ports(HEAD)
         self.kernel: Kernel = ports.kernel
         self.disks: Disks = ports.disks

@@ -29,6 +29,7 @@ from tools.mutants import (
     pools,
     progress,
     quorum,
+    readiness,
     recovery,
     restic,
     revocation,
@@ -43,6 +44,7 @@ from tools.mutants import (
 
 MUTANTS = (
     *quorum.MUTANTS,
+    *readiness.MUTANTS,
     *epochs.MUTANTS,
     *durability.MUTANTS,
     *caches.MUTANTS,

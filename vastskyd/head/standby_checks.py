@@ -1,23 +1,107 @@
-"""Checks whether this head could take over the volumes for which it stands by."""
+"""Checks whether this head could take over the volumes for which it stands by.
 
-from collections.abc import Callable
+The head keeps its checklist and the age of each finding, so that a new leader learns both from the
+first report, in time for the failover of its predecessor's volumes.
+"""
 
-from vastskyd.model.state.needs import ReadinessReport
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from vastskyd.model.ids import NodeId
+from vastskyd.model.state.needs import (
+    LASTING_S,
+    Checklist,
+    Findings,
+    NeedKind,
+    ReadinessReport,
+    Unmet,
+)
+from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.ports.host import Clock
+from vastskyd.ports.route_monitor import Route, RouteMonitor
 from vastskyd.ports.volume_target import VolumeTarget
 
 # The manager compares the heads' links to tell a pulled cable from a switch's restart.
 LINKS_AGAIN_S = 4.0
+CHECK_AGAIN_S = 20.0
+_ROUTES_AT_ONCE, _FAULTS_MAX = 64, 256
 
 
 class StandbyChecks:
+    """`follow_links` and `follow_checklist` are the bodies of two loops, so that a slow check does
+    not delay the report of a link."""
+
     def __init__(
-        self, target: VolumeTarget, clock: Clock, report: Callable[[ReadinessReport], None]
+        self,
+        node: NodeId,
+        target: VolumeTarget,
+        routes: RouteMonitor,
+        clock: Clock,
+        report_fields: Callable[..., None],
     ) -> None:
+        self._node = node
         self._target = target
+        self._routes = routes
         self._clock = clock
-        self._report = report
+        self._report_fields = report_fields
+        self._report = ReadinessReport()
+        self._checklist = Checklist()
+        self._is_new = asyncio.Event()
+        self._since_s: dict[Unmet | RouteFault, float] = {}
+
+    def set_checklist(self, checklist: Checklist, digest: str) -> None:
+        self._checklist = checklist
+        self._is_new.set()
+        self._publish(checklist=digest)
 
     async def follow_links(self) -> None:
-        self._report(ReadinessReport(linked=await self._target.linked_networks()))
+        self._publish(linked=await self._target.linked_networks())
         await self._clock.sleep(LINKS_AGAIN_S)
+
+    async def follow_checklist(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CHECK_AGAIN_S if self._report.checklist else None):
+                await self._is_new.wait()
+        self._is_new.clear()
+        began_s = self._clock.monotonic_s()
+        found: list[Unmet | RouteFault] = [*await self._unmet(), *await self._faults()]
+        now_s = self._clock.monotonic_s()
+        self._since_s = {each: self._since_s.get(each, now_s) for each in found}
+        lasting = [each for each in found if began_s - self._since_s[each] >= LASTING_S]
+        self._publish(found=_findings(found), lasting=_findings(lasting))
+
+    def _publish(self, **changes: object) -> None:
+        self._report = replace(self._report, **changes)
+        self._report_fields(readiness=self._report)
+
+    async def _unmet(self) -> list[Unmet]:
+        needs, linked = self._checklist.needs, self._report.linked
+        networks = (each for each in needs if each.kind is NeedKind.NETWORK)
+        down = [Unmet(need=n) for n in networks if linked is not None and n.name not in linked]
+        others = [each for each in needs if each.kind is not NeedKind.NETWORK]
+        return [*down, *await self._target.unmet(others)]
+
+    async def _faults(self) -> list[RouteFault]:
+        routes = [
+            Route(host.node, host.addresses, host.port, port)
+            for host in self._checklist.hosts
+            if host.node != self._node
+            for port in self._checklist.ports
+        ]
+        faults: list[RouteFault] = []
+        for begin in range(0, len(routes), _ROUTES_AT_ONCE):
+            tests = map(self._routes.test_unused, routes[begin : begin + _ROUTES_AT_ONCE])
+            faults += filter(None, await asyncio.gather(*tests))
+            if len(faults) >= _FAULTS_MAX:
+                break
+        return faults
+
+
+def _findings(found: Collection[Unmet | RouteFault]) -> Findings:
+    return Findings(
+        unmet=tuple(each for each in found if isinstance(each, Unmet)),
+        faults=tuple(each for each in found if isinstance(each, RouteFault)),
+    )

@@ -20,6 +20,7 @@ from vastskyd.manager.absence_events import (
 )
 from vastskyd.manager.age_monitor import AgeMonitor, check_age
 from vastskyd.manager.change_queue import ChangeQueue, EndedError
+from vastskyd.manager.checklists import send_checklists
 from vastskyd.manager.commands.dispatch import execute, without_effect
 from vastskyd.manager.commands.join import Issuer, join
 from vastskyd.manager.derived import views
@@ -213,6 +214,7 @@ class Manager:
     async def run(self) -> None:
         networks = asyncio.create_task(self._networks.run(), name="data networks")
         returning = asyncio.create_task(self._returning.run(), name="returning hosts")
+        checklists = asyncio.create_task(send_checklists(self._peers, self._clock, self._context))
         try:
             for node in self._state.nodes.values():
                 self._restarts.session_changed(node)
@@ -220,7 +222,7 @@ class Manager:
                 await self._loop()
         finally:
             await self._changes.end()
-            tasks = (networks, returning, *self._sender.pushes.values())
+            tasks = (networks, returning, checklists, *self._sender.pushes.values())
             for task in tasks:
                 task.cancel()
             async with self._pass_done:  # long polls continue on the restarted manager
@@ -242,11 +244,9 @@ class Manager:
                 await self._clock.sleep(min(_PAUSE_MAX_S, _PAUSE_PASSES * took_s))
             else:
                 await asyncio.sleep(0)
-            try:
+            with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._idle_s()):
                     await self._due.wait()
-            except TimeoutError:
-                pass
             self._due.clear()
 
     async def _run_pass(self) -> None:

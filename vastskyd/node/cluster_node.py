@@ -215,6 +215,10 @@ class ClusterNode:
         self._members = ports.members
         self._clock = ports.clock
         self._routes = self._make_routes()
+        target, report = ports.kernel.volume_target, self._agent.report_fields
+        self._checks = StandbyChecks(
+            identity.node, target, self._routes.monitor, ports.clock, report
+        )
         self._storage: StorageRole | None = None
         self._head: HeadRole | None = None
         self._backups = BackupRuns(
@@ -297,12 +301,8 @@ class ClusterNode:
         )
         self._agent.add_service("backups", self._backups)
         self._agent.add_service("head", head)
-        checks = StandbyChecks(
-            ports.kernel.volume_target,
-            ports.clock,
-            lambda report: self._agent.report_fields(readiness=report),
-        )
-        self._agent.add_loop("checking links", checks.follow_links)
+        self._agent.add_loop("checking links", self._checks.follow_links)
+        self._agent.add_loop("checking readiness", self._checks.follow_checklist)
         head.set_leg_timeouts(tuning.leg_timeout_s, tuning.parity_leg_timeout_s)
         head.set_allowed_units(tuning.allowed_units)
         return head
@@ -502,6 +502,9 @@ class ClusterNode:
             if peer not in self.managers.hosts or self._head is None:
                 raise DeniedError(f"{self.identity.node} does not read backups for {peer}")
             return await self._backups.read_backups(request.work)
+        if isinstance(request, peer_requests.SetChecklist) and peer in self.managers.hosts:
+            self._checks.set_checklist(request.checklist, request.digest)
+            return requests.Done()
         if type(request) in peer_requests.NODE_REQUESTS:
             return await self._agent.route(peer, request)
         if self.manager is None:

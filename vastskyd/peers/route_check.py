@@ -5,6 +5,7 @@ import asyncio
 import errno
 import fcntl
 import socket
+import struct
 import termios
 from collections.abc import Callable
 from contextlib import suppress
@@ -19,6 +20,7 @@ _NO_ROUTE = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.EACCES, errno.EINVAL)
 _RECORD_BYTES = 16384
 _RECORD_HEADER = b"\x16\x03\x01" + _RECORD_BYTES.to_bytes(2, "big")
 _IP_MTU, _IPV6_MTU = 14, 24
+_IP_RECVERR, _IPV6_RECVERR = 11, 25
 
 
 async def check_route(source: str, address: str, port: int, *, large: bool) -> Finding | None:
@@ -28,13 +30,34 @@ async def check_route(source: str, address: str, port: int, *, large: bool) -> F
         probe.setblocking(False)
         if source:
             probe.bind((source, 0))
+            _prepare_for_data_port(probe)
         if symptom := await _connect(probe, (address, port)):
-            return symptom, 0
+            return Symptom.BLOCKED if source and _is_rejected(probe, symptom) else symptom, 0
         if large and (packet_bytes := await _lost_bytes(probe)):
             # The host may have failed since it accepted the connection.
             gone = await check_route(source, address, port, large=False)
             return gone or (Symptom.LOSES_LARGE, packet_bytes)
     return None
+
+
+def _prepare_for_data_port(probe: socket.socket) -> None:
+    """Export servers log a connection that sends nothing. So the handshake's last ACK is delayed,
+    for 200 ms (tcp_rcv_synsent_state_process), and `close` sends a reset instead."""
+    probe.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 1)
+    probe.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    if probe.family == socket.AF_INET6:
+        probe.setsockopt(socket.IPPROTO_IPV6, _IPV6_RECVERR, 1)
+    else:
+        probe.setsockopt(socket.IPPROTO_IP, _IP_RECVERR, 1)
+
+
+def _is_rejected(probe: socket.socket, symptom: Symptom) -> bool:
+    """A firewall refuses with an ICMP error, and a port without a server with a reset."""
+    try:
+        probe.recv(1, socket.MSG_ERRQUEUE)
+    except BlockingIOError:
+        return False
+    return symptom is Symptom.REFUSED
 
 
 async def _connect(probe: socket.socket, where: tuple[str, int]) -> Symptom | None:

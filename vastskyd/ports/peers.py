@@ -42,6 +42,7 @@ class Peers(Protocol):
         self, source: str, address: str, port: int, *, large: bool
     ) -> Finding | None:
         """Returns why no TCP connection succeeds within 2 s, from `source` unless that is empty.
+        With `source`, the server sees no connection, and a firewall's ICMP refusal is BLOCKED.
         With `large`, which needs the port of a vastskyd, it also tests a full-sized packet."""
 
     async def reach(

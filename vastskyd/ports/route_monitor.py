@@ -1,4 +1,4 @@
-"""Finds out why this host's connections fail. Its findings are only shown, and decide nothing."""
+"""Finds out why this host's connections fail. No finding prevents an attempt to connect."""
 
 import asyncio
 import logging
@@ -78,7 +78,7 @@ class RouteMonitor:
 
     @contextmanager
     def connecting(self, route: Route) -> Iterator[None]:
-        """Wraps a connection to a data port. Servers log a test, so it follows only a failure."""
+        """Wraps a connection to a data port. A failure starts its tests."""
         try:
             yield
         except (UnreachableError, DeviceError):
@@ -118,11 +118,20 @@ class RouteMonitor:
             watch.fault = fault
             self.changed()
 
-    async def _check(self, route: Route) -> RouteFault | None:
-        """Connections avoid a network that is down, but not one that loses only large packets."""
-        checks = (self._check_network(route, *each) for each in enumerate(route.addresses))
+    async def test_unused(self, route: Route) -> RouteFault | None:
+        """Tests a data port once. A refusal is no fault, since a server starts only on demand."""
+        route = route._replace(addresses=route.addresses[: len(self._sources)])
+        faults = await self._faults(route, is_unused=True)
+        if len(faults) < len(route.addresses):
+            return None
+        return max(faults, key=lambda each: each.is_conclusive, default=None)
+
+    async def _faults(self, route: Route, *, is_unused: bool = False) -> list[RouteFault]:
+        checks = (
+            self._check_network(route, *each, is_unused) for each in enumerate(route.addresses)
+        )
         port = route.data_port or route.port
-        faults = [
+        return [
             RouteFault(
                 source=self._node, target=route.node, address=address, port=port,
                 symptom=found[0], packet_bytes=found[1],
@@ -130,6 +139,10 @@ class RouteMonitor:
             for address, found in zip(route.addresses, await asyncio.gather(*checks), strict=True)
             if found
         ]  # fmt: skip
+
+    async def _check(self, route: Route) -> RouteFault | None:
+        """Connections avoid a network that is down, but not one that loses only large packets."""
+        faults = await self._faults(route)
         if lossy := [each for each in faults if each.symptom is Symptom.LOSES_LARGE]:
             return lossy[0]
         if len(faults) < len(route.addresses):
@@ -137,12 +150,16 @@ class RouteMonitor:
         closed = [each for each in faults if each.symptom in (Symptom.BLOCKED, Symptom.REFUSED)]
         return next(iter(closed if route.data_port else closed or faults), None)
 
-    async def _check_network(self, route: Route, network: int, address: str) -> Finding | None:
+    async def _check_network(
+        self, route: Route, network: int, address: str, is_unused: bool
+    ) -> Finding | None:
         check = self._peers.check_route
         if not route.data_port:
             return await check("", address, route.port, large=True)
         source = self._sources.get(network, "")  # export servers admit no other
         found = await check(source, address, route.data_port, large=False)
-        if found and await check("", address, route.port, large=False):
+        if found is None or (is_unused and found[0] is Symptom.REFUSED):
+            return None
+        if await check("", address, route.port, large=False):
             return Symptom.SILENT, 0  # it is not this port's fault
-        return (Symptom.BLOCKED, 0) if found and found[0] is not Symptom.REFUSED else found
+        return found if found[0] is Symptom.REFUSED else (Symptom.BLOCKED, 0)

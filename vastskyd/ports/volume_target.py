@@ -4,6 +4,7 @@ A volume's steps start in this order and stop in reverse: mount, network namespa
 floating address. iSCSI has only the last two.
 """
 
+from collections.abc import Sequence
 from typing import Protocol
 
 import msgspec
@@ -12,6 +13,7 @@ from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.needs import Need, Unmet
 
 
 class PreviousVersion(msgspec.Struct, frozen=True):
@@ -99,6 +101,10 @@ class VolumeTarget(Protocol):
 
     async def linked_networks(self) -> tuple[str, ...] | None:
         """Returns those of `networks` whose interface has a carrier; None if that is unknown."""
+
+    async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
+        """Returns the units, users, programs and kernel modules that this host is known to lack.
+        This starts no unit, and accesses no volume."""
 
     async def serve(self, volume: ServedVolume) -> None:
         """Starts the steps that are not running, and returns when the volume is ready.

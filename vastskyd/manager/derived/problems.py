@@ -23,6 +23,7 @@ from vastskyd.manager.derived.protection import (
 )
 from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_space
 from vastskyd.manager.derived.stalls import stalled_jobs, unscrubbed_volumes, unstable_legs
+from vastskyd.manager.derived.standby_heads import unready_heads
 from vastskyd.manager.derived.volume_errors import volume_errors
 from vastskyd.manager.rules.hosts.ages import copies_on, describe_copy
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
@@ -152,6 +153,13 @@ def _of_routes(context: PlanningContext) -> Iterator[Problem]:
         yield msgspec.structs.replace(found, hint=first.hint)
 
 
+def _of_standby_heads(context: PlanningContext) -> Iterator[Problem]:
+    for head, message, hint in unready_heads(context):
+        problem = reporter(SubjectType.NODE, head, head)
+        found = problem("standby-unready", Severity.WARNING, message)
+        yield msgspec.structs.replace(found, hint=hint)
+
+
 def _of_stop(context: PlanningContext) -> Iterator[Problem]:
     if not (stopped := stopped_nodes(context)):
         return
@@ -181,6 +189,7 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
     if names := sorted(volume.name for volume, is_planned in exposed if is_planned):
         message = f"no failover for {join_names(names)} while a standby head is in maintenance"
         yield problem("failover-paused", message, "", Severity.INFO)
+    yield from _of_standby_heads(context)
     if names := sorted(context.records.volumes[each].name for each in in_too_few_racks(context)):
         hint = "separate them: `vastskyctl cluster rebalance`"
         yield problem("rack-shared", f"legs of {join_names(names)} share a rack", hint)

@@ -29,11 +29,13 @@ _UNKNOWN = ReadinessReport()
 
 
 class HeadObstacle(NamedTuple):
-    """Both texts name the host. An obstacle that is not `lasting` may be part of a reboot."""
+    """Both texts name the host. An obstacle that is not `lasting` may be part of a reboot.
+    With `has_own_kind`, `status` has another problem for it if the volume names the head."""
 
     message: str
     remedy: str
     lasting: bool = True
+    has_own_kind: bool = False
 
 
 def obstacles(context: PlanningContext, volume: Volume, head: NodeId) -> tuple[HeadObstacle, ...]:
@@ -127,12 +129,16 @@ def _of_capabilities(
         lacking = unencrypted
     if lacking:
         message = f"{lacking.row.label} is not supported on {head}, where {lacking.row.cause}"
-        yield HeadObstacle(message, lacking.row.hint.format(nodes=head))
+        yield HeadObstacle(
+            message,
+            lacking.row.hint.format(nodes=head),
+            has_own_kind=lacking is Capability.ALIGNMENT,
+        )
     if transport in status.unsupported():
         message = f"{head} cannot connect over {transport.label}"
         yield HeadObstacle(message, f"on {head}: {TRANSPORT_HINTS[transport]}")
     if not status.has_key_of(volume):
-        yield HeadObstacle(f"{head} lacks key {volume.key_id}", load_hint(head))
+        yield HeadObstacle(f"{head} lacks key {volume.key_id}", load_hint(head), has_own_kind=True)
 
 
 def _of_ports(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:

@@ -15,6 +15,7 @@ from vastskyd.model.cluster.records import Layout, Transport, Volume
 from vastskyd.model.id_numbers import number_of
 from vastskyd.model.ids import DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Record
+from vastskyd.model.state.needs import Requirements, requirements_of
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -67,6 +68,7 @@ _GROUPS: Final[dict[type, dict[str, Callable[[Any], Collection[Any]]]]] = {
         "attached_on": lambda v: (v.attachment.head,) if v.attachment else (),
         "standby_for": attrgetter("standby"),
         "standby_legs": standby_legs,
+        "requiring": lambda v: (requirements_of(v),) if v.standby or v.uses else (),
         "used_on": lambda v: v.uses and [use.node for use in v.uses],
         "store_parts": lambda v: (v.serving.store.store,) if v.serving and v.serving.store else (),
         "splits": lambda v: (v.split_from,) if v.split_from else (),
@@ -98,6 +100,7 @@ class Indexes:
     standby, `named` the volumes by name, and `scheduled` those with a snapshot schedule or backups.
     `used_on` holds the shared volumes that each host uses, and `splits` the volumes by
     `split_from`. `standby_legs` holds the volumes by the result of that function.
+    `requiring` groups the volumes that can fail over.
     `store_parts` holds the volumes of each object store, and `auto_legs` those with that setting.
     `outside_class` holds the volumes with legs on disks of another class, and `crowded` those with
     `crowded_racks`, by that number, class and sector size.
@@ -121,6 +124,7 @@ class Indexes:
     attached_on: dict[NodeId, frozenset[VolumeId]]
     standby_for: dict[NodeId, frozenset[VolumeId]]
     standby_legs: dict[ExtentId, frozenset[VolumeId]]
+    requiring: dict[Requirements, frozenset[VolumeId]]
     used_on: dict[NodeId, frozenset[VolumeId]]
     store_parts: dict[VolumeId, frozenset[VolumeId]]
     splits: dict[VolumeId, frozenset[VolumeId]]

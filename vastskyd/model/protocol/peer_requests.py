@@ -23,6 +23,7 @@ from vastskyd.model.protocol.host_inventory import ArrayMember, HostInventory
 from vastskyd.model.record import Duration, PointInTime, Record, SparseRecord
 from vastskyd.model.state.backup_state import RunStatus
 from vastskyd.model.state.desired_state import NodeDesiredState
+from vastskyd.model.state.needs import Checklist
 from vastskyd.model.state.reliance import Reliance
 from vastskyd.model.state.reported_state import NodeReportedState
 from vastskyd.model.state.route_faults import RouteFault
@@ -314,6 +315,14 @@ class FindSessions(Record):
     end: bool = False
 
 
+class SetChecklist(Record):
+    """Manager to head: check this periodically, and report the findings with `digest`. That is
+    empty if there is nothing to check. Answer: Done."""
+
+    checklist: Checklist
+    digest: str
+
+
 class StartMember(Record):
     """Manager to node: start a member of the replicated database (etcd).
 
@@ -473,6 +482,7 @@ _NODE_METHODS: Methods = {
     "read_gateway": (ReadGateway, GatewayCounters),
     "find_versions": (FindVersions, FoundVersions),
     "find_sessions": (FindSessions, ShareSessionList),
+    "set_checklist": (SetChecklist, Done),
     "tell_trust": (TellTrust, Trusting),
     "start_member": (StartMember, Done),
     "check_member": (CheckMember, MemberChecked),

@@ -1,10 +1,11 @@
 """Defines what a volume needs of a head, and what standby heads report about that."""
 
 from enum import StrEnum
-from typing import Final
+from typing import Final, NamedTuple
 
-from vastskyd.model.cluster.records import Layout, Volume
+from vastskyd.model.cluster.records import Layout, Transport, Volume
 from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.ids import NodeId
 from vastskyd.model.record import Record, SparseRecord
 from vastskyd.model.state.route_faults import RouteFault
 
@@ -38,6 +39,20 @@ class Need(Record, order=True):
     name: str
 
 
+class StorageHost(Record):
+    node: NodeId
+    addresses: tuple[str, ...]
+    port: int
+
+
+class Checklist(SparseRecord):
+    """What a head checks: its needs, and each of the ports on each of the hosts."""
+
+    needs: tuple[Need, ...] = ()
+    ports: tuple[int, ...] = ()
+    hosts: tuple[StorageHost, ...] = ()
+
+
 class Unmet(SparseRecord):
     need: Need
     state: str = ""
@@ -55,9 +70,31 @@ class Findings(SparseRecord):
 class ReadinessReport(SparseRecord):
     linked: tuple[str, ...] | None = None
     """The networks in which the head has an interface with a carrier; None if unknown."""
+    checklist: str = ""
+    """The digest that came with the head's checklist."""
     found: Findings = Findings()
     lasting: Findings = Findings()
     """The part of `found` that every check has confirmed for LASTING_S."""
+
+
+class Requirements(NamedTuple):
+    """What a volume requires, and of which heads. The users of a shared volume can succeed its head
+    too."""
+
+    standby: tuple[NodeId, ...]
+    users: tuple[NodeId, ...]
+    needs: tuple[Need, ...]
+    transport: Transport
+    servers: tuple[str, ...]
+    key_id: str
+
+
+def requirements_of(volume: Volume) -> Requirements:
+    users = tuple(sorted({use.node for use in volume.uses}))
+    servers = volume.serving.servers if volume.serving else ()
+    return Requirements(
+        volume.standby, users, needs_of(volume), volume.transport, servers, volume.key_id
+    )
 
 
 def needs_of(volume: Volume) -> tuple[Need, ...]:
@@ -78,10 +115,10 @@ def needs_of(volume: Volume) -> tuple[Need, ...]:
     if volume.shared:
         programs.append("qemu-storage-daemon")
     own = (*_all(NeedKind.PROGRAM, *programs), *_all(NeedKind.MODULE, *modules))
-    return own if volume.serving is None else (*_of_services(volume.serving), *own)
+    return own if volume.serving is None else (*service_needs(volume.serving), *own)
 
 
-def _of_services(serving: Serving) -> list[Need]:
+def service_needs(serving: Serving) -> list[Need]:
     needs = _all(NeedKind.UNIT, *serving.units)
     if serving.address:
         needs += _all(NeedKind.NETWORK, serving.network) + _all(NeedKind.PROGRAM, "ip")

@@ -250,6 +250,7 @@ class KernelState:
         self.steps: dict[VolumeId, ServedSteps] = {}
         self.unservable: set[VolumeId] = set()
         self.broken_units: set[str] = set()
+        self.not_installed: set[str] = set()  # units, users, programs and kernel modules
         self.missing_packages: dict[str, str] = {}
         self.networks: tuple[str, ...] = ()
         self.without_carrier: set[str] = set()  # some of `networks`

@@ -3,6 +3,7 @@
 They survive the end of vastskyd. The state is in `KernelState.served` and `KernelState.steps`.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -12,6 +13,7 @@ from vastskyd.model.cluster.object_services import LocatedVersion
 from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.needs import Need, Unmet, service_needs
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.simulator.faults import Door
@@ -85,6 +87,10 @@ class FakeVolumeTarget:
     async def linked_networks(self) -> tuple[str, ...] | None:
         known, down = self._kernel.networks, self._kernel.without_carrier
         return tuple(each for each in known if each not in down) if known else None
+
+    async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
+        self._door.check()
+        return [Unmet(need=each) for each in needs if each.name in self._kernel.not_installed]
 
     async def serve(self, volume: ServedVolume) -> None:
         """Like a job of systemd, the start continues if the caller is cancelled or killed."""
@@ -165,6 +171,7 @@ class FakeVolumeTarget:
         kernel = self._kernel
         failed = [unit for unit in volume.serving.units if unit in kernel.broken_units]
         failed += [each for each in volume.serving.servers if each in kernel.missing_packages]
+        failed += [n.name for n in service_needs(volume.serving) if n.name in kernel.not_installed]
         return f"{failed[0]} has failed" if failed else ""
 
     async def withdraw_address(self, volume: VolumeId) -> None:

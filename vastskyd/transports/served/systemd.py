@@ -61,11 +61,16 @@ class Systemd:
         return done.output
 
     async def states(self, units: Sequence[str]) -> dict[str, UnitState]:
+        shown = await self.show(units, _PROPERTIES)
+        return {unit: unit_state(text) for unit, text in shown.items()}
+
+    async def show(self, units: Sequence[str], properties: str) -> dict[str, str]:
+        """Returns the lines NAME=VALUE of each unit."""
         if not units:
             return {}
-        command = ("systemctl", "show", f"--property={_PROPERTIES}", "--", *units)
+        command = ("systemctl", "show", f"--property={properties}", "--", *units)
         outcome = await subprocesses.run(command, _QUERY_TIMEOUT_S)
-        return dict(zip(units, map(unit_state, outcome.output.split("\n\n")), strict=False))
+        return dict(zip(units, outcome.output.split("\n\n"), strict=False))
 
 
 def inside(pid: int) -> tuple[str, ...]:

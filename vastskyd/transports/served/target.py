@@ -4,7 +4,7 @@ The address of an iSCSI target or an object store is in the host's network names
 host's firewall and routes apply to it. Other services get a namespace of their own.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -17,6 +17,7 @@ from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.needs import Need, Unmet
 from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import (
@@ -30,6 +31,7 @@ from vastskyd.transports.served import (
 )
 from vastskyd.transports.served.announcer import Announcement
 from vastskyd.transports.served.directory import ROOT, Applied, SettingsDirectory
+from vastskyd.transports.served.needs import unmet
 from vastskyd.transports.served.systemd import Systemd, UnitState
 
 _SERVERS = {
@@ -203,6 +205,9 @@ class ServedVolumes:
 
     async def linked_networks(self) -> tuple[str, ...] | None:
         return linked_networks()
+
+    async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
+        return await unmet(needs, self.systemd)
 
     async def serve(self, volume: ServedVolume) -> None:
         directory = self._directory(volume.volume)
