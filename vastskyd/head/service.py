@@ -137,12 +137,12 @@ class HeadRole:
         )
         self._acts: dict[VolumeId, Batch] = {}
         self._repathed: set[LegName] = set()  # may get another path, while their batch continues
-        self._releases, self._assemblies = Releases(kernel), Assemblies()
         self._uses = Uses(node, addresses, kernel, peers, clock, changed, routes)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._background: dict[str, asyncio.Task[None]] = {}
         self._waits, self._blocked = LegWaits(), BlockedVolumes(kernel, clock, self._wake)
+        self._releases, self._assemblies = Releases(kernel), Assemblies(self._waits)
         self._unmapping = Unmapping(kernel, self._server)
         self._syncs = SyncSettings(kernel.md, clock)
         self._problems: dict[VolumeId, VastskyError] = {}

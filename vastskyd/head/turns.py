@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from vastskyd.head.legs.start_waits import LegWaits
 from vastskyd.head.planning.actions import Action, Connect, Disconnect, StopQueueing
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
@@ -22,6 +23,8 @@ _BATCH_S = 5.0
 # Volumes that are requested this much later do not extend an earlier one's time limits.
 _TOGETHER_S = 60.0
 _REPORT_S = 15.0
+# A journal replay counts as progress, but not a command that times out again and again.
+_LONG_BATCHES = 2
 _RELEASE_S = 1.0
 
 
@@ -52,7 +55,8 @@ class Releases:
 
 @dataclass
 class Turn:
-    """`passed` grows while other volumes advance, last at `passed_s`."""
+    """`passed` tells the manager of progress. It grows while other volumes advance, last at
+    `passed_s`, and while this one's slow legs advance or a long batch runs, last at `worked_s`."""
 
     since_s: float
     batch_s: float = -math.inf
@@ -61,12 +65,27 @@ class Turn:
     reported: int = 0
     passed: int = 0
     passed_s: float = -math.inf
+    worked_s: float = -math.inf
+    expiry_s: float = -math.inf
+    running_s: float = math.inf
+    long_batches: int = 0
+
+    def note_work(self, now_s: float, expiry_s: float, *, is_running: bool) -> None:
+        """`expiry_s` is the end of the wait for slow legs, which moves when they advance."""
+        is_long = now_s >= self.running_s + _REPORT_S
+        is_working = (is_long and self.long_batches < _LONG_BATCHES) or expiry_s > self.expiry_s
+        if is_working and now_s >= max(self.since_s, self.worked_s) + _REPORT_S:
+            self.passed, self.worked_s = self.passed + 1, now_s
+        self.expiry_s = max(self.expiry_s, expiry_s)
+        self.long_batches += is_long and not is_running
+        self.running_s = min(self.running_s, now_s) if is_running else math.inf
 
 
 class Assemblies:
     """`turns` has the volumes that are being assembled, in order of arrival."""
 
-    def __init__(self) -> None:
+    def __init__(self, waits: LegWaits) -> None:
+        self._waits = waits
         self.turns: dict[VolumeId, Turn] = {}
 
     def passed_s(self, volume: VolumeId) -> float:
@@ -88,6 +107,8 @@ class Assemblies:
                 statuses[volume] = plan.status
                 turn = self.turns.setdefault(volume, Turn(now_s))
                 self._advance(turn, _stage(plan.status, observed), now_s)
+                expiry_s = self._waits.expiry_s.get(volume, -math.inf)
+                turn.note_work(now_s, expiry_s, is_running=volume in running)
                 is_exempt = plan.releases or volume in observed.volumes or volume in failing
                 if _connections(plan) != plan.actions and not is_exempt:
                     ready.add(volume)
@@ -114,7 +135,7 @@ class Assemblies:
     def _advance(self, advanced: Turn, stage: int, now_s: float) -> None:
         """Only a volume's new stages count, so that every wait ends."""
         if stage > advanced.stage:
-            advanced.stage = stage
+            advanced.stage, advanced.long_batches = stage, 0
             for turn in (each for each in self.turns.values() if each is not advanced):
                 is_due = now_s >= max(turn.since_s, turn.passed_s) + _REPORT_S
                 if is_due and advanced.since_s < turn.since_s + _TOGETHER_S:

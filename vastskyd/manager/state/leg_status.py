@@ -57,7 +57,7 @@ def volume_status(context: PlanningContext, volume: Volume) -> VolumeStatus | No
 
 def assembly_progress(status: VolumeStatus | None) -> tuple[int, int, int]:
     """Returns a value that changes while a head makes progress with assembling a volume: it starts
-    further segments, resyncs a mirror before the first write, or assembles other volumes first."""
+    further segments, resyncs a mirror before the first write, or reports other work (`passed`)."""
     segments = () if status is None else status.segments
     in_sync = (leg for s in segments for leg in s.legs if leg.condition is LegCondition.ACTIVE)
     passed = 0 if status is None else status.passed
