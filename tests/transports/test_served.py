@@ -15,7 +15,7 @@ from tests.transports.serving_fixtures import BOTH, ID, ISCSI, SERVICE, SHARE, H
 from vastskyd.model.cluster.serving import Domain, Mount, NfsNetwork, Share
 from vastskyd.model.errors import BusyError, DeviceError, InvalidError
 from vastskyd.model.join_file import secret_of
-from vastskyd.ports.volume_target import PreviousVersion, ServiceStatus
+from vastskyd.ports.volume_target import CommonFaultError, PreviousVersion, ServiceStatus
 from vastskyd.transports.served import clients, plan, smb_domain
 from vastskyd.transports.served.systemd import UnitState, unit_state
 
@@ -320,7 +320,8 @@ def test_the_steps_use_only_variables_that_are_set(tmp_path):
     ("shown", "expected"),
     [
         ("ActiveState=reloading MainPID=7", UnitState(True, pid=7)),
-        ("ActiveState=activating SubState=start", UnitState()),
+        ("ActiveState=activating SubState=start", UnitState(starting=True)),
+        ("ActiveState=active MainPID=7 NRestarts=2", UnitState(True, pid=7, restarts=2)),
         ("SubState=auto-restart Result=signal", UnitState(failure="is restarting (signal)")),
         ("ActiveState=failed Result=timeout", UnitState(failure="has failed (timeout)")),
         ("ActiveState=inactive LoadState=not-found", UnitState(failure="does not exist")),
@@ -360,3 +361,19 @@ def test_the_check_for_data_is_stopped_if_it_is_no_longer_wanted(host, create):
     for mount in (Mount(create=True, if_blank=True), Mount(create=create)):
         host.do("serve", replace(SERVICE, serving=replace(SERVICE.serving, mount=mount)))
     assert any(each.startswith("stop") and "mount" in each for each in host.log) == create
+
+
+@pytest.mark.parametrize("is_unusable", [False, True])
+def test_a_failed_start_says_whether_another_head_could_succeed(tmp_path, is_unusable):
+    class FailingMount(Host):
+        async def job(self, verb, units, extra_s=0.0):
+            if is_unusable and verb == "start":
+                (self.directory / "unusable").touch()
+            await super().job(verb, units)
+
+    host = FailingMount(tmp_path)
+    host.failing.add("mount")
+    with pytest.raises(DeviceError) as raised:
+        host.do("serve", SERVICE)
+    assert isinstance(raised.value, CommonFaultError) is is_unusable
+    assert host.do("status", ID).stopped is not is_unusable

@@ -2,21 +2,23 @@
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 
 import msgspec
 
 from vastskyd.head.planning.serving import ServiceGoal, claims, is_draining, lacks_space, needs_stop
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.stores import foreign_cause
-from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, VastskyError
+from vastskyd.model.errors import TEXT_LENGTH_MAX, BusyError, LateError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.reported_state import ServiceReport
 from vastskyd.ports.host import Clock
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
-from vastskyd.ports.volume_target import ServedVolume, ServiceStatus, VolumeTarget
+from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus, VolumeTarget
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +26,8 @@ POLL_S = 5.0
 SPACE_REPORT_S = 30.0
 RETRY_FIRST_S = 1.0
 RETRY_MAX_S = 60.0
+# How many starts must fail before the volume may move, and how long a run resets that count.
+STARTS_MIN, STABLE_S = 3, 60.0
 # Clocks are rounded, and a pause of zero would repeat the pass at once.
 _PAUSE_MIN_S = 0.01
 
@@ -35,6 +39,28 @@ def retry_delay_s(failures: int) -> float:
     [1.0, 2.0, 4.0, 60.0]
     """
     return min(RETRY_MAX_S, RETRY_FIRST_S * 2.0 ** min(failures - 1, 16))
+
+
+@dataclass
+class _FailedStarts:
+    """Consecutive starts that failed, or whose services ended soon afterwards. `failing_s` is 0
+    during a start, so that the manager never interrupts one."""
+
+    count: int = 0
+    first_s: float = math.inf
+    failing_s: float = 0.0
+    is_counted: bool = False
+
+    def begin(self) -> None:
+        self.failing_s, self.is_counted = 0.0, False
+
+    def fail(self, now_s: float) -> bool:
+        """Counts the last start once. Returns whether the manager has something new to judge."""
+        if self.is_counted:
+            return False
+        self.count, self.first_s, self.is_counted = self.count + 1, min(self.first_s, now_s), True
+        self.failing_s = float(round(now_s - self.first_s)) if self.count >= STARTS_MIN else 0.0
+        return self.failing_s > 0
 
 
 class VolumeServices:
@@ -76,6 +102,9 @@ class VolumeServices:
         self._space, self._space_due_s = (0, 0), 0.0
         self._failures = 0
         self._retry_s = 0.0
+        self._starts = _FailedStarts()
+        self._is_starting = False
+        self._running_s, self._restarts = math.inf, 0
         self._error: VastskyError | None = None
         self._poll_problem = ""
         self._published: tuple[object, ...] = ()
@@ -98,7 +127,8 @@ class VolumeServices:
     @property
     def problem(self) -> str:
         failure = self._poll_problem if self._error is None else self._error.message
-        return (failure or self._status.problem or self._goal.refusal)[:TEXT_LENGTH_MAX]
+        ends = "its units end right after their start" if self._starts.failing_s else ""
+        return (failure or self._status.problem or self._goal.refusal or ends)[:TEXT_LENGTH_MAX]
 
     @property
     def stops_with_clients(self) -> bool:
@@ -121,6 +151,7 @@ class VolumeServices:
         is_configured = bool(self._goal.objects) and self._applied == served
         gateway = self._status.gateway if is_configured and is_draining(served) else None
         drain = gateway or GatewayReport()
+        is_trying = self._is_starting or isinstance(self._error, LateError)
         return ServiceReport(
             mounted=self._status.mounted,
             ready=self._status.ready and is_current,
@@ -139,6 +170,8 @@ class VolumeServices:
             used_bytes=self._space[0],
             free_bytes=self._space[1],
             old_acls=self._status.old_acls,
+            starting=self._status.starting or (is_trying and bool(self.problem)),
+            failing_s=self._starts.failing_s,
         )
 
     def set_goal(self, goal: ServiceGoal) -> None:
@@ -154,6 +187,7 @@ class VolumeServices:
         is_rerouted = bool(goal.objects and old.objects) and goal.objects != old.objects
         if is_rerouted or goal.settings != old.settings:  # the problems were of other settings
             self._error, self._status = None, msgspec.structs.replace(self._status, problem="")
+            self._starts = _FailedStarts()
         self._failures, self._retry_s = 0, 0.0
         self._wakeup.set()
         ends = old.served is not None and goal.served is None
@@ -254,21 +288,54 @@ class VolumeServices:
         self._is_known, self._applied = False, None
         self._versions |= _version_devices(wanted)
         self.claims |= claims(wanted)
-        self._publish()
-        try:
-            await self._target.serve(wanted)
-        except Exception:
-            self._versions = _version_devices(wanted)  # the others are removed by force
-            raise
+        await self._start(wanted)
         self._present = self._applied = wanted
         self._versions, self.claims = _version_devices(wanted), claims(wanted)
         self._is_known = True
         if wanted.serving.domain:  # its units also start without a domain controller
             await self._poll()
         else:
-            self._status = ServiceStatus(mounted=wanted.serving.mount is not None, ready=True)
+            # systemd calls a unit of Type=simple active before its program can fail.
+            mounted, starting = wanted.serving.mount is not None, bool(wanted.serving.units)
+            self._status = ServiceStatus(mounted=mounted, ready=True, starting=starting)
         if is_restart:  # a service that keeps failing after its start
             self._back_off()
+
+    async def _start(self, wanted: ServedVolume) -> None:
+        self._starts.begin()
+        self._is_starting = True
+        self._publish()
+        try:
+            await self._target.serve(wanted)
+        except Exception as error:
+            self._versions = _version_devices(wanted)  # the others are removed by force
+            self._status = msgspec.structs.replace(self._status, starting=False)
+            if isinstance(error, LateError):
+                self._failures = 0  # the next attempt only waits for the same start
+            elif not isinstance(error, BusyError | CommonFaultError):
+                self._starts.fail(self._clock.monotonic_s())
+            raise
+        finally:
+            self._is_starting = False
+
+    def _count_failure(self, now_s: float) -> None:
+        """Judges the last start by a poll."""
+        was_restarted, self._restarts = (
+            self._status.restarts > self._restarts,
+            self._status.restarts,
+        )
+        runs = self._status.ready and not was_restarted
+        self._running_s = min(self._running_s, now_s) if runs else math.inf
+        if was_restarted:
+            self._starts.begin()
+            starting = not self._starts.fail(now_s) or self._status.starting
+            self._status = msgspec.structs.replace(self._status, starting=starting)
+        elif now_s >= self._running_s + STABLE_S:
+            self._starts = _FailedStarts()
+        elif self._status.ready or self._status.starting:  # systemd may have restarted the unit
+            self._starts.begin()
+        elif self._status.stopped and self._applied and self._starts.fail(now_s):
+            self._retry_s = max(self._retry_s, now_s + POLL_S)  # until the report has arrived
 
     def _describe_start(self, wanted: ServedVolume) -> str:
         if self._present is None:
@@ -312,6 +379,7 @@ class VolumeServices:
             self._poll_problem = as_vastsky_error(f"serving volume {self._volume}", raised).message
         else:
             self._poll_problem = ""
+            self._count_failure(self._clock.monotonic_s())
         # Each change wakes up the manager, so those below 1% are reported less often.
         space, now_s = self._status.space, self._clock.monotonic_s()
         if now_s >= self._space_due_s or abs(space[1] - self._space[1]) > sum(space) // 100:

@@ -12,6 +12,7 @@ import msgspec
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import Need, Unmet
 
@@ -65,6 +66,16 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     """The used and available bytes of a mounted file system, except an object store's."""
     old_acls: bool = False
     """Whether 0.7.0 has created this share in a domain, and its ACLs have not been reset."""
+    starting: bool = False
+    """Whether a step is still starting, as during a file system check or a database's recovery."""
+    stopped: bool = False
+    """Whether a step has failed or ended, for a reason other than the volume's contents."""
+    restarts: int = 0
+    """How often systemd itself has restarted the running steps."""
+
+
+class CommonFaultError(DeviceError):
+    """The services would presumably have the same fault on every head."""
 
 
 class VolumeTarget(Protocol):
@@ -73,7 +84,8 @@ class VolumeTarget(Protocol):
         were interrupted is included, and differs from any that could be wanted or is not ready."""
 
     async def status(self, volume: VolumeId) -> ServiceStatus:
-        """Returns the state of a served volume. This does not access the volume."""
+        """Returns the state of a served volume, and announces its address again. This does not
+        access the volume."""
 
     async def initiators(self, volume: VolumeId) -> tuple[str, ...]:
         """Returns the connected clients: iSCSI initiator names, or the addresses that have a TCP

@@ -11,9 +11,9 @@ import pytest
 from tests.objects.program.process import PROGRAM, key_of
 from tests.transports.served.address_head import PORT
 from tests.transports.served.namespace import namespace
-from tests.transports.serving_fixtures import ID, ISCSI, Host
+from tests.transports.serving_fixtures import ID, ISCSI, SHARE, Host
 from tests.waiting import HANG_LIMIT_S, block_until
-from vastskyd.transports.served import announcer, neighbours
+from vastskyd.transports.served import neighbours
 from vastskyd.transports.served.directory import Applied, SettingsDirectory
 from vastskyd.transports.served.target import ServedVolumes
 
@@ -160,10 +160,9 @@ class Link(Host):
 @pytest.fixture
 def link(tmp_path, monkeypatch):
     made = Link(tmp_path)
-    monkeypatch.setattr(announcer, "_RETRY_S", 0)
     monkeypatch.setattr(neighbours, "ROUNDS_S", (0, 0, 0))
     monkeypatch.setattr(neighbours, "has_carrier", lambda name: made.is_up)
-    monkeypatch.setattr(neighbours, "announce", lambda *packet: made.sent.append(packet))
+    monkeypatch.setattr(neighbours, "announce", lambda *packet, **_: made.sent.append(packet))
     return made
 
 
@@ -176,15 +175,38 @@ async def test_an_address_is_announced_only_when_it_is_added(link):
     assert await link.count() == 6
 
 
-async def test_a_failed_announcement_is_reported_and_repeated(link):
-    link.is_up = False
-    await link.target.serve(ISCSI)
-    for _ in range(10):
-        await asyncio.sleep(0)
-        assert "192.0.2.10: lan is down" in (await link.target.status(ID)).problem
-    link.is_up = True
-    assert await link.count() == 2
+async def test_a_failed_announcement_is_reported_and_repeated(link, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(neighbours, "announce", MagicMock(side_effect=OSError("no buffer space")))
+        await link.target.serve(ISCSI)
+        assert not await link.count()
+        assert "192.0.2.10: no buffer space" in (await link.target.status(ID)).problem
     assert not (await link.target.status(ID)).problem
+    assert await link.count() == 1
+
+
+@pytest.mark.parametrize("volume", [ISCSI, SHARE], ids=["host", "namespace"])
+async def test_a_lost_carrier_is_reported_and_restarts_nothing(link, volume):
+    link.target.proc = link.root / "proc"
+    await link.target.serve(volume)
+    await link.count()
+    link.is_up = False
+    link.addresses.clear()  # as systemd-networkd does
+    status = await link.target.status(ID)
+    assert "lan has no carrier" in status.problem
+    assert status.ready
+
+
+@pytest.mark.parametrize("volume", [ISCSI, SHARE], ids=["host", "namespace"])
+async def test_the_next_daemon_announces_until_the_address_is_withdrawn(link, volume):
+    await asyncio.to_thread(link.do, "serve", volume)
+    link.sent.clear()
+    for count in (1, 2):
+        await link.target.status(ID)
+        assert await link.count() == count
+    await link.target.withdraw_address(ID)
+    await link.target.status(ID)
+    assert await link.count() == 2
 
 
 async def test_a_fenced_head_stops_announcing(link):

@@ -348,6 +348,8 @@ class ServiceReport(SparseRecord):
         "free_bytes": 3,
         "foreign": 4,
         "old_acls": 6,
+        "starting": 7,
+        "failing_s": 7,
     }
 
     mounted: bool = False
@@ -378,6 +380,10 @@ class ServiceReport(SparseRecord):
     """As `space` in ServiceStatus."""
     old_acls: bool = False
     """As in ServiceStatus."""
+    starting: bool = False
+    """`ready` or `problem` is provisional, because a start has no confirmed result yet."""
+    failing_s: Duration = 0.0
+    """For how long repeated starts have failed for a reason that another head may not have."""
 
     @property
     def is_nearly_full(self) -> bool:
@@ -420,7 +426,7 @@ class VolumeStatus(SparseRecord):
     revoked: tuple[int, ...] = ()
     """The numbers of the revoked uses whose requests can no longer reach the volume."""
     passed: int = 0
-    """While it is being assembled, this grows as long as the head advances with other volumes."""
+    """While it is being assembled, this grows as long as the head makes progress (Turn)."""
     lost: tuple[Located, ...] | None = ()
     """The ranges that no leg can read; None while they are being located."""
     lacks_log: bool = False

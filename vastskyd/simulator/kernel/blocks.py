@@ -200,7 +200,8 @@ class ServedSteps:
 
     `opened` has each open device with the label of its user. `job` identifies the start that may
     still make the volume reachable. `cut`: its clients were disconnected for good. `programs` are
-    other users of the mount. `starts` counts the attempts to start the services.
+    other users of the mount. `starts` counts the attempts to start the services, and
+    `starting_until_s` is the end of a slow one.
     """
 
     opened: list[tuple[Block, str]] = field(default_factory=list)
@@ -210,6 +211,8 @@ class ServedSteps:
     cut: bool = False
     programs: list[str] = field(default_factory=list)
     starts: int = 0
+    starting_until_s: float = 0.0
+    restarts: int = 0
     sessions: list[tuple[int, ShareSession]] = field(default_factory=list)
     used_bytes: int = 0
     old_acls: bool = False
@@ -249,6 +252,8 @@ class KernelState:
         self.initiators: dict[VolumeId, tuple[str, ...]] = {}
         self.steps: dict[VolumeId, ServedSteps] = {}
         self.unservable: set[VolumeId] = set()
+        self.needs_fsck: set[VolumeId] = set()
+        self.service_start_s = 0.0  # a file system check or a database's recovery
         self.broken_units: set[str] = set()
         self.not_installed: set[str] = set()  # units, users, programs and kernel modules
         self.missing_packages: dict[str, str] = {}

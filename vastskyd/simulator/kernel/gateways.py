@@ -11,6 +11,7 @@ import msgspec
 
 from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion, ObjectService
 from vastskyd.model.errors import DeviceError, NotFoundError
+from vastskyd.ports.volume_target import CommonFaultError
 from vastskyd.simulator.kernel.blocks import KernelState
 from vastskyd.simulator.kernel.export_server import Network
 
@@ -66,7 +67,7 @@ class FakeGateways:
             if self.has_index(service):
                 return
             await asyncio.sleep(_RETRY_S)
-        raise DeviceError("the gateway does not reach the index")
+        raise CommonFaultError("the gateway does not reach the index")
 
     def _targets(self, service: ObjectService, kept: tuple[int, ...] = ()) -> list[int]:
         """Returns the emptiest set that accepts files in each location that `kept` are not in."""

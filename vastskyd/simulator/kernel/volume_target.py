@@ -3,6 +3,7 @@
 They survive the end of vastskyd. The state is in `KernelState.served` and `KernelState.steps`.
 """
 
+import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -15,7 +16,7 @@ from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import Need, Unmet, service_needs
 from vastskyd.model.units import GRAIN_BYTES
-from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
+from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import Bio, Block, IoError, KernelState, Op, ServedSteps
 from vastskyd.simulator.kernel.export_server import Network
@@ -43,10 +44,18 @@ class FakeVolumeTarget:
                 return ServiceStatus()
             has_index = served.objects is None or self._gateways.has_index(served.objects)
             size_bytes = 0 if served.serving.store else served.size_bytes
+            starting = bool(steps.job and steps.starting_until_s)
+            is_cut_off = (
+                served.serving.address and served.serving.network in self._kernel.without_carrier
+            )
+            unreachable = "its interface has no carrier" if is_cut_off else ""
             return ServiceStatus(
                 mounted=served.serving.mount is not None,
                 ready=steps.running and steps.reachable and has_index,
-                problem="" if steps.running else self._failure(served),
+                problem=unreachable if steps.running else self._failure(served),
+                starting=starting,
+                stopped=not (steps.running or starting or volume in self._kernel.needs_fsck),
+                restarts=steps.restarts,
                 disconnected=steps.cut,
                 space=(steps.used_bytes, size_bytes - steps.used_bytes),
                 old_acls=steps.old_acls,
@@ -159,16 +168,24 @@ class FakeVolumeTarget:
         if volume.serving.mount is not None:
             await _access(block := self._kernel.find(volume.device))
             await _check_part(block, volume)
+        if self._kernel.service_start_s and not steps.running:
+            now_s = asyncio.get_running_loop().time()
+            steps.starting_until_s = steps.starting_until_s or now_s + self._kernel.service_start_s
+            await asyncio.sleep(steps.starting_until_s - now_s)
         if steps.job is not job:
             raise DeviceError("the start was cancelled")
+        steps.starting_until_s = 0.0
         steps.starts += 1
         steps.running = not self._failure(volume)
         if not steps.running:
-            raise DeviceError(self._failure(volume))
+            is_common = volume.volume in self._kernel.needs_fsck
+            raise (CommonFaultError if is_common else DeviceError)(self._failure(volume))
         steps.reachable = True
 
     def _failure(self, volume: ServedVolume) -> str:
         kernel = self._kernel
+        if volume.volume in kernel.needs_fsck:
+            return "the file system needs repair"
         failed = [unit for unit in volume.serving.units if unit in kernel.broken_units]
         failed += [each for each in volume.serving.servers if each in kernel.missing_packages]
         failed += [n.name for n in service_needs(volume.serving) if n.name in kernel.not_installed]
@@ -216,7 +233,7 @@ async def _check_part(block: Block, volume: ServedVolume) -> None:
     if has_grain and await block.submit(Bio(Op.READ, _PART_GRAIN)) == tag:
         return
     if not mount.created:
-        raise DeviceError("the volume is not this part of an object store")
+        raise CommonFaultError("the volume is not this part of an object store")
     await block.submit(Bio(Op.WRITE, _PART_GRAIN, tag))
     await _access(block)
 

@@ -1,50 +1,55 @@
-"""Announces the floating addresses that are in the host's network namespace.
+"""Announces the floating addresses for as long as this head has them.
 
-vastskyd does this itself, because clients would have to wait for another program to start.
+A former head whose vastskyd is stopped keeps its addresses, and its ARP requests claim them again.
+Only vastskyd repeats the announcements, with each poll, so that such a head sends none.
 """
 
 import asyncio
 import logging
 from ipaddress import ip_address
 from itertools import pairwise
-from typing import Final
 
 from vastskyd.transports.served import neighbours
 from vastskyd.transports.served.directory import SettingsDirectory
 
 log = logging.getLogger(__name__)
 
-_RETRY_S: Final = 1.0
-
 
 class Announcement:
-    """Sends the first packet at once, and the others in a task. A round that fails is repeated
-    for as long as the head has the address."""
+    """An address that is not local is in a volume's namespace, where tickle.py sends the first
+    rounds."""
 
-    def __init__(self, directory: SettingsDirectory, ip: str) -> None:
+    def __init__(self, directory: SettingsDirectory, ip: str, *, is_local: bool) -> None:
         self._directory = directory
         self._ip = ip
+        self._is_local = is_local
+        self._rounds: asyncio.Task[None] | None = None
         self.problem = ""
-        self._send()
-        self.task = asyncio.create_task(self._repeat(), name=f"announce {ip}")
+
+    def begin(self) -> None:
+        """Sends the first packet at once, because clients wait for it, and the others in a task."""
+        if self._is_local and self._rounds is None:
+            self.send()
+            self._rounds = asyncio.create_task(self._repeat(), name=f"announce {self._ip}")
+
+    def end(self) -> None:
+        if self._rounds is not None:
+            self._rounds.cancel()
 
     async def _repeat(self) -> None:
         for previous_s, due_s in pairwise(neighbours.ROUNDS_S):
             await asyncio.sleep(due_s - previous_s)
-            while not self._send():  # noqa: ASYNC110
-                await asyncio.sleep(_RETRY_S)
+            self.send()
 
-    def _send(self) -> bool:
-        """Returns whether the round is done."""
+    def send(self) -> None:
         problem = ""
         try:
             if link := self._directory.announced_link():
                 if not neighbours.has_carrier(link):
                     raise OSError(f"{link} is down")
-                neighbours.announce(link, ip_address(self._ip).packed)
+                neighbours.announce(link, ip_address(self._ip).packed, is_local=self._is_local)
         except OSError as error:
             problem = f"cannot announce the address {self._ip}: {error.strerror or error}"
             if problem != self.problem:
                 log.warning("%s", problem)
         self.problem = problem
-        return not problem

@@ -103,7 +103,8 @@ class SettingsDirectory:
         return " ".join(text.split())[:_PROBLEM_MAX_CHARACTERS]
 
     def clear_problem(self) -> None:
-        (self.path / "problem").unlink(missing_ok=True)
+        for name in ("problem", "unusable"):
+            (self.path / name).unlink(missing_ok=True)
 
     def remove(self) -> None:
         # First the markers: without applied.json, nothing would remove a leftover `fenced`.

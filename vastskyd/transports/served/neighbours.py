@@ -71,9 +71,10 @@ def _long_address(link: str, name: str) -> bytes:
         return bytes.fromhex(file.read().replace(":", ""))
 
 
-def announce(link: str, address: bytes) -> None:
+def announce(link: str, address: bytes, *, is_local: bool = True) -> None:
     """Sends an ARP announcement (RFC 5227) or an unsolicited neighbour advertisement (RFC 4861).
-    Does nothing unless the link is Ethernet or InfiniBand."""
+    Does nothing unless the link is Ethernet or InfiniBand. An address that is not local is on an
+    ipvlan link of `link`, which has the same hardware address."""
     kind, hardware = struct.unpack_from("H6s", query_link(link, _SIOCGIFHWADDR))
     broadcast, padding = b"\xff" * 6, b""
     if kind == _ARPHRD_INFINIBAND:
@@ -93,5 +94,6 @@ def announce(link: str, address: bytes) -> None:
         sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
         # The kernel would log its own copy as another host's claim to the address.
         sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, 0)
-        sender.bind((address_text(address), 0))
+        if is_local:
+            sender.bind((address_text(address), 0))
         sender.sendto(advertisement + value, socket.MSG_DONTWAIT, all_nodes)

@@ -28,6 +28,12 @@ fail() {
     exit 1
 }
 
+# Fails because of the volume's contents, so that the volume is not moved to another head.
+unusable() {
+    : >"$SETTINGS/unusable"
+    fail "$@"
+}
+
 # must WHAT COMMAND...
 must() {
     local output
@@ -76,7 +82,7 @@ check_part() {
     if ((ADOPTED_PART == 0)); then
         wanted=index found=("$MOUNT"/postgresql/*/PG_VERSION)
     fi
-    ((${#found[@]})) || fail "the volume is not this part of an object store: it has no $wanted"
+    ((${#found[@]})) || unusable "the volume is not this part of an object store: it has no $wanted"
 }
 
 # Sets TYPE.
@@ -88,7 +94,7 @@ prepare_file_system() {
         output=$(probe) || status=$?
     fi
     if ((status == 2)); then
-        [[ -n $CREATE_OPTIONS ]] || fail "the volume has no file system; use --mkfs for a new" \
+        [[ -n $CREATE_OPTIONS ]] || unusable "the volume has no file system; use --mkfs for a new" \
             "volume, or \`fsck.ext4 /dev/vastsky/$NAME\` for a damaged one"
         [[ -z ${CREATE_IF_BLANK:-} ]] || check_blank
         # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
@@ -98,19 +104,19 @@ prepare_file_system() {
         TYPE=ext4
         return
     fi
-    ((status == 0)) || fail "cannot identify the file system; \`wipefs /dev/vastsky/$NAME\` lists" \
+    ((status == 0)) || unusable "cannot identify the file system; \`wipefs /dev/vastsky/$NAME\` lists" \
         "the volume's signatures"
     TYPE='a partition table'
     [[ ! $output =~ $'\n'TYPE=([[:graph:]]+) ]] || TYPE=${BASH_REMATCH[1]}
-    [[ $output == *USAGE=filesystem* ]] || fail "the volume contains $TYPE, which is not a file system"
-    [[ $TYPE =~ $SUPPORTED ]] || fail "the volume contains $TYPE, but heads mount only ext4, XFS and" \
+    [[ $output == *USAGE=filesystem* ]] || unusable "the volume contains $TYPE, which is not a file system"
+    [[ $TYPE =~ $SUPPORTED ]] || unusable "the volume contains $TYPE, but heads mount only ext4, XFS and" \
         "Btrfs; mount /dev/vastsky/$NAME yourself, and copy its files to a new volume"
     [[ $TYPE != ext? ]] || replay_fast_commits
     local check=(fsck -T "$DEVICE" -- -p)
     [[ $TYPE != ext? ]] || check=(e2fsck -p "$DEVICE")
     output=$("${check[@]}" 2>&1) || status=$?
     # fsck(8): 1 and 2 mean that errors were corrected, and 4 that errors remain.
-    ((!(status & 4))) || fail "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
+    ((!(status & 4))) || unusable "the file system needs repair with \`fsck /dev/vastsky/$NAME\`: $output"
     ((status < 4)) || fail "cannot check the file system: $output"
 }
 
@@ -130,7 +136,7 @@ check_blank() {
         check_stored "$at_mib"
     done
     count_writes
-    ((written == before)) || fail "the protected volume was written to during the check for data"
+    ((written == before)) || unusable "the protected volume was written to during the check for data"
     check_zeros "if=$DEVICE" bs=1M count=1 # I/O statistics can be disabled
 }
 
@@ -149,7 +155,7 @@ check_zeros() {
     local count
     count=$(dd "$@" iflag=direct,skip_bytes status=none | tr -d '\0' | wc -c) || fail "cannot read the volume"
     ((count)) || return 0
-    fail "the volume is protected, and has data of an unknown format; to erase it," \
+    unusable "the volume is protected, and has data of an unknown format; to erase it," \
         "run \`vastskyctl volume set $NAME --no-protect\`, and repeat --mkfs"
 }
 
@@ -241,18 +247,18 @@ check_share_names() {
     local name history='' own advice="mount /dev/vastsky/$NAME, rename it, and adopt the volume again"
     advice="run \`vastskyctl share delete $NAME --keep-volume\`, $advice"
     for name in files state state/nfs state/history state/acls-inherited; do
-        [[ ! -L $MOUNT/$name ]] || fail "$MOUNT/$name is a symbolic link"
+        [[ ! -L $MOUNT/$name ]] || unusable "$MOUNT/$name is a symbolic link"
     done
     for name in files state; do
         [[ ! -e $MOUNT/$name || -d $MOUNT/$name ]] ||
-            fail "the volume's \`$name\` is not a directory; $advice"
+            unusable "the volume's \`$name\` is not a directory; $advice"
     done
     [[ ! -f $MOUNT/state/history ]] || read -r -n 64 history <"$MOUNT/state/history" || true
     [[ -d $MOUNT/state && $history != "$HISTORY" && ! $history =~ ^[0-9a-f]{24}\.[0-9]+$ ]] || return 0
     # The exceptions are what an interrupted prepare_share leaves.
     own=$(find "$MOUNT/state" -mindepth 1 -maxdepth 1 ! -empty ! -name 'connections*' \
         ! \( -name 'spare-[1-4]' -size 262144c \) ! \( -name domain -lname 'S-1-5-21-*' \) -print -quit)
-    [[ -z $own ]] || fail "the volume has its own directory \`state\`, which a share would overwrite;" \
+    [[ -z $own ]] || unusable "the volume has its own directory \`state\`, which a share would overwrite;" \
         "$advice"
 }
 
@@ -262,11 +268,11 @@ check_domain() {
     local sid again="run \`vastskyctl share delete $NAME --keep-volume\`, and adopt the volume"
     if [[ -L $MOUNT/state/domain ]]; then
         sid=$(readlink "$MOUNT/state/domain")
-        [[ $sid == "$DOMAIN_SID" ]] || fail "the volume's files belong to an Active Directory domain" \
+        [[ $sid == "$DOMAIN_SID" ]] || unusable "the volume's files belong to an Active Directory domain" \
             "(${sid::48}); $again with --domain-join and a file of that domain"
     elif [[ -n $DOMAIN_SID && -d $MOUNT/files ]]; then
         [[ -z $(find "$MOUNT/files" -mindepth 1 -print -quit) ]] ||
-            fail "the volume's files were not created in a domain; $again without --domain-join"
+            unusable "the volume's files were not created in a domain; $again without --domain-join"
         must "prepare $MOUNT/files" install -d -o 0 -g 0 -m 777 "$MOUNT/files"
     fi
 }

@@ -1,11 +1,12 @@
 """Starts, stops and inspects units with systemctl."""
 
+import asyncio
 from collections.abc import Sequence
 
 import msgspec
 
 from vastskyd.kernel import subprocesses
-from vastskyd.model.errors import DeviceError
+from vastskyd.model.errors import DeviceError, LateError
 
 # systemd continues a job that takes longer, such as a file system check. The next attempt waits
 # for the same job.
@@ -13,7 +14,7 @@ _JOB_TIMEOUT_S = 900.0
 _QUERY_TIMEOUT_S = 60.0
 _INSIDE_S = 15
 _INSIDE_MAX_BYTES = 32 << 20  # smbstatus prints more than 1 kB for each open file
-_PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID"
+_PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID,NRestarts"
 
 
 class UnitState(msgspec.Struct, frozen=True):
@@ -22,15 +23,25 @@ class UnitState(msgspec.Struct, frozen=True):
     running: bool = False
     failure: str = ""
     pid: int = 0
+    starting: bool = False
+    restarts: int = 0
 
 
 class Systemd:
     async def job(self, verb: str, units: Sequence[str], extra_s: float = 0.0) -> None:
-        """Starts, reloads or stops the units and waits. Raises DeviceError if one fails."""
+        """Starts, reloads or stops the units and waits. Raises DeviceError if one fails, and
+        LateError if systemd is still working on one."""
         if units:
             ok = (0, 5) if verb == "stop" else (0,)  # 5: no such unit
             command = ("systemctl", verb, "--", *units)
-            await subprocesses.run(command, _JOB_TIMEOUT_S + extra_s, ok=ok)
+            clock, timeout_s = asyncio.get_running_loop().time, _JOB_TIMEOUT_S + extra_s
+            deadline_s = clock() + timeout_s
+            try:
+                await subprocesses.run(command, timeout_s, ok=ok)
+            except DeviceError as error:
+                if clock() < deadline_s:
+                    raise
+                raise LateError(error.message, hint=error.hint) from error
 
     async def kill(self, units: Sequence[str]) -> None:
         """Kills the units' processes so that they are not restarted, without waiting for them."""
@@ -82,11 +93,12 @@ def unit_state(shown: str) -> UnitState:
     values = dict(line.partition("=")[::2] for line in shown.splitlines())
     state, result = values.get("ActiveState"), values.get("Result")
     if state in ("active", "reloading"):
-        return UnitState(running=True, pid=int(values.get("MainPID", 0)))
+        pid, restarts = (int(values.get(each, 0)) for each in ("MainPID", "NRestarts"))
+        return UnitState(running=True, pid=pid, restarts=restarts)
     if (load := values.get("LoadState")) != "loaded":
         return UnitState(failure="does not exist" if load == "not-found" else f"is {load}")
     if state == "failed":
         return UnitState(failure=f"has failed ({result})")
     if values.get("SubState", "").startswith("auto-restart"):
         return UnitState(failure=f"is restarting ({result})")
-    return UnitState()
+    return UnitState(starting=state in ("activating", "deactivating"))

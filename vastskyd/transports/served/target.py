@@ -18,12 +18,13 @@ from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.needs import Need, Unmet
-from vastskyd.ports.volume_target import ServedVolume, ServiceStatus
+from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import (
     clients,
     file_system,
     host_state,
+    neighbours,
     objects,
     plan,
     smb_domain,
@@ -83,6 +84,8 @@ class ServedVolumes:
         directory = self._directory(volume)
         if (applied := directory.applied()) is None or directory.has("fenced"):
             return ServiceStatus(disconnected=applied is not None)
+        if applied.volume.serving.address and directory.has("announced"):
+            self._announcement(applied.volume).send()
         states = await self.systemd.states(plan.units(applied.volume))
         mount = states.get(plan.unit("mount", volume))
         mounted = mount is not None and mount.running and directory.has("mounted")
@@ -101,14 +104,20 @@ class ServedVolumes:
         logins = smb_domain.problem(applied.volume, directory.path)
         has_acls = mounted and applied.volume.serving.domain is not None
         unannounced = self._announcements[volume].problem if volume in self._announcements else ""
+        unreachable = self._carrier_problem(applied.volume) or unannounced
+        starting = any(state.starting for state in states.values())
+        is_excused = starting or directory.has("unusable")
         status = ServiceStatus(
             mounted=mounted,
+            starting=starting,
+            restarts=sum(state.restarts for state in states.values()),
+            stopped=not (is_excused or all(state.running for state in states.values())),
             ready=all(state.running for state in states.values())
             and self._is_reachable(applied)
             and logins is not None
             and not await self._is_target_outdated(applied)
             and (mounted or mount is None),
-            problem=(directory.problem() or failed[0]) if failed else logins or unannounced,
+            problem=(directory.problem() or failed[0]) if failed else unreachable or logins or "",
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
             old_acls=has_acls and not directory.has("acls-inherited"),
         )
@@ -137,7 +146,16 @@ class ServedVolumes:
             return False
         return not applied.complete or (volume.discards and await self.iscsi.lacks_unmap(volume))
 
+    def _carrier_problem(self, volume: ServedVolume) -> str:
+        with suppress(OSError):  # a deleted interface is reported as such
+            link = self._directory(volume.volume).announced_link()
+            if link and not neighbours.has_carrier(link):
+                return f"no client can reach {volume.serving.ip}, because {link} has no carrier"
+        return ""
+
     def _address_problem(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> str:
+        if self._carrier_problem(volume):
+            return ""  # network managers remove the addresses until the carrier returns
         with suppress(OSError):  # the next poll tries again
             if volume.serving.address and self._directory(volume.volume).has("announced"):
                 own = self.interfaces()
@@ -224,15 +242,23 @@ class ServedVolumes:
             else:
                 await self._start_mounted(old, volume)
         except DeviceError as error:
-            reason = directory.problem() or (await self.status(volume.volume)).problem
-            raise DeviceError(reason or error.message, hint=error.hint) from error
+            status = await self.status(volume.volume)
+            reason = directory.problem() or status.problem or error.message
+            # A unit that is starting after its job has failed was restarted by systemd.
+            is_own = status.stopped or status.starting or volume.serving.mount is None
+            raise (type(error) if is_own else CommonFaultError)(reason, hint=error.hint) from error
         directory.save(Applied(volume, complete=True), {})
         # The services keep running, because clients may still be able to read.
         if volume.serving.mount and (reason := file_system.problem(volume, self.proc, self.sys)):
-            raise DeviceError(reason)
+            raise CommonFaultError(reason)
         await smb_domain.first_problem(volume, directory.path)  # `status` reports it
         if volume.objects:
-            await self._objects(volume.volume).wait_until_ready()
+            try:
+                await self._objects(volume.volume).wait_until_ready()
+            except DeviceError as error:
+                if (await self.status(volume.volume)).stopped:
+                    raise
+                raise CommonFaultError(error.message) from error
 
     async def _stop_outdated(self, old: Applied | None, new: ServedVolume) -> Applied | None:
         """Returns the settings of the units that still run."""
@@ -264,13 +290,17 @@ class ServedVolumes:
         if not directory.has("announced"):
             self._end_announcement(volume.volume)
         await self.systemd.job("start", plan.address(volume))
-        is_on_host = volume.serving.address and not plan.has_namespace(volume)
-        if is_on_host and volume.volume not in self._announcements:
-            self._announcements[volume.volume] = Announcement(directory, volume.serving.ip)
+        if volume.serving.address:
+            self._announcement(volume).begin()
+
+    def _announcement(self, volume: ServedVolume) -> Announcement:
+        directory, is_local = self._directory(volume.volume), not plan.has_namespace(volume)
+        new = Announcement(directory, volume.serving.ip, is_local=is_local)
+        return self._announcements.setdefault(volume.volume, new)
 
     def _end_announcement(self, volume: VolumeId) -> None:
         if announcement := self._announcements.pop(volume, None):
-            announcement.task.cancel()
+            announcement.end()
 
     async def _start_mounted(self, old: Applied | None, volume: ServedVolume) -> None:
         job, mount = self.systemd.job, plan.foundations(volume)[:1]
