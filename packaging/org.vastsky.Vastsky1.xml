@@ -1078,9 +1078,9 @@
       </arg>
     </method>
     <method name="Move">
-      <annotation name="org.gtk.GDBus.DocString" value="Moves the head of a shared volume. Its users keep their devices. Errors: Busy, Conflict, NotFound, Unreachable. polkit: org.vastsky.vastsky1.attach-volume." />
+      <annotation name="org.gtk.GDBus.DocString" value="Moves a served, shared or idle volume to another head, or back if that fails. Errors: Busy, Conflict, NotFound, Unreachable. polkit: org.vastsky.vastsky1.attach-volume." />
       <arg name="head" type="s" direction="in">
-        <annotation name="org.gtk.GDBus.DocString" value="The next head. It need not use the volume." />
+        <annotation name="org.gtk.GDBus.DocString" value="The next head. It need not be a standby head, or use the volume." />
       </arg>
       <arg name="options" type="a{sv}" direction="in">
         <annotation name="org.gtk.GDBus.DocString" value="dry_run (b): Validate the request without changing anything. Returns / instead of a job, and an empty string instead of a token. Problems that only the affected host can detect are not reported.&#10;idempotency_key (s): Make retries safe: requests with the same key are executed only once. 1 to 128 characters. The manager remembers the last 1000 keys for a day, and returns the same job for a retry. Reusing a key for a different request is a Conflict.&#10;auth.no_user_interaction (b): Never prompt for a password." />

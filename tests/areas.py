@@ -40,7 +40,7 @@ AREAS = {
         "kernel[dm] /test_mirror_ /test_copies_ /test_growth_",
     ),
     "placement": Area(
-        "placement balanc moves.py move_planner.py fill_levels.py marks.py disk_classes.py",
+        "placement balanc legs/moves.py move_planner.py fill_levels.py marks.py disk_classes.py",
         "/test_placement_",
     ),
     "snapshots": Area(

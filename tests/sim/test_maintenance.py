@@ -71,7 +71,7 @@ async def test_idle_volume_moves_to_its_standby_head(cluster: SimCluster) -> Non
     job = await cluster.do(maintain("h1"))
     assert job.state is JobState.DONE
     assert await is_attached_on(cluster, "h2")
-    assert "Not yet attached" not in job.message
+    assert "Not yet running" not in job.message
     await cluster.ask(requests.ResumeNode(node=NodeId("h1")))
     assert cluster.state_of("v").attachment is not None
     assert (await cluster.volume("v")).head == "h2"
@@ -170,23 +170,21 @@ async def test_hand_over_does_not_fence_the_only_user(cluster: SimCluster) -> No
     assert await cluster.checker.write("h1", "v", 0)
 
 
-@simulated(lambda: SimCluster(11, OWN_MANAGER, policy=replace(POLICY, failover_delay_s=100)))
+@simulated(lambda: SimCluster(11, OWN_MANAGER))
 async def test_volume_does_not_return_to_a_dead_head(cluster: SimCluster) -> None:
     await move_to_a_dying_head(cluster)
-    await cluster.until("the attach times out", 90, lambda: cluster.state_of("v").attachment.then)
     cluster.world.power_cut("h1")
-    await asyncio.sleep(90)
+    await asyncio.sleep(20)
     assert head_of(cluster) == "h2"
 
 
 @simulated(lambda: SimCluster(11, OWN_MANAGER))
-async def test_failover_ends_a_hand_over_that_lost_both_heads(cluster: SimCluster) -> None:
+async def test_hand_over_survives_the_loss_of_both_heads(cluster: SimCluster) -> None:
     await move_to_a_dying_head(cluster)
     cluster.world.power_cut("h1")
     await asyncio.sleep(POLICY.attach_timeout_s + 10)
     cluster.power_on("h1")
-    await asyncio.sleep(20)
-    await cluster.do(requests.FailoverVolume(volume="v", head=NodeId("h1")))
+    await cluster.until("it has returned", 30, partial(is_attached_on, cluster, "h1"))
     assert await cluster.checker.write("h3", "v", 1)
     await cluster.checker.read_all("h3", "v")
 
@@ -203,13 +201,14 @@ async def test_wait_for_a_moved_volume_is_bounded(cluster: SimCluster) -> None:
     async def current():
         return next(j for j in (await cluster.ask(requests.ListJobs())).jobs if j.id == job.id)
 
-    async def is_done() -> bool:
-        return (await current()).state is JobState.DONE
+    async def has_failed() -> bool:
+        return (await current()).state is JobState.FAILED
 
     await asyncio.sleep(20)
-    assert "v to be attached" in (await current()).message
-    await cluster.until("the job ends", 200, is_done)
-    assert "Not yet attached on the new head: v" in (await current()).message
+    assert "v to start on h2" in (await current()).message
+    await cluster.until("the job ends", 200, has_failed)
+    assert "h2 is unreachable" in (await current()).message
+    assert "Not yet running on the new head: v" in (await cluster.do(maintain("h1"))).message
 
 
 async def is_attached_on(cluster: SimCluster, head: str) -> bool:

@@ -244,7 +244,7 @@ async def test_failed_hand_over_returns_to_the_old_head(rig: Rig) -> None:
         for network in (0, 1):
             rig.world.network.cut_data("h2", store, network)
     job = await rig.cluster.do(requests.MaintainNode(node=NodeId("h1")), 200)
-    assert "v (it could not be attached on h2)" in job.message
+    assert "v (it did not run on h2: " in job.message
     await rig.head_is("h1")
     await rig.all_proceed()
     await rig.finish()

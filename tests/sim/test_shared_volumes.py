@@ -99,9 +99,8 @@ async def test_unshared_volume_keeps_one_writer_and_its_stack(rig: Rig) -> None:
     await cluster.attach("v", "h1")
     assert not any("link" in name or "base" in name for name in cluster.stacks("h1"))
     assert await cluster.checker.write("h1", "v", 0)
-    for request in (attach("h2", also=True), move("h2")):
-        with pytest.raises(ConflictError, match="is not shared"):
-            await cluster.ask(request)
+    with pytest.raises(ConflictError, match="is not shared"):
+        await cluster.ask(attach("h2", also=True))
     with pytest.raises(BusyError, match="is attached on h1"):
         await cluster.ask(requests.SetShared(volume="v", shared=True))
     await cluster.detach()

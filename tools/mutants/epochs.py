@@ -178,7 +178,7 @@ MUTANTS = (
         "fence-unfenced-for-one-leg",
         "a volume whose last head could not be fenced is detached with fewer legs fenced",
         "vastskyd/manager/rules/attachment/states.py",
-        (" or not _missing_quorum(context, volume, attachment):", " or True:"),
+        (" or not missing_quorum(context, volume, attachment):", " or True:"),
         f"{_MOVES}::test_volume_is_detached_once_a_recovery_quorum_is_fenced",
     ),
     mutant(
@@ -341,8 +341,8 @@ MUTANTS = (
     mutant(
         "failover-at-once",
         "a volume fails over without the failover delay",
-        _MOVING,
-        ("if away_s > 0 and away_s >= patience_s and", "if away_s > 0 and"),
+        "vastskyd/manager/rules/attachment/moves.py",
+        (" and away_s >= _patience_s(context, attachment)", ""),
         f"{_MOVES}::test_failover_waits_for_its_delay",
     ),
     mutant(

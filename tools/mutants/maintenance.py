@@ -5,7 +5,7 @@ from tools.mutants.mutant import mutant
 _RULE = "vastskyd/manager/rules/hosts/switch_off.py"
 _COMMAND = "vastskyd/manager/commands/maintenance.py"
 _REDUNDANCY = "vastskyd/manager/rules/legs/redundancy.py"
-_MOVING = "vastskyd/manager/rules/attachment/attach.py"
+_MOVING = "vastskyd/manager/rules/attachment/moves.py"
 _TESTS = "tests/sim/test_maintenance.py"
 _STOP = "tests/sim/test_cluster_stop.py"
 _HEAD_CHOICE = "vastskyd/manager/rules/attachment/head_choice.py"
@@ -136,10 +136,7 @@ MUTANTS = (
         "maintenance-keeps-a-volume-on-a-dead-head",
         "a head dies while its volume is about to move, and no standby takes it over",
         _MOVING,
-        (
-            "is AttachmentState.DETACHING and attachment.then is None:",
-            "is AttachmentState.DETACHING:",
-        ),
+        ("is_ending(on) or", "is_ending(on) or on.then or"),
         f"{_TESTS}::test_a_head_that_dies_while_its_volume_moves_is_replaced",
     ),
     mutant(
@@ -188,7 +185,7 @@ MUTANTS = (
         "volume-stays-with-a-dead-standby",
         "a volume is unavailable although the head that it has left still runs",
         _HEAD_CHOICE,
-        ("node = _other_head(context, volume)", "node = None"),
+        ("move.source if _may_return(context, volume, move, why) else None", "None"),
         f"{_TESTS}::test_volume_returns_until_its_standby_head_is_back",
     ),
     mutant(
@@ -202,21 +199,21 @@ MUTANTS = (
         "volume-returns-to-a-dead-head",
         "a volume is attached on a host that is switched off",
         _HEAD_CHOICE,
-        ("node.id if _can_run(context, volume, node) else None", "node.id"),
+        ("    return _can_run(context, volume, node)", "    return True"),
         f"{_TESTS}::test_volume_does_not_return_to_a_dead_head",
     ),
     mutant(
         "hand-over-fences-the-only-user",
         "a restart during a hand-over takes the device from the only user",
         _HEAD_CHOICE,
-        (" and (node.maintenance or has_other_users)", ""),
+        ("has_other_users or successor.maintenance is not None", "True"),
         f"{_TESTS}::test_hand_over_does_not_fence_the_only_user",
     ),
     mutant(
         "shared-volume-cannot-fall-back",
-        "a shared volume waits forever for a dead head to detach it",
+        "a shared volume waits forever for a dead head",
         _HEAD_CHOICE,
-        ("if on and on.then and volume.shared:", "if False:"),
+        ("node) and not volume.shared)", "node))"),
         f"{_TESTS}::test_shared_volume_falls_back_from_a_dead_head",
     ),
     mutant(

@@ -72,9 +72,8 @@ MUTANTS = (
     mutant(
         "mending-fails-over",
         "a standby head is given a volume that nobody had attached",
-        "vastskyd/manager/rules/attachment/attach.py",
-        ("        if attachment is None or attachment.mending:\n",
-         "        if attachment is None:\n"),
+        "vastskyd/manager/rules/attachment/moves.py",
+        ("on is None or on.mending or", "on is None or"),
         f"{_RULE}::test_repair_does_not_fail_over_to_a_standby",
     ),
     mutant(

@@ -97,7 +97,7 @@ MUTANTS = (
     mutant(
         "parity-forced-attach",
         "a forced attach fences a single leg, as for a mirror",
-        _ATTACH,
+        "vastskyd/manager/rules/attachment/fencing.py",
         ("if segment.parity is None and (attachment.forced", "if (attachment.forced"),
         f"{_FAULTS}::test_attach_waits_for_the_data_legs_even_by_force[True]",
     ),

@@ -389,7 +389,7 @@ MUTANTS = (
     mutant(
         "quorum-attach-with-one",
         "a volume is attached with fewer legs than the recovery quorum, unasked",
-        "vastskyd/manager/rules/attachment/states.py",
+        "vastskyd/manager/rules/attachment/fencing.py",
         (
             "need = recovery_quorum(committed, segment.parity, in_doubt=segment.in_doubt)",
             "need = 1",

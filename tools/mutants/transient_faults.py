@@ -117,7 +117,7 @@ MUTANTS = (
         "transient-restart-gives-up",
         "a restarted volume is detached at the attach timeout",
         "vastskyd/manager/rules/attachment/attach.py",
-        ("volume, head, origin=head)", "volume, head)"),
+        ("volume, head, after=volume.attachment)", "volume, head)"),
         _FAULTS + "a_restart_outlasts_the_attach_timeout",
     ),
     mutant(

@@ -32,7 +32,7 @@ def start_job(
     client: Client,
     request: requests.ChangeRequest,
     options: RequestOptions,
-    verify: Callable[[], None] = lambda: None,
+    verify: Callable[[Job], None] = lambda _: None,
 ) -> None:
     """Starts a job and waits for it, unless --no-wait. A dry run only validates the request."""
     request = options.apply(request)
@@ -181,13 +181,13 @@ def print_accepted() -> None:
     print_result(requests.Done(), "dry run: the request would be accepted; nothing was changed")
 
 
-def finish_job(client: Client, job: Job, verify: Callable[[], None] = lambda: None) -> None:
+def finish_job(client: Client, job: Job, verify: Callable[[Job], None] = lambda _: None) -> None:
     """Waits for the job and prints its result. Raises the job's error if it failed, and otherwise
     that of `verify`."""
     job = wait_visibly(client, job)
     try:
         check_job(job)
-        verify()
+        verify(job)
         report_end(job)
     finally:
         if wants_json():

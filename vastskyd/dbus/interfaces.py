@@ -403,7 +403,7 @@ VOLUME = Interface(
         ),
         Method(
             "Move", requests.MoveVolume,
-            "Moves the head of a shared volume. Its users keep their devices.",
+            "Moves a served, shared or idle volume to another head, or back if that fails.",
             Action.ATTACH_VOLUME,
             raises=(BusyError, ConflictError, NotFoundError, UnreachableError),
         ),

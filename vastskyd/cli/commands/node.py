@@ -25,6 +25,7 @@ from vastskyd.cli.output.text import paint, print_properties, say
 from vastskyd.cli.output.volume import health
 from vastskyd.cli.output.watch import print_answer, print_query, watch_options
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import NodeId
@@ -214,16 +215,17 @@ def maintain(name: str, require_idle: bool, options: RequestOptions, **plan: Any
     request = requests.MaintainNode(node=NodeId(name), **plan)
     with connect() as client:
         if require_idle:
-            start_job(client, request, options, lambda: _check_idle(client, request.node))
+            start_job(client, request, options, lambda job: _check_idle(client, request.node, job))
         else:
             start_job(client, request, options)
 
 
-def _check_idle(client: Client, name: NodeId) -> None:
+def _check_idle(client: Client, name: NodeId, job: Job) -> None:
     if volumes := _volumes_on(client, name):
         raise BusyError(
             f"volumes are still attached to {name}: {', '.join(each.name for each in volumes)}",
-            hint="stop their programs, detach those without a standby head, and repeat the command;"
+            hint=f"`vastskyctl job show {job.id}` says why. Stop their programs, repair their"
+            " standby heads, or detach them, and repeat the command;"
             f" or give up: `vastskyctl node resume {name}`",
         )
 

@@ -1,6 +1,7 @@
 """Cancels jobs. The rules for deleting, detaching and so on undo their work."""
 
 from vastskyd.manager.commands.maintenance import resume_node
+from vastskyd.manager.commands.moves import undo_move
 from vastskyd.manager.commands.uses import cancel_shared_attach
 from vastskyd.manager.rules.attachment.attach import begin_detach
 from vastskyd.manager.rules.deletion import drop_volume
@@ -79,7 +80,7 @@ def cancel_attach(context: PlanningContext, job: Job) -> None:
     volume = volume_of(context, job)
     if job.node or has_devices(volume):
         cancel_shared_attach(context, volume, job)
-    else:
+    elif not undo_move(context, volume):
         _undo_attach(context, volume, job)
     context.fail_job(job, CancelledError(CANCELLED))
 

@@ -3,7 +3,7 @@
 import msgspec
 
 from vastskyd.manager.rules.attachment.head_choice import can_take_over
-from vastskyd.manager.rules.attachment.uses import end_attach_jobs, withdraw_use
+from vastskyd.manager.rules.attachment.uses import withdraw_use
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import live_uses, revoked_users, use_on, with_state, with_use
 from vastskyd.model.api.requests import AttachVolume
@@ -97,31 +97,6 @@ def remove_users(context: PlanningContext, volume: Volume, node: NodeId | None) 
             withdraw_use(context, context.records.volumes[volume.id], use)
     if node is not None and use_on(volume, node) is None:
         context.end_job(job, f"volume {volume.name} is not attached on {node}")
-    return context.records.jobs[job.id]
-
-
-def move_head(context: PlanningContext, volume: Volume, head: NodeId) -> Job:
-    """Requests a hand-over, and returns the job that ends when the users reach the new head."""
-    on = volume.user_attachment()
-    if not volume.shared:
-        raise not_shared(volume)
-    if on is None or not live_uses(volume):
-        raise not_attached(volume)
-    jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
-    is_due = (volume.move_to or on.then or on.head) == head
-    if not is_due and (jobs or on.state is not AttachmentState.ATTACHED):
-        raise BusyError(
-            f"the head of volume {volume.name} is changing already",
-            hint="wait for it to finish: `vastskyctl job list --running` shows its job",
-        )
-    if not is_due and context.records.nodes[head].maintenance is not None:
-        raise ConflictError(
-            f"node {head} is in maintenance", hint=f"`vastskyctl node resume {head}` ends it"
-        )
-    volume = volume if is_due else msgspec.structs.replace(volume, move_to=head)
-    context.records.put(volume)
-    job = _job(context, JobKind.ATTACH, volume, None)
-    end_attach_jobs(context, volume)
     return context.records.jobs[job.id]
 
 

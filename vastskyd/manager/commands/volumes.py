@@ -12,7 +12,6 @@ from vastskyd.manager.commands.settings import check_volume
 from vastskyd.manager.commands.transports import check_initiators
 from vastskyd.manager.commands.uses import (
     add_user,
-    move_head,
     not_attached,
     not_shared,
     remove_users,
@@ -23,6 +22,7 @@ from vastskyd.manager.rules.attachment.attach import (
     detach,
     head_with_access,
     is_interrupted,
+    update_history,
 )
 from vastskyd.manager.rules.attachment.detached_repair import attach_for_use
 from vastskyd.manager.rules.attachment.head_choice import next_standby
@@ -53,7 +53,6 @@ from vastskyd.model.api.requests import (
     DeleteVolume,
     DetachVolume,
     FailoverVolume,
-    MoveVolume,
     ScrubVolume,
 )
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -238,14 +237,8 @@ def failover_volume(context: PlanningContext, request: FailoverVolume) -> Job:
     check_attachable(context, head, volume)
     if needs_alignment_check(volume):
         check_reported(context, [head.id])
+    volume = update_history(context, context.records.update(volume, moved_from=None), attempts=())
     return attach_on(context, volume, head.id, "by an administrator's failover")
-
-
-def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
-    volume = with_first_use(context.records.volume(request.volume))
-    head = context.records.node(request.head)
-    check_attachable(context, head, volume)
-    return move_head(context, volume, head.id)
 
 
 def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> None:
@@ -296,7 +289,7 @@ def _ongoing_attach(
         return job
     if volume.shared:
         end_attach_jobs(context, volume)
-    elif not (head.online and is_interrupted(context, volume)):
+    elif not (current.due_s or (head.online and is_interrupted(context, volume))):
         context.end_job(job, f"volume {volume.name} is attached already")
     return context.records.jobs[job.id]
 

@@ -4,6 +4,7 @@ from enum import StrEnum
 
 from vastskyd.manager.derived.fault_tolerance import needed_legs
 from vastskyd.manager.rules.attachment import detached_repair
+from vastskyd.manager.rules.attachment.move_state import move_of
 from vastskyd.manager.rules.attachment.unreadable_sources import suspension_note
 from vastskyd.manager.rules.hosts.disk_health import disk_warnings
 from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
@@ -39,7 +40,7 @@ from vastskyd.manager.state.lost_legs import (
     unseen_disks_advice,
 )
 from vastskyd.manager.state.pools import pool_report
-from vastskyd.manager.state.services import has_arrived
+from vastskyd.manager.state.services import mount_problem, service_report
 from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.leg_placement import replacement_shortage
 from vastskyd.manager.state.space.pool_growth import stall_note
@@ -74,6 +75,7 @@ _MOVE_STEPS = {
     AttachmentState.FENCING: "its previous attachment is being fenced",
     AttachmentState.ATTACHING: "it is being assembled",
     AttachmentState.ATTACHED: "its services have not started",
+    AttachmentState.DETACHING: "its previous head is detaching it",
 }
 
 
@@ -139,8 +141,17 @@ def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
         return ""
     if 0 < on.due_s - context.wall_s <= 2 * context.policy.attach_timeout_s:  # or a clock was wrong
         return ""
-    step = None if has_arrived(context, volume) else _MOVE_STEPS.get(on.state)
-    return f"it is not served on {on.head} yet: {step}" if step else ""
+    move, status = move_of(volume), volume_status(context, volume)
+    if move is None:
+        return ""
+    if on.state is AttachmentState.ATTACHED:
+        report = service_report(context, volume)
+        if volume.serving is None or (report and (report.ready or mount_problem(context, volume))):
+            return ""
+    step = _MOVE_STEPS[on.state]
+    if on.state is AttachmentState.ATTACHING and status and status.message:
+        step += f" ({assembly_message(context, volume, status)})"
+    return f"it is not served on {move.target} yet: {step}"
 
 
 def _blocked_attach(context: PlanningContext, volume: Volume) -> str:

@@ -294,10 +294,17 @@ def attachment_progress(context: PlanningContext, job: Job, volume: Volume) -> P
     if volume.uses and (message := shared_job_progress(context, job, volume)):
         return 0, message
     on = volume.attachment
+    if on and job.kind is JobKind.ATTACH and not on.mending:
+        if on.then:
+            return 0, waiting_for_head(context, volume, f"detach volume {volume.name}")
+        if on.due_s and volume.serving and on.state is AttachmentState.ATTACHED:
+            return 0, waiting_for_head(context, volume, Obstacle("start the volume's services"))
     is_fencing = on is not None and on.state is AttachmentState.FENCING
     if on and is_fencing and (source := awaited_source(context, volume, on.epoch)):
         return 0, _waiting_for_source(context, job, volume, source)
-    return 0, waiting_for_head(context, volume, f"{job.kind} volume {volume.name}")
+    message = waiting_for_head(context, volume, f"{job.kind} volume {volume.name}")
+    status = volume_status(context, volume)  # a journal replay has no measure, and can take long
+    return 0, Obstacle(message) if status and status.passed else message
 
 
 def delete_progress(context: PlanningContext, job: Job, volume: Volume) -> Progress:

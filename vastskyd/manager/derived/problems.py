@@ -25,6 +25,7 @@ from vastskyd.manager.derived.space import Spaces, lack_of_reserve, lack_of_spac
 from vastskyd.manager.derived.stalls import stalled_jobs, unscrubbed_volumes, unstable_legs
 from vastskyd.manager.derived.standby_heads import unready_heads
 from vastskyd.manager.derived.volume_errors import volume_errors
+from vastskyd.manager.rules.attachment.move_state import failure_hint, overloaded_heads
 from vastskyd.manager.rules.hosts.ages import copies_on, describe_copy
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
@@ -210,6 +211,10 @@ def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem
     if message := lack_of_reserve(context, spaces):
         message += wiping_note(context)
         yield problem("rebuild-lacks-space", message, "enrol disks elsewhere, or delete volumes")
+    if heads := overloaded_heads(context):
+        message = f"{join_names(heads)} stopped answering without a crash, so failovers wait longer"
+        hint = "check their load, swapping and network, or raise `timeouts.failover_delay_s`"
+        yield problem("heads-overloaded", message, hint)
     if message := clock_skew(context):
         yield problem("clock-skew", message, "synchronize all hosts: `timedatectl set-ntp true`")
 
@@ -450,7 +455,9 @@ def volume_problems(
         found = problem(f"volume-{health}", worst, "the state of " * is_unknown + message)
         is_down = is_unknown and on and not context.node_status[on.head].online
         hint = f"start its head, or run `vastskyctl volume failover {volume.name} HEAD`"
-        yield msgspec.structs.replace(found, hint=hint) if is_down else found
+        if not is_down:
+            hint = failure_hint(volume) if health is Health.UNAVAILABLE else ""
+        yield msgspec.structs.replace(found, hint=hint)
 
 
 def _legs_on_one_host(context: PlanningContext, volume: Volume) -> list[str]:

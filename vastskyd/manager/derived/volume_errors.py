@@ -5,6 +5,7 @@ from itertools import islice
 
 from vastskyd.manager.derived.blocking_sectors import blocking_sectors
 from vastskyd.manager.derived.health import Health, Healths, volume_health
+from vastskyd.manager.rules.attachment.move_state import failure_hint
 from vastskyd.manager.rules.legs.bad_sectors import lost_hint, lost_note
 from vastskyd.manager.rules.legs.scrub import undecided
 from vastskyd.manager.rules.pools.unreadable_clones import copy_error
@@ -35,7 +36,7 @@ def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]
     records = context.records
     if volume.attachment is not None and (failure := mount_problem(context, volume)):
         message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
-        yield _error(volume, "service-failed", message)
+        yield _error(volume, "service-failed", message, failure_hint(volume))
     for other in second_volumes(records, volume):
         hint = split_brain_hint(records, other)
         yield _error(other, "split-brain", split_brain(records, other), hint)

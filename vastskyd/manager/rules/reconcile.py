@@ -7,13 +7,14 @@ The changes of a pass are committed together before any node is sent its new des
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import chain
 
-from vastskyd.manager.rules.attachment.attach import fail_over
 from vastskyd.manager.rules.attachment.caches import follow_caches, restart_after_cache_loss
 from vastskyd.manager.rules.attachment.dead_heads import REQUEST_WAIT_S, fence_blocking_heads
 from vastskyd.manager.rules.attachment.detached_repair import repair_detached
 from vastskyd.manager.rules.attachment.hand_over import begin_hand_overs
+from vastskyd.manager.rules.attachment.move_state import FALSE_ALARMS_MAX, extended_delay_s
+from vastskyd.manager.rules.attachment.moves import fail_over, follow_moves
 from vastskyd.manager.rules.attachment.outdated_legs import accept_outdated_legs
-from vastskyd.manager.rules.attachment.services import record_arrivals, record_file_systems
+from vastskyd.manager.rules.attachment.services import record_file_systems
 from vastskyd.manager.rules.attachment.states import follow_attachments
 from vastskyd.manager.rules.attachment.unreadable_sources import suspend_failed_rebuilds
 from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, follow_uses
@@ -125,7 +126,7 @@ def next_timeout_s(context: PlanningContext) -> float:
     exactly as in the rules: a rounding difference would wake the manager too early or never."""
     policy = context.policy
     bounds_s = (
-        policy.failover_delay_s,
+        *{extended_delay_s(policy.failover_delay_s, n) for n in range(FALSE_ALARMS_MAX + 1)},
         FIRST_CONTACT_S,
         DEAD_S,
         REQUEST_WAIT_S,
@@ -182,11 +183,12 @@ _RULES: _Table = {
         follow_maintenance,
         accept_outdated_legs,
         follow_attachments,
+        follow_moves,
         follow_uses,
         begin_hand_overs,
         follow_shared_attach_jobs,
     ),
-    Phase.SERVICES: (record_file_systems, record_arrivals),
+    Phase.SERVICES: (record_file_systems,),
     Phase.LEGS: (
         follow_marks,
         replace_lost_legs,

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from vastskyd.manager.rules.attachment.move_state import recent_silence
 from vastskyd.manager.rules.legs.scrub import is_scrub_due
 from vastskyd.manager.rules.pools.snapshot_schedule import is_snapshot_due
 from vastskyd.manager.state.caches import wants_cache
@@ -68,6 +69,7 @@ class RestJudge:
             volume.state is not _AVAILABLE
             or volume.scrub is not None
             or volume.unclean
+            or volume.moved_from
             or volume.lost_ranges
             or ((volume.lacks_blocks or volume.holders) and volume.attachment is not None)
             or volume.id in self._context.records.indexes.kept
@@ -110,7 +112,7 @@ class RestJudge:
 
     def _has_settled_uses(self, volume: Volume) -> bool:
         context = self._context
-        if volume.move_to or volume.moved_from or bool(volume.uses) is (volume.attachment is None):
+        if volume.move_to or bool(volume.uses) is (volume.attachment is None):
             return False
         return all(
             use.state is UseState.ATTACHED
@@ -169,6 +171,10 @@ class RestJudge:
     def _is_in_use(self, volume: Volume, attachment: Attachment) -> bool:
         """Returns whether the volume's head uses all of its legs, as far as is known."""
         if attachment.state is not _ATTACHED or attachment.mending or attachment.due_s:
+            return False
+        if volume.serving and volume.serving.digest() != attachment.history.working_settings:
+            return False
+        if (silence := recent_silence(self._context, attachment)) and silence.false_alarms:
             return False
         if not all(segment.initialised for segment in volume.active_segments()):
             return False

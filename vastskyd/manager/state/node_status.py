@@ -294,8 +294,10 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
 
 def _needs_attention(serving: Serving, report: ServiceReport | None) -> bool:
     mount = serving.mount
+    if mount is None:
+        return report is not None and bool(report.problem)
     has_problem = report is None or bool(report.problem or report.is_nearly_full or report.old_acls)
-    return mount is not None and (mount.create or has_problem)
+    return mount.create or has_problem
 
 
 class SharedStatuses:

@@ -3,7 +3,7 @@
 from vastskyd.manager.state.absences import awaits_start
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import is_attached, volume_status
+from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume, VolumeState
 from vastskyd.model.cluster.serving import ServiceState
 from vastskyd.model.state.reported_state import ServiceReport
@@ -54,12 +54,6 @@ def mount_problem(context: PlanningContext, volume: Volume) -> str:
     if volume.serving is None or volume.serving.mount is None or volume.attachment is None:
         return ""
     return (service_report(context, volume) or ServiceReport()).problem
-
-
-def has_arrived(context: PlanningContext, volume: Volume) -> bool:
-    """Returns whether the volume is attached, and its services run or are reported as failed."""
-    is_ready = volume.serving is None or (service_report(context, volume) or ServiceReport()).ready
-    return is_attached(volume) and (is_ready or bool(mount_problem(context, volume)))
 
 
 def how_to_detach(volume: Volume) -> str:

@@ -66,7 +66,7 @@ def after_fencing(volume: Volume, fenced: NodeId, head: NodeId) -> Volume:
     If that host is the next `head` as well, it gets a new use."""
     is_renewed = fenced == head and fenced in staying_users(volume)
     uses = tuple(use for use in volume.uses if use.node != fenced)
-    volume = msgspec.structs.replace(volume, uses=uses, move_to=None, moved_from=None)
+    volume = msgspec.structs.replace(volume, uses=uses, move_to=None)
     return with_use(volume, head) if is_renewed else volume
 
 

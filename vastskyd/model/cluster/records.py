@@ -23,6 +23,7 @@ from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.cluster.uses import Use
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
+from vastskyd.model.move_history import MoveHistory
 from vastskyd.model.record import PointInTime, SparseRecord
 
 
@@ -343,7 +344,7 @@ HEAD_HAS_VOLUME = (AttachmentState.ATTACHING, AttachmentState.ATTACHED, Attachme
 
 
 class Attachment(SparseRecord):
-    ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2, "origin": 5, "due_s": 6}
+    ADDED: ClassVar[Mapping[str, int]] = {"boot_id": 2, "origin": 5, "due_s": 6, "history": 7}
 
     head: NodeId
     epoch: int
@@ -356,8 +357,7 @@ class Attachment(SparseRecord):
     mending: bool = False
     """The attachment is for repair only and exposes no device."""
     then: NodeId | None = None
-    """The head that gets the volume next, after a repair or because this head enters maintenance.
-    """
+    """The head that gets the volume next, after a repair or in a move."""
     fences: NodeId | None = None
     """The previous head, which is being fenced."""
     boot_id: str = ""
@@ -368,6 +368,7 @@ class Attachment(SparseRecord):
     due_s: PointInTime | None = None
     """Until a volume that has left a head is served again: the time from which it is reported as
     unavailable. An older manager may drop it."""
+    history: MoveHistory = MoveHistory()
 
 
 class Kept(Enum):
@@ -563,7 +564,7 @@ class Volume(SparseRecord):
     move_to: NodeId | None = None
     """The target of a hand-over that has not begun."""
     moved_from: NodeId | None = None
-    """During a hand-over: the head to return to if the next one fails."""
+    """During a planned move: the head to return to if the next one fails."""
     replaces: Replacement | None = None
     deleting: bool = False
     """It was deleted, and remains only for its snapshots and clones."""

@@ -352,7 +352,7 @@ def failover(name: str, head: str, yes: bool, options: RequestOptions) -> None:
 
     The current head is fenced: programs that use the volume there get I/O errors, and
     unacknowledged writes may be lost. If that head is online, the command asks for confirmation.
-    For a clean move, unmount and detach the volume instead, or `volume move` a shared one.
+    For a clean move, use `volume move`.
 
     \b
     Example:
@@ -383,10 +383,11 @@ def _confirm_fencing(client: Client, request: requests.FailoverVolume) -> None:
 @click.argument("head", callback=not_empty, shell_complete=head_names)
 @job_options
 def move(name: str, head: str, options: RequestOptions) -> None:
-    """Make HEAD the head of a shared volume.
+    """Move a service, a share, or a shared or idle volume to HEAD.
 
-    The volume's users keep their devices. Their I/O waits during the move, and does not fail. No
-    data is copied.
+    Services stop cleanly, and the command waits until they run on HEAD. If they do not start, it
+    fails, and the volume returns. The users of a shared volume keep their devices; their I/O waits
+    during the move. Any other volume must not be in use. No data is copied.
 
     \b
     Example:
@@ -394,8 +395,8 @@ def move(name: str, head: str, options: RequestOptions) -> None:
 
     With --json: Job.
     \f
-    The move begins only while no write waits for a leg or for space. If the manager is lost during
-    the move, I/O waits until a manager runs again.
+    A shared volume moves only while no write waits for a leg or for space. If the manager is lost
+    during the move, I/O waits until a manager runs again.
     """
     request = requests.MoveVolume(volume=name, head=NodeId(head))
     with connect() as client:

@@ -2,13 +2,14 @@
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.head_choice import failover_head, next_standby
-from vastskyd.manager.rules.legs.hung_disks import must_leave_head
+from vastskyd.manager.rules.attachment.move_state import ATTEMPTS_MAX, failed_attempt
+from vastskyd.manager.rules.readiness import obstacles
 from vastskyd.manager.state.clones import has_readers
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import absence_limit_s
 from vastskyd.manager.state.leg_status import has_rebooted, volume_status
-from vastskyd.manager.state.uses import after_fencing, staying_users
+from vastskyd.manager.state.services import service_report
+from vastskyd.manager.state.uses import after_fencing
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import (
     HEAD_HAS_VOLUME,
@@ -21,10 +22,11 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.device_names import LONG_EXPORT_KEY_DIGITS
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.move_history import FailedAttempt
 from vastskyd.model.state.reported_state import VolumeCondition
-from vastskyd.model.times import format_duration
 
 _EXPORT_KEY_DIGITS = 32
+_ERROR_LENGTH_MAX = 300
 
 
 def attach_on(
@@ -34,20 +36,20 @@ def attach_on(
     why: str = "",
     *,
     forced: bool = False,
-    origin: NodeId | None = None,
+    after: Attachment | None = None,
 ) -> Job:
     """Starts attaching the volume on `head` and returns the job.
 
     If another head has the volume, that head is fenced, and `why` is the reason given in the event.
-    `origin` is the head that has just detached it for this move.
+    `after` is the attachment that this one continues, if that has ended or is on the same head.
     """
     old = volume.user_attachment()
     if old is not None and old.head != head:
         message = f"volume {volume.name} moves from {old.head}, {why}, to {head}"
         context.fail_jobs(volume.id, ConflictError(message), JobKind.ATTACH, JobKind.DETACH)
         context.event(Severity.WARNING, "head-fenced", volume.id, message)
-        origin = old.head
-    begin_attachment(context, volume, head, forced=forced, origin=origin)
+        after = old
+    begin_attachment(context, volume, head, forced=forced, after=after)
     # A job may have been started while another head repaired the volume.
     return context.ensure_job(JobKind.ATTACH, volume.id, volume.name)
 
@@ -55,7 +57,7 @@ def attach_on(
 def attach_again(context: PlanningContext, volume: Volume, head: NodeId) -> None:
     """Restarts a failed volume on its head. Nobody has asked for a detach, so the head keeps trying
     after the attach timeout."""
-    attach_on(context, volume, head, origin=head)
+    attach_on(context, volume, head, after=volume.attachment)
 
 
 def begin_attachment(
@@ -65,7 +67,7 @@ def begin_attachment(
     *,
     forced: bool = False,
     mending: bool = False,
-    origin: NodeId | None = None,
+    after: Attachment | None = None,
 ) -> None:
     """Gives the volume a new epoch and the state `fencing`.
 
@@ -74,8 +76,12 @@ def begin_attachment(
     """
     epoch = volume.epoch + 1
     last = head_with_access(volume.attachment)
-    has_left = not mending and (last is not None or origin not in (None, head))
-    patience_s = 0.0 if last else context.policy.attach_timeout_s
+    is_moving = after is not None and (after.head != head or after.then not in (None, head))
+    due_s = after.due_s if after and is_moving else None
+    if not mending and (last is not None or is_moving):
+        due_s = (
+            context.wall_s if last else due_s or context.wall_s + context.policy.attach_timeout_s
+        )
     attachment = Attachment(
         head=head,
         epoch=epoch,
@@ -85,9 +91,14 @@ def begin_attachment(
         forced=forced,
         mending=mending,
         fences=last,
-        origin=origin,
-        due_s=context.wall_s + patience_s if has_left else None,
+        due_s=due_s,
     )
+    if after is not None:
+        history = msgspec.structs.replace(after.history, refused_s=None)
+        origin = after.origin if is_moving and after.due_s else after.head
+        attachment = msgspec.structs.replace(attachment, origin=origin, history=history)
+    if not is_moving:
+        volume = msgspec.structs.replace(volume, moved_from=None)
     volume = with_unclean_head(context, volume)
     if last is not None:
         volume = _lost_by(volume, last)
@@ -186,6 +197,47 @@ def begin_detach(
     context.records.update(volume, attachment=changed)
 
 
+def begin_move(context: PlanningContext, volume: Volume, head: NodeId) -> None:
+    """Starts a planned move. The volume returns if `head` fails, unless it does not run here."""
+    on = volume.attachment
+    if on is None:
+        return
+    report, attempt = service_report(context, volume), failed_attempt(on)
+    problem = attempt.error if attempt and on.due_s else report.problem if report else ""
+    volume = update_history(context, volume, attempts=())
+    volume = with_failure(context, volume, problem) if problem else volume
+    leaving = volume.attachment or on
+    if on.due_s:  # this move replaces an unfinished one
+        leaving = msgspec.structs.replace(leaving, origin=on.head)
+    planned = msgspec.structs.replace(volume, move_to=None, moved_from=on.head)
+    begin_detach(context, planned, leaving, then=head)
+
+
+def update_history(context: PlanningContext, volume: Volume, **members: object) -> Volume:
+    if (on := volume.attachment) is None:
+        return volume
+    history = msgspec.structs.replace(on.history, **members)
+    return context.records.update(volume, attachment=msgspec.structs.replace(on, history=history))
+
+
+def with_failure(context: PlanningContext, volume: Volume, error: str) -> Volume:
+    """Stores and returns the volume with the record that its head has failed to run it."""
+    if (on := volume.attachment) is None:
+        return volume
+    attempts = {each.head: each for each in on.history.attempts}
+    attempts[on.head] = FailedAttempt(
+        head=on.head,
+        epoch=on.epoch,
+        error=error[:_ERROR_LENGTH_MAX],
+        time_s=context.wall_s,
+        count=attempts[on.head].count + 1 if on.head in attempts else 1,
+        boot_id=with_boot_id(context, on).boot_id,
+        was_unready=bool(obstacles(context, volume, on.head)),
+    )
+    first, *others = attempts.values()
+    return update_history(context, volume, attempts=(first, *others[1 - ATTEMPTS_MAX :]))
+
+
 def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
     """Fences the volume's unreachable head. The volume is detached once fencing is complete."""
     attachment = volume.attachment
@@ -208,38 +260,6 @@ def fence_dead_head(context: PlanningContext, volume: Volume) -> None:
             forced=False,
         )
     context.records.update(volume, attachment=changed)
-
-
-def fail_over(context: PlanningContext) -> None:
-    """Moves volumes to a standby head when no host can reach their head, or its own disk hangs.
-
-    If only the manager is cut off from the head, or only vastskyd restarts, the volume stays.
-    """
-    for volume in context.volumes():
-        attachment = volume.attachment
-        if attachment is None or attachment.mending:
-            continue
-        if attachment.state is AttachmentState.UNFENCED:
-            continue
-        if attachment.state is AttachmentState.DETACHING and attachment.then is None:
-            continue
-        if volume.uses and not staying_users(volume):
-            continue
-        if context.awaits_restart(attachment.head) and _works_without_daemon(volume, attachment):
-            continue
-        away_s = context.node_status[attachment.head].unreachable_s(context.monotonic_s)
-        patience_s = failover_delay_s(context, attachment.head)
-        if away_s > 0 and away_s >= patience_s and (standby := failover_head(context, volume)):
-            attach_on(context, volume, standby, f"unreachable for {format_duration(away_s)}")
-        elif must_leave_head(context, volume) and (standby := next_standby(context, volume)):
-            attach_on(context, volume, standby, "whose disk hangs")
-
-
-def _works_without_daemon(volume: Volume, on: Attachment) -> bool:
-    """A move first pauses the clients of a served or shared volume, but never a local program."""
-    if on.state is AttachmentState.DETACHING:
-        return not (volume.serving or volume.shared)
-    return on.state is AttachmentState.ATTACHED
 
 
 def failover_delay_s(context: PlanningContext, head: NodeId) -> float:

@@ -1,9 +1,12 @@
 """Finds the legs that have an attachment's epoch, and those that are worth waiting for."""
 
-from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.context import PlanningContext, segment_name
+from vastskyd.manager.state.leg_status import required_segments
+from vastskyd.manager.state.lost_legs import waiting_advice
 from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.maintenance import is_departing
-from vastskyd.model.cluster.records import Segment
+from vastskyd.model.cluster.parity import is_journal
+from vastskyd.model.cluster.records import Attachment, Segment, Volume
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.quorum import recovery_candidates, recovery_quorum, recovery_set
 from vastskyd.model.state.reported_state import ExtentCondition
@@ -51,3 +54,39 @@ def dispensable_legs(
         return leaving
     need = recovery_quorum(len(legs), segment.parity, in_doubt=segment.in_doubt)
     return leaving if len(legs.intersection(fenced) - leaving) >= need else set()
+
+
+def missing_quorum(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
+    """Describes a segment with too few fenced legs; empty if there is none.
+
+    Once a recovery quorum is fenced, the old head can acknowledge no more writes, and all
+    acknowledged writes can be read.
+    """
+    missing = ""
+    for segment in required_segments(volume):
+        fenced = fenced_legs(context, segment, attachment.epoch)
+        committed = len(recovery_set(segment))
+        need = recovery_quorum(committed, segment.parity, in_doubt=segment.in_doubt)
+        if segment.parity is None and (attachment.forced or not committed):
+            need = 1
+        if len(fenced) >= need:
+            continue
+        have = len(set(fenced).intersection(recovery_set(segment)))
+        missing = (
+            f"{segment_name(volume, segment)} has {have} of {committed} in-sync legs reachable and"
+            f" needs {need}"
+        )
+        if not is_journal(segment.index):
+            return missing
+        if not waiting_advice(context, volume):
+            missing += f". {_force_advice(volume, attachment)}"
+    return missing
+
+
+def _force_advice(volume: Volume, attachment: Attachment) -> str:
+    if attachment.forced:
+        return "Enrol a disk with space for a new journal"
+    return (
+        "Restore its legs, or accept that data which was being written may be damaged:"
+        f" `vastskyctl volume attach {volume.name} HEAD --force`"
+    )

@@ -5,13 +5,24 @@ together. Only shares and object stores, which depend on no other local volume, 
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
+from enum import Enum, auto
+from functools import partial
 
+from vastskyd.manager.rules.attachment.move_state import (
+    ATTEMPTS_MAX,
+    Move,
+    MovePhase,
+    failed_heads,
+    keeps_head,
+    move_of,
+)
+from vastskyd.manager.rules.readiness import has_client_link, obstacles
 from vastskyd.manager.state.absences import is_released
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import staying_users
 from vastskyd.model.cluster.maintenance import is_departing
-from vastskyd.model.cluster.records import Attachment, AttachmentState, Node, Role, Volume
+from vastskyd.model.cluster.records import Attachment, Node, Role, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
 from vastskyd.model.times import has_passed
 
@@ -59,19 +70,119 @@ def has_standby(context: PlanningContext, volume: Volume) -> bool:
 
 def next_standby(context: PlanningContext, volume: Volume) -> NodeId | None:
     """Returns the head to which the volume would fail over now, or None."""
-    heads = _options(context, volume, context.records.nodes)
-    return next(iter(best_first(context, volume, heads)), None)
+    failed = failed_heads(context, volume)
+    return _best_standby(context, volume, failed) or _best_standby(context, volume, ())
 
 
-def failover_head(context: PlanningContext, volume: Volume) -> NodeId | None:
-    """Returns the successor of an unreachable head. Without a standby head, that is a user that
-    is shutting down, or the other head of an unfinished move."""
-    if standby := next_standby(context, volume) or _departing_user(context, volume):
-        return standby
-    node = _other_head(context, volume)
-    if node is None or is_departing(node.maintenance):
+def _best_standby(
+    context: PlanningContext, volume: Volume, excluded: Container[NodeId]
+) -> NodeId | None:
+    """Prefers heads without known obstacles. A check can be wrong, so the others are tried too."""
+
+    def is_permitted(head: NodeId) -> bool:
+        return head not in excluded
+
+    def is_ready(head: NodeId) -> bool:
+        return is_permitted(head) and _is_ready(context, volume, head)
+
+    for suits in (is_ready, is_permitted):
+        heads = _options(context, volume, context.records.nodes, suits)
+        if ranked := best_first(context, volume, heads):
+            return ranked[0]
+    return None
+
+
+def _is_ready(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
+    return not obstacles(context, volume, head)
+
+
+class Vacancy(Enum):
+    """Why a volume needs a head."""
+
+    RELEASED = auto()  # its head has detached it for a move
+    LOST = auto()  # its head is unreachable or hangs, and will be fenced
+    FAILED = auto()  # its head cannot run it, and keeps trying if it stays
+    CUT_OFF = auto()  # its head has no link to the clients
+    UNUSABLE = auto()  # probably no head can run it, so only a planned move is undone
+
+
+def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeId | None:
+    """Returns the next head of a volume; None if it stays with its own."""
+    on = volume.attachment
+    if on is None:
         return None
-    return node.id if _can_run(context, volume, node) else None
+    move = move_of(volume) or Move(on.head, on.head, MovePhase.ARRIVING, planned=False)
+    if on.then and _keeps_target(context, volume, on, why):
+        return on.then
+    excluded = failed = failed_heads(context, volume)
+    if why is Vacancy.CUT_OFF:
+        nodes = context.records.nodes
+        excluded = failed + [each for each in nodes if not has_client_link(context, volume, each)]
+    source = move.source if _may_return(context, volume, move, why) else None
+    untried_source = None if source in excluded else source
+    is_requested = move.planned and source is not None and can_take_over(context, volume, source)
+    if why is Vacancy.UNUSABLE:
+        return untried_source if move.planned else None
+    if is_requested and (untried_source or why is Vacancy.FAILED):
+        return untried_source
+    standby = _best_standby(context, volume, excluded) if len(failed) < ATTEMPTS_MAX else None
+    if why is Vacancy.LOST:
+        standby = standby or _departing_user(context, volume)
+    if standby or untried_source or why is Vacancy.CUT_OFF:
+        return standby or untried_source
+    if why is Vacancy.FAILED:
+        return _resting_head(context, volume, on, source)
+    return next_standby(context, volume) or source
+
+
+def _keeps_target(context: PlanningContext, volume: Volume, on: Attachment, why: Vacancy) -> bool:
+    """Returns whether a volume that is being detached still goes to the head that was chosen."""
+    node = context.records.nodes.get(on.then or on.head)
+    if node is None or node.id == on.head:
+        return why is Vacancy.RELEASED and node is not None
+    if why is Vacancy.RELEASED and not context.node_status[node.id].is_tracked:
+        return True  # it has yet to find this manager
+    if why is Vacancy.LOST and not (_may_fence(volume, on, node) or has_standby(context, volume)):
+        return False
+    is_return = node.id == volume.moved_from and not is_departing(node.maintenance)
+    return (is_return or node.maintenance is None) and _can_run(context, volume, node)
+
+
+def _may_fence(volume: Volume, on: Attachment, successor: Node) -> bool:
+    """Returns whether to fence a head in a move, although the volume has no standby head. That
+    kills the head's own programs, so it must help others."""
+    if volume.shared:
+        has_other_users = any(user != on.head for user in staying_users(volume))
+        return has_other_users or successor.maintenance is not None
+    return bool(volume.serving or on.due_s)
+
+
+def _may_return(context: PlanningContext, volume: Volume, move: Move, why: Vacancy) -> bool:
+    """Returns whether the move's source can have the volume back. A host that was declared safe to
+    switch off gets only a shared volume, whose users wait."""
+    on, node = volume.attachment, context.records.nodes.get(move.source)
+    if on is None or node is None or is_departing(node.maintenance):
+        return False
+    if node.id == on.head:
+        return why is Vacancy.RELEASED
+    if not keeps_head(volume) or (is_released(context, node) and not volume.shared):
+        return False
+    if why is Vacancy.LOST and not _may_fence(volume, on, node):
+        return False
+    return _can_run(context, volume, node)
+
+
+def _resting_head(
+    context: PlanningContext, volume: Volume, on: Attachment, source: NodeId | None
+) -> NodeId | None:
+    """When all heads have failed, the first keeps trying, as it would without standby heads."""
+    for attempt in on.history.attempts:
+        if (head := attempt.head) == on.head:
+            break
+        is_standby = any(_options(context, volume, [head], head.__eq__))
+        if is_standby or (head == source and can_take_over(context, volume, head)):
+            return head
+    return None
 
 
 def _departing_user(context: PlanningContext, volume: Volume) -> NodeId | None:
@@ -82,22 +193,6 @@ def _departing_user(context: PlanningContext, volume: Volume) -> NodeId | None:
     users = filter(None, map(nodes.get, staying_users(volume) if is_departing(plan) else ()))
     departing = (node for node in users if is_departing(node.maintenance))
     return next((node.id for node in departing if _can_run(context, volume, node)), None)
-
-
-def _other_head(context: PlanningContext, volume: Volume) -> Node | None:
-    """Returns the destination of a shared volume that is being detached, which is its former head
-    after hand_over.fall_back. Otherwise returns the head that the volume has left for a
-    maintenance, unless that may be switched off already."""
-    on, nodes = volume.attachment, context.records.nodes
-    if on and on.then and volume.shared:
-        node = nodes.get(on.then)
-        # A failover ends the head's own use, so it helps only other users.
-        has_other_users = any(user != on.head for user in staying_users(volume))
-        return node if node and (node.maintenance or has_other_users) else None
-    if on and on.origin and on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING):
-        node = nodes.get(on.origin)
-        return node if node and node.maintenance and not is_released(context, node) else None
-    return None
 
 
 def successors(context: PlanningContext, volume: Volume, first: NodeId | None) -> list[NodeId]:
@@ -125,7 +220,12 @@ def _application_attachment(volume: Volume) -> Attachment | None:
     return None if is_independent else volume.user_attachment()
 
 
-def _options(context: PlanningContext, volume: Volume, nodes: Iterable[NodeId]) -> Iterator[NodeId]:
+def _options(
+    context: PlanningContext,
+    volume: Volume,
+    nodes: Iterable[NodeId],
+    suits: Callable[[NodeId], bool] = bool,
+) -> Iterator[NodeId]:
     """Yields the heads among which the cluster may choose: the users of a shared volume, or else
     the first usable standby head, or else all `nodes`. Any head may succeed one that is being
     replaced, except during an outage that its programs may survive."""
@@ -135,7 +235,8 @@ def _options(context: PlanningContext, volume: Volume, nodes: Iterable[NodeId]) 
     named = [plan.successor] if plan and plan.successor else []
     others = nodes if (plan and plan.replacing) or takes_any_head(context, volume) else ()
     for heads in (named, staying_users(volume), *([each] for each in volume.standby), others):
-        usable = (head for head in heads if head != own and can_take_over(context, volume, head))
+        able = (head for head in heads if head != own and can_take_over(context, volume, head))
+        usable = filter(suits, able)
         if first := next(usable, None):
             yield first
             yield from usable
@@ -154,7 +255,8 @@ def _successor_ranks(context: PlanningContext, old: NodeId) -> dict[NodeId, int]
         if target != old and can_take_over(context, volume, target):
             votes[target] += 1
         elif replaced.isdisjoint(volume.standby):
-            votes.update(_options(context, volume, nodes))
+            ready = list(_options(context, volume, nodes, partial(_is_ready, context, volume)))
+            votes.update(ready or _options(context, volume, nodes))
         else:  # it is about to get another standby head
             votes.update(head for head in nodes if can_take_over(context, volume, head))
     ranked = sorted(dict.fromkeys((*votes, *nodes)), key=lambda head: (-votes[head], head == last))

@@ -4,7 +4,7 @@ import msgspec
 
 from vastskyd.manager.rules.attachment.attach import attach_on
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.services import has_arrived, service_report
+from vastskyd.manager.state.services import service_report
 from vastskyd.model.cluster.records import Volume
 
 
@@ -22,13 +22,6 @@ def record_file_systems(context: PlanningContext) -> None:
             )
             serving = msgspec.structs.replace(serving, mount=mount)
             context.records.update(volume, serving=serving)
-
-
-def record_arrivals(context: PlanningContext) -> None:
-    """Ends failovers and moves, so that a later restart of a service is not taken for one."""
-    for volume in context.volumes():
-        if (on := volume.attachment) and on.due_s and has_arrived(context, volume):
-            context.records.update(volume, attachment=msgspec.structs.replace(on, due_s=None))
 
 
 def attach_new_service(context: PlanningContext, volume: Volume) -> None:

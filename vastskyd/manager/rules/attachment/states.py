@@ -5,7 +5,6 @@ from collections.abc import Callable
 import msgspec
 
 from vastskyd.manager.rules.attachment.attach import (
-    attach_on,
     begin_detach,
     is_interrupted,
     with_boot_id,
@@ -16,14 +15,11 @@ from vastskyd.manager.rules.attachment.fencing import (
     dispensable_legs,
     fenced_legs,
     may_still_be_fenced,
+    missing_quorum,
 )
 from vastskyd.manager.rules.attachment.forced_attaches import note_unfenced, tainted_legs
-from vastskyd.manager.rules.attachment.hand_over import (
-    continue_hand_over,
-    fall_back,
-    refuse_hand_over,
-)
-from vastskyd.manager.rules.attachment.head_choice import can_take_over, next_standby
+from vastskyd.manager.rules.attachment.move_state import keeps_head
+from vastskyd.manager.rules.attachment.moves import continue_move, refuse_move
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.rules.legs.scrub import is_scrub_due
 from vastskyd.manager.state.absences import is_restarting, stopped_nodes
@@ -48,7 +44,6 @@ from vastskyd.manager.state.lost_legs import (
     has_returning_disk,
     lost_legs_hint,
     stale_leg_advice,
-    waiting_advice,
 )
 from vastskyd.manager.state.node_status import volume_error
 from vastskyd.manager.state.support import unsupported
@@ -56,7 +51,6 @@ from vastskyd.manager.state.uses import has_devices, knows_refusals
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import needs_alignment_check
 from vastskyd.model.cluster.maintenance import is_departing
-from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -179,42 +173,6 @@ def _has_restarting_host(context: PlanningContext, volume: Volume) -> bool:
     )
 
 
-def _missing_quorum(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
-    """Describes a segment with too few fenced legs; empty if there is none.
-
-    Once a recovery quorum is fenced, the old head can acknowledge no more writes, and all
-    acknowledged writes can be read.
-    """
-    missing = ""
-    for segment in required_segments(volume):
-        fenced = fenced_legs(context, segment, attachment.epoch)
-        committed = len(recovery_set(segment))
-        need = recovery_quorum(committed, segment.parity, in_doubt=segment.in_doubt)
-        if segment.parity is None and (attachment.forced or not committed):
-            need = 1
-        if len(fenced) >= need:
-            continue
-        have = len(set(fenced).intersection(recovery_set(segment)))
-        missing = (
-            f"{segment_name(volume, segment)} has {have} of {committed} in-sync legs reachable and"
-            f" needs {need}"
-        )
-        if not is_journal(segment.index):
-            return missing
-        if not waiting_advice(context, volume):
-            missing += f". {_force_advice(volume, attachment)}"
-    return missing
-
-
-def _force_advice(volume: Volume, attachment: Attachment) -> str:
-    if attachment.forced:
-        return "Enrol a disk with space for a new journal"
-    return (
-        "Restore its legs, or accept that data which was being written may be damaged:"
-        f" `vastskyctl volume attach {volume.name} HEAD --force`"
-    )
-
-
 def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
     """Describes a segment whose fenced legs may all lack an acknowledged write; empty if there is
     none."""
@@ -247,7 +205,7 @@ def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -
             _fail_late_attach(context, volume, attachment, "a disk is still being readmitted")
             return
         volume = _replace_lost_journals(context, volume, attachment)
-    missing = _missing_quorum(context, volume, attachment)
+    missing = missing_quorum(context, volume, attachment)
     if missing and awaited_source(context, volume, attachment.epoch):
         _wait_for_source(context, volume, attachment)
         return
@@ -402,9 +360,7 @@ def _fail_late_attach(
         if isinstance(error, ConflictError):
             error.hint = error.hint or lost_legs_hint(context, volume, attachment)
         context.fail_job(job, from_code(cause.code, message, cause.hint) if cause else error)
-        if has_devices(volume):
-            fall_back(context, volume, attachment)
-        elif not (volume.standby or attachment.origin == attachment.head):  # these are retried
+        if not keeps_head(volume):
             begin_detach(context, volume, attachment)
         context.event(Severity.ERROR, "attach-failed", volume.id, f"volume {volume.name}: {why}")
 
@@ -441,7 +397,8 @@ def _attaching(context: PlanningContext, volume: Volume, attachment: Attachment)
             attachment = msgspec.structs.replace(attachment, boot_id="")
         _with_state(context, clean, attachment, AttachmentState.ATTACHED)
         jobs = context.running_jobs(JobKind.ATTACH, subject=volume.id)
-        for job in () if volume.shared else jobs:  # that also waits for its users (uses.py)
+        # A shared volume also waits for its users (uses.py), and a move for the services.
+        for job in () if volume.shared or attachment.due_s else jobs:
             context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
         _announce(context, volume, attachment)
         return
@@ -462,11 +419,12 @@ def _announce(context: PlanningContext, volume: Volume, attachment: Attachment) 
 
 
 def _attached(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
-    """Ends an attach job that waits for a rebooted head. If it fails, the head keeps trying."""
+    """Ends the job of a move, or one that waits for a rebooted head. If it fails, the head keeps
+    trying."""
     for job in context.running_jobs(JobKind.ATTACH, subject=volume.id):
         status = volume_status(context, volume)
         if not is_interrupted(context, volume):
-            if not volume.shared:
+            if not (volume.shared or attachment.due_s):
                 context.end_job(job, f"volume {volume.name} attached on {attachment.head}")
         elif _has_waited_too_long(context, job, attachment, status):
             why = _assembly_obstacle(context, volume, status)
@@ -492,8 +450,8 @@ def _detaching(context: PlanningContext, volume: Volume, attachment: Attachment)
         users = "; ".join(status.users) or "it is open"
         keeping = msgspec.structs.replace(attachment, then=None)
         _with_state(context, volume, keeping, AttachmentState.ATTACHED)
-        if is_moving and volume.shared:
-            refuse_hand_over(context, volume, users)
+        if is_moving:
+            refuse_move(context, volume, attachment, users)
         if not jobs:
             keep_on(context, attachment.head, volume, users)
         for job in jobs:
@@ -528,7 +486,7 @@ def refuse_detach(context: PlanningContext, job: Job) -> None:
 
 def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
     if volume.shared and attachment.then is not None:
-        continue_hand_over(context, volume, attachment)
+        continue_move(context, volume, attachment)
         return
     context.records.update(with_unclean_head(context, volume), attachment=None)
     for job in context.running_jobs(JobKind.REBUILD, subject=volume.id):
@@ -537,18 +495,15 @@ def _detached(context: PlanningContext, volume: Volume, attachment: Attachment) 
         context.end_job(job, f"volume {volume.name} detached from {attachment.head}")
     message = f"volume {volume.name} is detached from {attachment.head}"
     context.event(Severity.INFO, "volume-detached", volume.id, message)
-    if attachment.then is not None:  # the head is entering maintenance
-        free = context.records.volumes[volume.id]
-        head = attachment.then if can_take_over(context, free, attachment.then) else None
-        head = head or next_standby(context, volume) or attachment.head
-        attach_on(context, free, head, origin=attachment.head)
+    if attachment.then is not None:
+        continue_move(context, volume, attachment)
 
 
 def _unfenced(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
     """Detaches the volume when its last head no longer has it, or is fenced."""
     node_status = context.node_status[attachment.head]
     is_down = node_status.current and volume.id not in node_status.volumes
-    if is_down or not _missing_quorum(context, volume, attachment):
+    if is_down or not missing_quorum(context, volume, attachment):
         _detached(context, volume, attachment)
     else:
         jobs = context.running_jobs(JobKind.DETACH, subject=volume.id)

@@ -3,11 +3,11 @@ are not rebuilt while they are off."""
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.attach import begin_detach
+from vastskyd.manager.rules.attachment.attach import begin_move
 from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.hosts.cluster_stop import follow_stop
+from vastskyd.manager.rules.hosts.move_queue import due_volumes
 from vastskyd.manager.rules.hosts.switch_off import (
-    attached_to,
     legs_of,
     move_single_copies,
     obstacles,
@@ -21,7 +21,7 @@ from vastskyd.manager.state.first_reports import awaited_hosts, first_report_lef
 from vastskyd.manager.state.waits import joined
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.maintenance import DEPARTURE_S, MAINTENANCE_MAX_S, NEVER_S, Maintenance
-from vastskyd.model.cluster.records import AttachmentState, Node, Severity, Volume
+from vastskyd.model.cluster.records import Node, Severity, Volume
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.revisions import generation_of
@@ -129,22 +129,14 @@ def end_maintenance(context: PlanningContext, node: Node, why: str) -> None:
 
 
 def _move_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> None:
-    """Starts detaching the volumes that a standby head can take over (attachment/states.py)."""
-    for volume in attached_to(context, node):
-        attachment = volume.attachment
-        if (
-            attachment is None
-            or attachment.mending
-            or attachment.state is not AttachmentState.ATTACHED
-            or volume.id in plan.stays
-        ):
-            continue
+    """Starts the moves that are due; attachment/moves.py completes them."""
+    for volume in due_volumes(context, node, plan):
         if (head := next_standby(context, volume)) is None:
             continue
-        if not volume.shared:
-            begin_detach(context, volume, attachment, then=head)
-        elif volume.move_to is None and not plan.shutting_down:
+        if volume.shared:
             context.records.update(volume, move_to=head)
+        else:
+            begin_move(context, volume, head)
 
 
 def keep_on(context: PlanningContext, head: NodeId, volume: Volume, why: str) -> None:

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
 from vastskyd.manager.rules.attachment.head_choice import moved_away
 from vastskyd.manager.rules.hosts.managers import managers_of
+from vastskyd.manager.rules.hosts.move_queue import awaited_moves, moves_of
 from vastskyd.manager.rules.legs.layout_changes import lacks_space_for_change
 from vastskyd.manager.rules.legs.migration import (
     host_shortages,
@@ -41,7 +41,6 @@ from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.maintenance import Maintenance
 from vastskyd.model.cluster.records import (
     HEAD_HAS_VOLUME,
-    AttachmentState,
     Leg,
     LegState,
     Node,
@@ -51,7 +50,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.quorum import spare_legs, write_quorum
 from vastskyd.model.state.reported_state import LegCondition
-from vastskyd.model.times import format_duration, has_passed
+from vastskyd.model.times import format_duration
 from vastskyd.model.units import format_size
 
 _COMPLETE = (LegState.IN_SYNC, LegState.JOINING)
@@ -147,19 +146,7 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
         return
     if plan.manager and node.id in managers_of(context.records.the_cluster()):
         yield waiting_for_nodes(context, context.records.nodes) or "moving the manager role"
-    for volume in attached_to(context, node):
-        if volume.attachment is not None and volume.attachment.then is not None:
-            yield f"volume {volume.name} is moving to {volume.attachment.then}"
-    for volume in context.records.volumes.values():  # a pass may have deferred the moving ones
-        if not volume.shared or (on := volume.attachment) is None:
-            continue
-        if on.head == node.id and volume.move_to is not None:
-            why = hand_over_obstacle(context, volume, volume.move_to)
-            yield Lack(f"volume {volume.name} waits to move to {volume.move_to}{why and ': '}{why}")
-        elif volume.moved_from not in (None, on.head) and node.id in (volume.moved_from, on.head):
-            yield f"volume {volume.name} is moving to {on.head}"
-        elif on.then == node.id and not on.mending:
-            yield f"volume {volume.name} is moving to {on.then}"
+    yield from awaited_moves(context, node, plan)
     if plan.empty:
         yield from _remaining_data(context, node)
     if plan.replacing:
@@ -167,9 +154,6 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     yield from _reconnecting_legs(context, node, plan)
     if plan.forced:
         return
-    timeout_s = context.policy.attach_timeout_s
-    if not plan.shutting_down and (arriving := _arriving_elsewhere(context, node, timeout_s)):
-        yield Waiting(f"waiting for {list_names(arriving)} to be attached on the new head")
     yield from _missing_copies(context, node, plan)
     cluster = context.records.the_cluster()
     involved = (*managers_of(cluster), *cluster.new_managers, *cluster.abandoned_managers)
@@ -190,20 +174,6 @@ def _last_copies(context: PlanningContext, node: Node) -> list[str]:
     """Names the node's first disk that may keep the last copy of a lost block."""
     notes = (last_copy_note(context, disk) for disk in context.records.disks_of(node.id))
     return [note for note in notes if note][:1]
-
-
-def _arriving_elsewhere(
-    context: PlanningContext, node: Node, timeout_s: float = math.inf
-) -> list[str]:
-    """Returns the volumes that have left the node, and neither run yet nor have timed out. Their
-    new heads would wait for the node's legs, which it cannot export once its shutdown has begun."""
-    return [
-        volume.name
-        for volume in context.records.volumes.values()
-        if (on := volume.attachment) and on.origin == node.id != on.head and not volume.shared
-        if on.state in (AttachmentState.FENCING, AttachmentState.ATTACHING)
-        if not has_passed(timeout_s, on.since_s, context.wall_s)
-    ]
 
 
 def _reconnecting_legs(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
@@ -411,10 +381,12 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     if kept := [each.name for each in attached_to(context, node) if each.id in plan.stays]:
         for head, names in sorted(moved_away(context, node.id).items()):
             yield f"Moved to {head}: {list_names(names)}"
-        them = "it" if len(kept) == 1 else "them"
-        yield f"To move {list_names(kept)}, close {them} and repeat this command"
-    if arriving := _arriving_elsewhere(context, node):
-        yield f"Not yet attached on the new head: {list_names(arriving)}"
+        step = "close it" if len(kept) == 1 else "close them"
+        if any(v.attachment and v.attachment.history.attempts for v in attached_to(context, node)):
+            step = "remove the cause"
+        yield f"To move {list_names(kept)}, {step} and repeat this command"
+    if arriving := [each.name for each, move in moves_of(context, node) if move.target != node.id]:
+        yield f"Not yet running on the new head: {list_names(arriving)}"
     if lost := unavailable_without(context, node):
         yield f"While it is off, {list_names(lost)} {'is' if len(lost) == 1 else 'are'} unavailable"
     yield from _rebuild_cost(context, node)

@@ -525,11 +525,11 @@ class AttachVolume(JobRequest):
 
 
 class MoveVolume(JobRequest):
-    """Moves the head of a shared volume. The I/O of its users waits meanwhile."""
+    """Moves a served, shared or idle volume to another head. Its clients wait meanwhile."""
 
     volume: str
     head: NodeId
-    """The next head. It need not use the volume."""
+    """The next head. It need not be a standby head, or use the volume."""
 
 
 class FailoverVolume(JobRequest):

@@ -1,0 +1,60 @@
+"""Mutants of the safeguards of moves between heads."""
+
+from tools.mutants.mutant import mutant
+
+_RULE = "vastskyd/manager/rules/attachment/moves.py"
+_STATE = "vastskyd/manager/rules/attachment/move_state.py"
+_TESTS = "tests/sim/test_moves.py::test_"
+_MATRIX = "tests/sim/test_move_matrix.py::test_move_ends_with_a_running_service"
+
+MUTANTS = (
+    mutant(
+        "move-ends-before-its-service",
+        "a move succeeds although its unit ends right after the start",
+        _STATE,
+        (" or report.starting", ""),
+        f"{_MATRIX}[move-service-crash-loop]",
+    ),
+    mutant(
+        "move-circles",
+        "a service that fails everywhere never comes to rest",
+        _STATE,
+        ("if not _deserves_retry(context, volume, each)", "if False"),
+        f"{_TESTS}repaired_head_gets_another_attempt[pause]",
+    ),
+    mutant(
+        "move-interrupts-recovery",
+        "a slow start counts as a failure",
+        "vastskyd/manager/rules/attachment/head_failures.py",
+        (" or report.starting", ""),
+        f"{_MATRIX}[move-service-recovery]",
+    ),
+    mutant(
+        "move-interrupts-replay",
+        "a journal replay does not count as progress",
+        "vastskyd/head/turns.py",
+        ("_LONG_BATCHES = 2", "_LONG_BATCHES = 0"),
+        f"{_MATRIX}[move-plain-replay]",
+    ),
+    mutant(
+        "move-disturbs-repair",
+        "a volume leaves the head on which an administrator repairs its service",
+        _RULE,
+        (" and _has_worked(volume, on)", ""),
+        f"{_TESTS}volume_stays_where_it_is_being_repaired[attach]",
+    ),
+    mutant(
+        "move-follows-first-port",
+        "the restart of a switch moves services",
+        _RULE,
+        ("LINK_S = 30.0", "LINK_S = 0.0"),
+        f"{_TESTS}restart_of_a_switch_moves_nothing",
+    ),
+    mutant(
+        "move-takes-crash-for-overload",
+        "a real crash delays the next failover",
+        _STATE,
+        (" and status.report.boot_id == silence.boot_id", ""),
+        f"{_TESTS}real_crashes_do_not_delay_the_next_failover",
+    ),
+)

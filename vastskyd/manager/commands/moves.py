@@ -1,0 +1,75 @@
+"""Starts and cancels the planned move of one volume."""
+
+from vastskyd.manager.commands.uses import not_attached
+from vastskyd.manager.commands.volumes import check_attachable
+from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach, begin_move
+from vastskyd.manager.rules.attachment.head_choice import Vacancy, destination
+from vastskyd.manager.rules.attachment.move_state import failed_attempt
+from vastskyd.manager.rules.attachment.uses import end_attach_jobs
+from vastskyd.manager.rules.hosts.maintenance import keep_on
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.uses import is_ending, live_uses, with_first_use
+from vastskyd.model.api.requests import MoveVolume
+from vastskyd.model.cluster.jobs import Job, JobKind
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Node, Severity, Volume
+from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
+
+
+def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
+    """Returns the job that ends when the volume's services or users run on the new head."""
+    volume = with_first_use(context.records.volume(request.volume))
+    head, on = context.records.node(request.head), volume.user_attachment()
+    check_attachable(context, head, volume)
+    if on is None or (not live_uses(volume) if volume.shared else is_ending(on)):
+        raise not_attached(volume)
+    context.records.put(volume)
+    if (volume.move_to or on.then or on.head) != head.id:
+        _check_movable(context, volume, on, head)
+        _begin(context, volume, on, head)
+    job = context.ensure_job(JobKind.ATTACH, volume.id, volume.name)
+    if volume.shared:
+        end_attach_jobs(context, context.records.volumes[volume.id])
+    return context.records.jobs[job.id]
+
+
+def _check_movable(context: PlanningContext, volume: Volume, on: Attachment, head: Node) -> None:
+    has_failed = failed_attempt(on) and not (volume.shared or on.then)
+    is_settled = on.state is AttachmentState.ATTACHED or has_failed
+    if not is_settled or context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        raise BusyError(
+            f"the head of volume {volume.name} is changing already",
+            hint="wait for it to finish: `vastskyctl job list --running` shows its job",
+        )
+    if head.maintenance is not None:
+        raise ConflictError(
+            f"node {head.id} is in maintenance", hint=f"`vastskyctl node resume {head.id}` ends it"
+        )
+    if not (volume.shared or context.node_status[on.head].online):
+        raise UnreachableError(
+            f"the head of volume {volume.name}, {on.head}, is unreachable",
+            hint=f"fence it: `vastskyctl volume failover {volume.name} {head.id}`",
+        )
+
+
+def _begin(context: PlanningContext, volume: Volume, on: Attachment, head: Node) -> None:
+    if volume.shared:
+        context.records.update(volume, move_to=head.id)
+    elif on.fences:  # a detach would leave it with the head that is being fenced
+        attach_on(context, volume, head.id, "which has not attached it")
+    else:
+        begin_move(context, volume, head.id)
+        message = f"volume {volume.name} moves from {on.head} to {head.id}"
+        context.event(Severity.INFO, "volume-moving", volume.id, message)
+
+
+def undo_move(context: PlanningContext, volume: Volume) -> bool:
+    """Returns an unshared volume to the source of its planned move; False if it cannot return."""
+    on, source = volume.attachment, volume.moved_from
+    if on is None or source is None or on.fences:
+        return False
+    is_leaving = on.head == source and on.then is not None
+    if not is_leaving and destination(context, volume, Vacancy.UNUSABLE) != source:
+        return False
+    keep_on(context, source, volume, "its move was cancelled")
+    begin_detach(context, volume, on, then=source)
+    return True

@@ -1,0 +1,123 @@
+"""Decides whether a head has failed to run a volume, or is only slow."""
+
+from typing import NamedTuple
+
+from vastskyd.manager.rules.attachment.fencing import missing_quorum
+from vastskyd.manager.rules.attachment.head_choice import Vacancy
+from vastskyd.manager.rules.attachment.move_state import MovePhase, move_of
+from vastskyd.manager.rules.readiness import has_client_link
+from vastskyd.manager.state.clones import source_error
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import assembly_progress, volume_status
+from vastskyd.manager.state.lost_legs import assembly_message, lost_legs_hint
+from vastskyd.manager.state.node_status import volume_error
+from vastskyd.manager.state.services import service_report
+from vastskyd.manager.state.support import unsupported
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Role, Volume
+from vastskyd.model.errors import (
+    ConflictError,
+    DamagedError,
+    DeniedError,
+    DeviceError,
+    ExistsError,
+    UnreachableError,
+    VastskyError,
+)
+from vastskyd.model.state.reported_state import VolumeCondition
+
+# How long errors must repeat on a new head, and on one where the services have run.
+FAILING_S, RELAPSE_S = 30.0, 60.0
+FAILURE_TIMERS = _NO_PROGRESS, _ERROR = ("start-stalled", "start-failing")
+
+
+class Failure(NamedTuple):
+    error: VastskyError
+    vacancy: Vacancy
+
+
+def head_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Failure | None:
+    """Returns None while the head runs the volume, or may still be starting it."""
+    head = context.node_status[on.head]
+    if not head.online:
+        if not _has_stalled(context, volume, "offline"):
+            return None
+        # `fail_over` replaces a head that no host reaches.
+        needs_manager = head.reached_by and on.state is not AttachmentState.ATTACHED
+        error = UnreachableError(f"{on.head} is unreachable")
+        return Failure(error, Vacancy.FAILED if needs_manager else Vacancy.UNUSABLE)
+    if on.state is AttachmentState.FENCING:
+        return _fencing_failure(context, volume, on)
+    if lacks_device(context, volume, on):
+        return _assembly_failure(context, volume, on)
+    return _service_failure(context, volume, on)
+
+
+def lacks_device(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
+    """Returns whether the head has yet to assemble the volume, as also after its reboot."""
+    status = volume_status(context, volume)
+    if on.state is not AttachmentState.ATTACHED or status is None:
+        return True
+    return status.condition is VolumeCondition.ASSEMBLING and not status.size_bytes
+
+
+def _has_stalled(context: PlanningContext, volume: Volume, progress: object) -> bool:
+    lasted_s = context.condition_lasted_s(volume.id, _NO_PROGRESS, f"{volume.epoch} {progress}")
+    return lasted_s >= context.policy.attach_timeout_s
+
+
+def _fencing_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Failure | None:
+    if not _has_stalled(context, volume, on.state):
+        return None
+    if lacking := context.node_status[on.head].lacks_for(volume, Role.HEAD, repair=True):
+        return Failure(unsupported(lacking, [on.head]), Vacancy.FAILED)
+    why = missing_quorum(context, volume, on) or "its legs are not exported yet"
+    return Failure(
+        UnreachableError(why, hint=lost_legs_hint(context, volume, on)), Vacancy.UNUSABLE
+    )
+
+
+def _assembly_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Failure | None:
+    is_fresh = context.node_status[on.head].fresh
+    status = volume_status(context, volume) if is_fresh else None
+    code = status.error_code if status else ""
+    lacks_legs = bool(lost_legs_hint(context, volume, on) or source_error(context, volume))
+    progress = assembly_progress(status), lacks_legs
+    erring_s = context.condition_lasted_s(volume.id, _ERROR, f"{on.epoch} {progress} {bool(code)}")
+    is_final = bool(on.due_s) and code in (ExistsError.code, DeniedError.code)
+    if not (
+        _has_stalled(context, volume, progress) or is_final or (code and erring_s >= FAILING_S)
+    ):
+        return None
+    why = assembly_message(context, volume, status) if status else ""
+    # Before 0.9.0, a head that replays a journal reports neither a message nor progress.
+    is_common = (
+        lacks_legs or code in (DamagedError.code, ConflictError.code) or (status and not why)
+    )
+    error = volume_error(volume, on, status, why or "it was not assembled in time")
+    return Failure(error, Vacancy.UNUSABLE if is_common else Vacancy.FAILED)
+
+
+def _service_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Failure | None:
+    head, report = context.node_status[on.head], service_report(context, volume)
+    if has_client_link(context, volume, on.head) is False:
+        error = UnreachableError(f"{on.head} has no link to the clients")
+        return Failure(error, Vacancy.UNUSABLE) if _has_stalled(context, volume, "link") else None
+    is_current = volume.serving and report and report.settings == volume.serving.digest()
+    problem = report.problem if report and is_current and head.fresh else ""
+    awaits_index = _awaits_index(context, volume)
+    is_lasting = _has_stalled(context, volume, (bool(problem), awaits_index)) and not awaits_index
+    if report is None or not problem or report.starting:
+        return None
+    if report.failing_s >= (FAILING_S if on.due_s else RELAPSE_S):
+        return Failure(DeviceError(problem), Vacancy.FAILED)
+    is_unfit = not head.can_serve(volume, context.records.the_cluster())
+    vacancy = Vacancy.FAILED if is_unfit else Vacancy.UNUSABLE
+    return Failure(DeviceError(problem), vacancy) if is_lasting else None
+
+
+def _awaits_index(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume is a set of an object store whose index is still moving."""
+    part = volume.serving.store if volume.serving else None
+    index = context.records.volumes.get(part.store) if part and part.store != volume.id else None
+    move = move_of(index) if index else None
+    return move is not None and move.phase is not MovePhase.FAILED

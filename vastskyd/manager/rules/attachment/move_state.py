@@ -1,0 +1,144 @@
+"""Derives the state of a volume's move between heads, for the rules, the commands and `status`."""
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+from vastskyd.manager.rules.readiness import has_client_link, obstacles
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import is_attached
+from vastskyd.manager.state.services import service_report, service_state
+from vastskyd.manager.state.uses import has_devices, is_ending
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume
+from vastskyd.model.cluster.serving import ServiceState
+from vastskyd.model.ids import NodeId
+from vastskyd.model.move_history import FailedAttempt, Silence
+from vastskyd.model.times import has_passed
+
+# The pauses before a head is tried again, by its number of failures. The last one repeats.
+RETRY_PAUSES_S = (1800.0, 7200.0, 28_800.0, 86_400.0)
+# The most heads that one round tries.
+ATTEMPTS_MAX = 8
+# False alarms are forgotten after this time without a failover.
+QUIET_S = 1800.0
+FAILOVER_DELAY_MAX_S = 60.0
+FALSE_ALARMS_MAX = 8
+
+
+class MovePhase(Enum):
+    REQUESTED = auto()  # a shared volume waits for a suitable moment
+    LEAVING = auto()
+    ARRIVING = auto()
+    FAILED = auto()  # the target keeps trying, because no other head is left
+
+
+class Move(NamedTuple):
+    """`source` stays the same when further targets are tried."""
+
+    source: NodeId
+    target: NodeId
+    phase: MovePhase
+    planned: bool
+
+
+def move_of(volume: Volume) -> Move | None:
+    on = volume.attachment
+    if on is None or on.mending or is_ending(on) or on.then == on.head:
+        return None
+    planned = volume.moved_from is not None
+    source = volume.moved_from or (on.origin if on.due_s else None) or on.head
+    if on.then is not None:
+        return Move(source, on.then, MovePhase.LEAVING, planned)
+    if on.due_s or (planned and on.state is not AttachmentState.ATTACHED):
+        phase = MovePhase.FAILED if failed_attempt(on) else MovePhase.ARRIVING
+        return Move(source, on.head, phase, planned)
+    if volume.move_to is not None and volume.move_to != on.head:
+        return Move(on.head, volume.move_to, MovePhase.REQUESTED, planned=True)
+    return None
+
+
+def keeps_head(volume: Volume) -> bool:
+    """Returns whether the volume must get a head even after an attach has failed."""
+    on = volume.attachment
+    is_continued = on is not None and on.origin and (on.origin == on.head or volume.serving)
+    return bool(volume.standby or volume.moved_from or is_continued) or has_devices(volume)
+
+
+def failed_attempt(on: Attachment) -> FailedAttempt | None:
+    return next((each for each in on.history.attempts if each.epoch == on.epoch), None)
+
+
+def has_arrived(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the volume is attached, and its services run and can be reached."""
+    on = volume.attachment
+    if on is None or volume.serving is None or not is_attached(volume):
+        return is_attached(volume)
+    report = service_report(context, volume)
+    if report is None or report.starting or has_client_link(context, volume, on.head) is False:
+        return False
+    return service_state(context, volume) is ServiceState.SERVING
+
+
+def failed_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:
+    """Returns the heads that could not run the volume, and are not due for another attempt."""
+    attempts = volume.attachment.history.attempts if volume.attachment else ()
+    return [each.head for each in attempts if not _deserves_retry(context, volume, each)]
+
+
+def _deserves_retry(context: PlanningContext, volume: Volume, attempt: FailedAttempt) -> bool:
+    status = context.node_status[attempt.head]
+    if not (status.online and status.fresh and status.report):
+        return False
+    if status.report.boot_id != attempt.boot_id:
+        return True
+    # A check that keeps changing its result must not keep the volume moving.
+    if attempt.was_unready and attempt.count == 1 and not obstacles(context, volume, attempt.head):
+        return True
+    pause_s = RETRY_PAUSES_S[min(attempt.count, len(RETRY_PAUSES_S)) - 1]
+    return has_passed(pause_s, attempt.time_s, context.wall_s)
+
+
+def recent_silence(context: PlanningContext, on: Attachment) -> Silence | None:
+    silence = on.history.silence
+    return silence if silence and not has_passed(QUIET_S, silence.time_s, context.wall_s) else None
+
+
+def false_alarms(context: PlanningContext, on: Attachment) -> tuple[NodeId, ...]:
+    """Returns the former heads of the latest failovers, as far as they had only been silent."""
+    if (silence := recent_silence(context, on)) is None:
+        return ()
+    status = context.node_status[silence.head]
+    if not (status.online and status.report and status.report.boot_id == silence.boot_id):
+        return ()
+    return (*silence.false_alarms, silence.head)[-FALSE_ALARMS_MAX:]
+
+
+def overloaded_heads(context: PlanningContext) -> list[NodeId]:
+    """Returns the heads that have lost volumes in repeated false alarms."""
+    found = set[NodeId]()
+    for on in filter(None, (volume.attachment for volume in context.volumes_to_show())):
+        if len(heads := false_alarms(context, on)) > 1:
+            found.update(heads)
+    return sorted(found)
+
+
+def extended_delay_s(delay_s: float, alarms: int) -> float:
+    """Returns the failover delay after this many false alarms.
+
+    >>> [extended_delay_s(5, alarms) for alarms in range(6)]
+    [5, 10.0, 20.0, 40.0, 60.0, 60.0]
+    """
+    return max(delay_s, min(FAILOVER_DELAY_MAX_S, delay_s * 2.0**alarms))
+
+
+def failure_hint(volume: Volume) -> str:
+    """Says which heads have failed and how to continue; empty unless the present one has."""
+    on = volume.attachment
+    if on is None or failed_attempt(on) is None:
+        return ""
+    others = [f"{each.head} ({each.error})" for each in on.history.attempts if each.head != on.head]
+    also = f"it has also failed on {', '.join(others)}. " if others else ""
+    verb = "failover" if volume.shared else "move"
+    return (
+        f"{also}{on.head} keeps trying: remove the cause there, or run `vastskyctl volume {verb}"
+        f" {volume.name} HEAD`"
+    )

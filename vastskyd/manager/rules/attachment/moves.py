@@ -1,0 +1,274 @@
+"""Owns each move of a volume between heads, until the volume and its services run.
+
+Whatever its cause, a move is a detach or a fencing, and then an attach (states.py). If the new head
+fails (head_failures.py), `head_choice.destination` names the next one.
+"""
+
+from msgspec.structs import replace
+
+from vastskyd.manager.rules.attachment.attach import (
+    attach_on,
+    begin_detach,
+    failover_delay_s,
+    update_history,
+    with_failure,
+    with_unclean_head,
+)
+from vastskyd.manager.rules.attachment.head_choice import Vacancy, destination
+from vastskyd.manager.rules.attachment.head_failures import (
+    FAILURE_TIMERS,
+    Failure,
+    head_failure,
+    lacks_device,
+)
+from vastskyd.manager.rules.attachment.move_state import (
+    extended_delay_s,
+    failed_attempt,
+    failure_hint,
+    false_alarms,
+    has_arrived,
+    move_of,
+)
+from vastskyd.manager.rules.hosts.maintenance import keep_on
+from vastskyd.manager.rules.legs.hung_disks import must_leave_head
+from vastskyd.manager.rules.readiness import has_client_link
+from vastskyd.manager.state.absences import stopped_nodes
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.first_reports import awaited_hosts
+from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.manager.state.services import service_report
+from vastskyd.manager.state.uses import is_ending, staying_users
+from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
+from vastskyd.model.errors import BusyError, UnreachableError, VastskyError, from_code
+from vastskyd.model.ids import NodeId
+from vastskyd.model.move_history import Silence
+from vastskyd.model.times import format_duration, has_passed
+
+# How long another head must have a link that this one lacks. A switch's ports return one by one.
+LINK_S = 30.0
+# Each attempt to move a volume that is in use, as by an administrator's shell, stops its services.
+REFUSAL_PAUSE_S = 600.0
+_LEAVING, _LINK = "move-leaving", "move-link"
+_TIMERS = (*FAILURE_TIMERS, _LEAVING, _LINK)
+
+
+def _wanted_attachment(volume: Volume) -> Attachment | None:
+    """Returns the attachment of a volume that must keep running on some head."""
+    on = volume.attachment
+    if on is None or on.mending or is_ending(on) or (volume.uses and not staying_users(volume)):
+        return None
+    return on
+
+
+# --- heads that are unreachable -----------------------------------------------------------
+
+
+def fail_over(context: PlanningContext) -> None:
+    """Moves volumes when no host can reach their head, or its own disk hangs.
+
+    If only the manager is cut off from the head, or only vastskyd restarts, the volume stays.
+    """
+    for volume in context.volumes():
+        if (attachment := _wanted_attachment(volume)) is None:
+            continue
+        if context.awaits_restart(attachment.head) and _works_without_daemon(volume, attachment):
+            continue
+        away_s = context.node_status[attachment.head].unreachable_s(context.monotonic_s)
+        is_dead = away_s > 0 and away_s >= _patience_s(context, attachment)
+        if is_dead and (head := destination(context, volume, Vacancy.LOST)):
+            noted = update_history(context, volume, silence=_silence(context, attachment))
+            attach_on(context, noted, head, f"unreachable for {format_duration(away_s)}")
+        elif must_leave_head(context, volume) and (
+            head := destination(context, volume, Vacancy.LOST)
+        ):
+            attach_on(context, volume, head, "whose disk hangs")
+
+
+def _works_without_daemon(volume: Volume, on: Attachment) -> bool:
+    """A move first pauses the clients of a served or shared volume, but never a local program."""
+    if on.state is AttachmentState.DETACHING:
+        return not (volume.serving or volume.shared)
+    return on.state is AttachmentState.ATTACHED
+
+
+def _patience_s(context: PlanningContext, on: Attachment) -> float:
+    """Without a growing delay, overloaded heads would pass a volume back and forth."""
+    node = context.records.nodes.get(on.head)
+    alarms = 0 if node is None or node.maintenance else len(false_alarms(context, on))
+    return extended_delay_s(failover_delay_s(context, on.head), alarms)
+
+
+def _silence(context: PlanningContext, on: Attachment) -> Silence:
+    report = context.node_status[on.head].report
+    boot_id = report.boot_id if report else on.boot_id
+    alarms = false_alarms(context, on)
+    return Silence(head=on.head, boot_id=boot_id, time_s=context.wall_s, false_alarms=alarms)
+
+
+# --- heads that do not run the volume -----------------------------------------------------
+
+
+def follow_moves(context: PlanningContext) -> None:
+    """Ends the moves whose volumes run, and takes volumes from heads that fail to run them."""
+    may_judge = not (stopped_nodes(context) or awaited_hosts(context))
+    watched = set()
+    for each in context.volumes():
+        volume = _record_arrival(context, each)
+        on = _wanted_attachment(volume)
+        if on is None or not may_judge or not _needs_watching(context, volume, on):
+            continue
+        watched.add(volume.id)
+        if on.state is AttachmentState.DETACHING:
+            _follow_departure(context, volume, on)
+        elif not _follow_link(context, volume, on) and (why := head_failure(context, volume, on)):
+            _leave_failed_head(context, volume, on, why)
+    for key in [key for key in context.condition_timers if key[1] in _TIMERS]:
+        if key[0] not in watched:
+            context.clear_timers(*key)
+
+
+def _record_arrival(context: PlanningContext, volume: Volume) -> Volume:
+    on = volume.attachment
+    if on and not on.mending and has_arrived(context, volume):
+        settings = volume.serving.digest() if volume.serving else ""
+        if on.due_s or on.history.working_settings != settings:
+            history = replace(on.history, working_settings=settings)
+            arrived = replace(on, due_s=None, history=history)
+            volume = context.records.update(volume, attachment=arrived, moved_from=None)
+    if volume.moved_from and move_of(replace(volume, move_to=None)) is None:
+        return context.records.update(volume, moved_from=None)
+    return volume
+
+
+def _needs_watching(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
+    """A volume that has never run since an administrator attached it stays where it was put."""
+    if on.due_s or volume.moved_from or on.then:
+        return on.then != on.head
+    if not (context.node_status[on.head].online and (volume.standby or volume.shared)):
+        return False
+    if on.state is not AttachmentState.ATTACHED:
+        return on.origin is not None
+    report = service_report(context, volume)
+    return lacks_device(context, volume, on) or bool(report and report.problem)
+
+
+def _is_held(context: PlanningContext, on: Attachment) -> bool:
+    refused_s = on.history.refused_s
+    if refused_s is not None and not has_passed(REFUSAL_PAUSE_S, refused_s, context.wall_s):
+        return True
+    return on.forced and on.state is not AttachmentState.ATTACHED  # another head would need --force
+
+
+def _follow_link(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
+    """Moves the services of a head without a link to their clients. Returns whether it has."""
+    report = service_report(context, volume)
+    is_cut_off = has_client_link(context, volume, on.head) is False
+    head = destination(context, volume, Vacancy.CUT_OFF) if is_cut_off else None
+    lasted_s = context.condition_lasted_s(volume.id, _LINK, f"{on.epoch} {bool(head)}")
+    is_starting = report is None or report.starting or not (report.ready or report.problem)
+    if head is None or lasted_s < LINK_S or is_starting or _is_held(context, on):
+        return False
+    error = UnreachableError(f"{on.head} has no link to the clients")
+    _report_failure(context, volume, on, error, head)
+    _redirect(context, volume, head, error)
+    return True
+
+
+def _leave_failed_head(
+    context: PlanningContext, volume: Volume, on: Attachment, failure: Failure
+) -> None:
+    is_own = failure.vacancy is Vacancy.FAILED
+    if not (on.due_s or volume.moved_from) and not (is_own and _has_worked(volume, on)):
+        return
+    if is_new := failed_attempt(on) is None:
+        volume = with_failure(context, volume, failure.error.message)
+    may_leave = (is_own or context.node_status[on.head].online) and not _is_held(context, on)
+    head = destination(context, volume, failure.vacancy) if may_leave else None
+    if is_new or head or context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        _report_failure(context, volume, on, failure.error, head)
+    if head:
+        _redirect(context, volume, head, failure.error)
+
+
+def _has_worked(volume: Volume, on: Attachment) -> bool:
+    """Settings that have never worked are probably wrong, and their author needs the volume."""
+    return volume.serving is None or volume.serving.digest() == on.history.working_settings
+
+
+def _report_failure(
+    context: PlanningContext,
+    volume: Volume,
+    on: Attachment,
+    cause: VastskyError,
+    head: NodeId | None,
+) -> None:
+    """Fails the jobs that wait for this head. A maintenance waits for the next one, if any."""
+    message = f"volume {volume.name} does not run on {on.head}: {cause.message}"
+    if head:
+        message += f"; it {'returns' if head == volume.moved_from else 'moves'} to {head}"
+    hint = (
+        f"`vastskyctl volume show {volume.name}` shows its state" if head else failure_hint(volume)
+    )
+    error = from_code(cause.code, message, cause.hint or hint)
+    fail_move(context, volume, error)
+    if head is None and volume.moved_from and failed_attempt(on) is None:
+        context.fail_jobs(volume.moved_from, error, JobKind.MAINTAIN)
+
+
+def _redirect(context: PlanningContext, volume: Volume, head: NodeId, cause: VastskyError) -> None:
+    if (on := volume.attachment) is None:
+        return
+    if head == volume.moved_from:
+        keep_on(context, head, volume, f"it did not run on {on.head}: {cause.message}")
+    overdue = replace(on, due_s=context.wall_s, origin=on.origin if on.due_s else on.head)
+    if on.fences or not context.node_status[on.head].online:
+        attach_on(context, replace(volume, attachment=overdue), head, "which cannot attach it")
+    else:
+        begin_detach(context, volume, overdue, then=head)
+
+
+def _follow_departure(context: PlanningContext, volume: Volume, on: Attachment) -> None:
+    """Fences a head that can neither assemble the volume nor release it. No program loses a device
+    by that. A head that is stopping services is not interrupted."""
+    lasted_s = context.condition_lasted_s(volume.id, _LEAVING, f"{on.epoch} {on.since_s}")
+    if lasted_s < context.policy.attach_timeout_s:
+        return
+    status = volume_status(context, volume)
+    has_device = on.head in staying_users(volume) or bool(status and status.size_bytes)
+    if failed_attempt(on) and not has_device:
+        if head := destination(context, volume, Vacancy.LOST):
+            attach_on(context, volume, head, "which does not release it")
+    elif not context.node_status[on.head].online and not volume.shared:
+        message = f"volume {volume.name} has not moved: its head {on.head} is unreachable"
+        hint = f"wait for it, or run `vastskyctl volume failover {volume.name} {on.then}`"
+        context.fail_jobs(volume.id, UnreachableError(message, hint=hint), JobKind.ATTACH)
+
+
+# --- the end of the detach ----------------------------------------------------------------
+
+
+def continue_move(context: PlanningContext, volume: Volume, old: Attachment) -> None:
+    """Attaches the volume on the next head, now that the `old` one has released it."""
+    head = destination(context, volume, Vacancy.RELEASED) or old.head
+    if head != old.then and (
+        volume.shared or context.running_jobs(JobKind.ATTACH, subject=volume.id)
+    ):
+        message = f"volume {volume.name} was not moved: {old.then} is unreachable or in maintenance"
+        fail_move(context, volume, UnreachableError(message))
+    free = replace(with_unclean_head(context, volume), attachment=None)
+    attach_on(context, free, head, after=old)
+
+
+def refuse_move(context: PlanningContext, volume: Volume, on: Attachment, users: str) -> None:
+    """Records that the volume stays, because it or a snapshot is open, or its writes wait."""
+    if volume.shared or context.running_jobs(JobKind.ATTACH, subject=volume.id):
+        message = f"volume {volume.name} stays on {on.head}, where it is in use: {users}"
+        fail_move(context, volume, BusyError(message, hint="close it, and repeat the command"))
+    if on.due_s:
+        update_history(context, context.records.volumes[volume.id], refused_s=context.wall_s)
+
+
+def fail_move(context: PlanningContext, volume: Volume, error: VastskyError) -> None:
+    context.fail_jobs(volume.id, error, JobKind.ATTACH)
+    context.event(Severity.WARNING, "move-failed", volume.id, error.message)

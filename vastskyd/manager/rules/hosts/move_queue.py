@@ -1,0 +1,79 @@
+"""Orders the moves of the volumes that leave a host in maintenance.
+
+Simultaneous moves slow each other down, so shares and object stores move one at a time. The other
+volumes follow together, because one application may need several of them.
+"""
+
+from collections.abc import Iterator
+
+from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
+from vastskyd.manager.rules.attachment.head_choice import has_standby
+from vastskyd.manager.rules.attachment.move_state import Move, MovePhase, move_of
+from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.space.shortage import list_names
+from vastskyd.manager.state.waits import Lack, Obstacle
+from vastskyd.model.cluster.maintenance import Maintenance, is_departing
+from vastskyd.model.cluster.records import AttachmentState, Node, Volume
+from vastskyd.model.ids import VolumeId
+from vastskyd.model.times import has_passed
+
+# A service that stays in one state for longer no longer delays the other volumes.
+TURN_S = 45.0
+
+
+def queued_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> list[Volume]:
+    """Returns the volumes that can leave the host, and have not begun to."""
+    ids = sorted(context.records.indexes.attached_on.get(node.id, ()))
+    return [
+        volume
+        for volume in map(context.records.volumes.__getitem__, ids)
+        if (on := volume.attachment) and on.state is AttachmentState.ATTACHED and not on.mending
+        if not (volume.shared and (volume.move_to or plan.shutting_down))
+        if volume.id not in plan.stays and has_standby(context, volume)
+    ]
+
+
+def due_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> list[Volume]:
+    """Returns the volumes that move now. In a shutdown, systemd stops all services at once."""
+    queued = queued_volumes(context, node, plan)
+    if not queued or plan.shutting_down or plan.forced or is_departing(plan):
+        return queued
+    moving = [
+        volume
+        for volume, move in moves_of(context, node)
+        if move.source == node.id and move.phase in (MovePhase.LEAVING, MovePhase.ARRIVING)
+        if (on := volume.attachment) and not has_passed(TURN_S, on.since_s, context.wall_s)
+    ]
+    turn = next(filter(None, map(_service_of, (*moving, *queued))), None)
+    return [volume for volume in queued if _service_of(volume) == turn]
+
+
+def _service_of(volume: Volume) -> VolumeId | None:
+    """Returns the same id for all volumes of a share or an object store; None for others."""
+    serving = volume.serving
+    if serving and serving.store:
+        return serving.store.store
+    return volume.id if serving and serving.share else None
+
+
+def moves_of(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Move]]:
+    """Yields the moves that involve the host, including those that this pass has deferred."""
+    for volume in context.records.volumes.values():
+        on = volume.attachment
+        if on and (move := move_of(volume)) and node.id in (move.source, move.target, on.head):
+            yield volume, move
+
+
+def awaited_moves(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
+    """Yields the moves for which the host must stay on. A new head may need its legs, and a volume
+    may have to return."""
+    for volume, (_, target, phase, _) in moves_of(context, node):
+        if phase is MovePhase.REQUESTED and target != node.id:
+            why = hand_over_obstacle(context, volume, target)
+            yield Lack(f"volume {volume.name} waits to move to {target}{why and ': '}{why}")
+        elif phase is MovePhase.LEAVING or (phase is MovePhase.ARRIVING and volume.shared):
+            yield f"volume {volume.name} is moving to {target}"
+        elif phase is MovePhase.ARRIVING and not (plan.forced or plan.shutting_down):
+            yield Obstacle(f"waiting for {volume.name} to start on {target}")
+    if queued := queued_volumes(context, node, plan):
+        yield f"next to move: {list_names(volume.name for volume in queued)}"

@@ -1,0 +1,40 @@
+"""Defines what an attachment remembers of a volume's earlier heads."""
+
+from vastskyd.model.ids import NodeId
+from vastskyd.model.record import PointInTime, SparseRecord
+
+
+class FailedAttempt(SparseRecord):
+    """The last time that a head could not run the volume or its services."""
+
+    head: NodeId
+    epoch: int
+    error: str
+    time_s: PointInTime
+    count: int = 1
+    boot_id: str = ""
+    was_unready: bool = False
+    """The head's own checks had found an obstacle."""
+
+
+class Silence(SparseRecord):
+    """The last failover from an unreachable head."""
+
+    head: NodeId
+    boot_id: str
+    time_s: PointInTime
+    false_alarms: tuple[NodeId, ...] = ()
+    """The heads before this one that have returned from such a failover without a reboot."""
+
+
+class MoveHistory(SparseRecord):
+    """Passes from each attachment to the next, until the volume is detached. It only guides the
+    choice of heads, so an older manager may drop it."""
+
+    attempts: tuple[FailedAttempt, ...] = ()
+    """In the order of the heads' first failures."""
+    silence: Silence | None = None
+    working_settings: str = ""
+    """The digest of the settings with which the services have last run."""
+    refused_s: PointInTime | None = None
+    """When the volume could not leave its head, because it was in use."""
