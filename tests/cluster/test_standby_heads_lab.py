@@ -99,12 +99,12 @@ def test_a_failed_move_returns(cluster: Cluster, undo: ExitStack, settings: byte
     assert cluster[STORES[0]].run(FETCH).stdout.split() == [HEAD, HEAD, SECOND]
 
 
-def test_a_pulled_cable_moves_the_service_past_a_failing_head(
+def test_a_lost_link_moves_the_service_past_a_failing_head(
     cluster: Cluster, undo: ExitStack
 ) -> None:
     serve(cluster)
     fail_at_start(cluster, b"Type=notify\n")
-    cluster[HEAD].cut_link("A")
-    undo.callback(cluster[HEAD].restore_link, "A")
+    cluster[HEAD].run("ip link set eth0 down")  # User Mode Linux cannot lose a carrier
+    undo.callback(cluster[HEAD].run, "ip link set eth0 up")
     eventually("the service leaves", lambda: cluster.volume("site").head != HEAD, 120)
     assert heads_in_page(cluster, SECOND) == [HEAD, SECOND]

@@ -132,7 +132,7 @@ async def test_service_that_starts_and_crashes_everywhere_comes_to_rest(
     for head in HEADS:
         cluster.spawn(keep_crashing(cluster, head, every_s=25))
     await asyncio.sleep(900)
-    assert await heads_so_far(cluster) == [SOURCE, FIRST, SECOND, FIRST]  # SOURCE is no standby
+    assert await heads_so_far(cluster) == [SOURCE, FIRST, SECOND, SOURCE]
 
 
 @pytest.mark.parametrize("how", long_except(["pause", "reboot", "move"], "pause"))

@@ -26,7 +26,7 @@ MUTANTS = (
         "move-interrupts-recovery",
         "a slow start counts as a failure",
         "vastskyd/manager/rules/attachment/head_failures.py",
-        (" or report.starting", ""),
+        ("problem or report.starting", "problem"),
         f"{_MATRIX}[move-service-recovery]",
     ),
     mutant(

@@ -43,22 +43,21 @@ def retry_delay_s(failures: int) -> float:
 
 @dataclass
 class _FailedStarts:
-    """Consecutive starts that failed, or whose services ended soon afterwards. `failing_s` is 0
+    """Consecutive starts that failed, or whose services ended soon afterwards. `failing_s` is None
     during a start, so that the manager never interrupts one."""
 
     count: int = 0
     first_s: float = math.inf
-    failing_s: float = 0.0
-    is_counted: bool = False
+    failing_s: float | None = None
 
     def begin(self) -> None:
-        self.failing_s, self.is_counted = 0.0, False
+        self.failing_s = None
 
     def fail(self, now_s: float) -> bool:
         """Counts the last start once. Returns whether the manager has something new to judge."""
-        if self.is_counted:
+        if self.failing_s is not None:
             return False
-        self.count, self.first_s, self.is_counted = self.count + 1, min(self.first_s, now_s), True
+        self.count, self.first_s = self.count + 1, min(self.first_s, now_s)
         self.failing_s = float(round(now_s - self.first_s)) if self.count >= STARTS_MIN else 0.0
         return self.failing_s > 0
 

@@ -15,6 +15,7 @@ class FailedAttempt(SparseRecord):
     boot_id: str = ""
     was_unready: bool = False
     """The head's own checks had found an obstacle."""
+    had_device: bool = True
 
 
 class Silence(SparseRecord):
@@ -32,7 +33,7 @@ class MoveHistory(SparseRecord):
     choice of heads, so an older manager may drop it."""
 
     attempts: tuple[FailedAttempt, ...] = ()
-    """In the order of the heads' first failures."""
+    """In the order of the heads' first failures. They are forgotten after a stable run."""
     silence: Silence | None = None
     working_settings: str = ""
     """The digest of the settings with which the services have last run."""

@@ -4,7 +4,7 @@ from vastskyd.manager.commands.uses import not_attached
 from vastskyd.manager.commands.volumes import check_attachable
 from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach, begin_move
 from vastskyd.manager.rules.attachment.head_choice import Vacancy, destination
-from vastskyd.manager.rules.attachment.move_state import failed_attempt
+from vastskyd.manager.rules.attachment.move_state import failed_attempt, has_arrived, move_of
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.state.context import PlanningContext
@@ -26,6 +26,11 @@ def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
     if (volume.move_to or on.then or on.head) != head.id:
         _check_movable(context, volume, on, head)
         _begin(context, volume, on, head)
+    elif volume.serving and not (move_of(volume) or has_arrived(context, volume)):
+        raise ConflictError(
+            f"volume {volume.name} is on {head.id} already, but its services do not run",
+            hint=f"`vastskyctl volume show {volume.name}` shows their state",
+        )
     job = context.ensure_job(JobKind.ATTACH, volume.id, volume.name)
     if volume.shared:
         end_attach_jobs(context, context.records.volumes[volume.id])
@@ -35,7 +40,8 @@ def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
 def _check_movable(context: PlanningContext, volume: Volume, on: Attachment, head: Node) -> None:
     has_failed = failed_attempt(on) and not (volume.shared or on.then)
     is_settled = on.state is AttachmentState.ATTACHED or has_failed
-    if not is_settled or context.running_jobs(JobKind.ATTACH, subject=volume.id):
+    is_awaited = volume.shared and context.running_jobs(JobKind.ATTACH, subject=volume.id)
+    if not is_settled or is_awaited:
         raise BusyError(
             f"the head of volume {volume.name} is changing already",
             hint="wait for it to finish: `vastskyctl job list --running` shows its job",
@@ -59,6 +65,7 @@ def _begin(context: PlanningContext, volume: Volume, on: Attachment, head: Node)
     else:
         begin_move(context, volume, head.id)
         message = f"volume {volume.name} moves from {on.head} to {head.id}"
+        context.fail_jobs(volume.id, ConflictError(message), JobKind.ATTACH)
         context.event(Severity.INFO, "volume-moving", volume.id, message)
 
 

@@ -137,9 +137,10 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
 def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
     """Returns the step that a failover, or an overdue planned move, has yet to complete."""
     on = volume.attachment
-    if on is None or not on.due_s or awaits_start(context, volume):
+    if on is None or not (on.due_s or on.then) or awaits_start(context, volume):
         return ""
-    if 0 < on.due_s - context.wall_s <= 2 * context.policy.attach_timeout_s:  # or a clock was wrong
+    due_s = on.due_s or on.since_s + context.policy.attach_timeout_s
+    if 0 < due_s - context.wall_s <= 2 * context.policy.attach_timeout_s:  # or a clock was wrong
         return ""
     move, status = move_of(volume), volume_status(context, volume)
     if move is None:
@@ -149,7 +150,7 @@ def _unfinished_move(context: PlanningContext, volume: Volume) -> str:
         if volume.serving is None or (report and (report.ready or mount_problem(context, volume))):
             return ""
     step = _MOVE_STEPS[on.state]
-    if on.state is AttachmentState.ATTACHING and status and status.message:
+    if on.state is not AttachmentState.ATTACHED and status and status.message:
         step += f" ({assembly_message(context, volume, status)})"
     return f"it is not served on {move.target} yet: {step}"
 

@@ -174,7 +174,8 @@ class RestJudge:
             return False
         if volume.serving and volume.serving.digest() != attachment.history.working_settings:
             return False
-        if (silence := recent_silence(self._context, attachment)) and silence.false_alarms:
+        silence = recent_silence(self._context, attachment)
+        if attachment.history.attempts or (silence and silence.false_alarms):
             return False
         if not all(segment.initialised for segment in volume.active_segments()):
             return False

@@ -150,6 +150,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
     may_wait: bool = False
     thin_claims: dict[int, list[ThinClaim]] = {}  # by sector size
     successor_ranks: dict[NodeId, dict[NodeId, int]] = {}
+    companion_services: dict[NodeId, list[Volume]] = {}
 
     def volumes(self) -> list[Volume]:
         """Returns the volumes to examine in this pass.

@@ -382,8 +382,9 @@ class ServiceReport(SparseRecord):
     """As in ServiceStatus."""
     starting: bool = False
     """`ready` or `problem` is provisional, because a start has no confirmed result yet."""
-    failing_s: Duration = 0.0
-    """For how long repeated starts have failed for a reason that another head may not have."""
+    failing_s: Duration | None = None
+    """Set if the last start has failed for a reason that another head may not have: for how long
+    the starts have failed, or 0 before the third."""
 
     @property
     def is_nearly_full(self) -> bool:

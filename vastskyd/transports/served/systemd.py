@@ -41,7 +41,7 @@ class Systemd:
             except DeviceError as error:
                 if clock() < deadline_s:
                     raise
-                raise LateError(error.message, hint=error.hint) from error
+                raise LateError(f"{error.message}; systemd continues the job") from error
 
     async def kill(self, units: Sequence[str]) -> None:
         """Kills the units' processes so that they are not restarted, without waiting for them."""

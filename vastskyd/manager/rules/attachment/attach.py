@@ -207,9 +207,11 @@ def begin_move(context: PlanningContext, volume: Volume, head: NodeId) -> None:
     volume = update_history(context, volume, attempts=())
     volume = with_failure(context, volume, problem) if problem else volume
     leaving = volume.attachment or on
-    if on.due_s:  # this move replaces an unfinished one
-        leaving = msgspec.structs.replace(leaving, origin=on.head)
-    planned = msgspec.structs.replace(volume, move_to=None, moved_from=on.head)
+    source = on.head
+    if on.due_s:  # this move replaces an unfinished one, whose source may still wait for it
+        source = (None if attempt else volume.moved_from) or on.head
+        leaving = msgspec.structs.replace(leaving, origin=source)
+    planned = msgspec.structs.replace(volume, move_to=None, moved_from=source)
     begin_detach(context, planned, leaving, then=head)
 
 
@@ -233,6 +235,7 @@ def with_failure(context: PlanningContext, volume: Volume, error: str) -> Volume
         count=attempts[on.head].count + 1 if on.head in attempts else 1,
         boot_id=with_boot_id(context, on).boot_id,
         was_unready=bool(obstacles(context, volume, on.head)),
+        had_device=on.state is AttachmentState.ATTACHED,
     )
     first, *others = attempts.values()
     return update_history(context, volume, attempts=(first, *others[1 - ATTEMPTS_MAX :]))

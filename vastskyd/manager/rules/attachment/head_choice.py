@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator
 from enum import Enum, auto
 from functools import partial
+from itertools import takewhile
 
 from vastskyd.manager.rules.attachment.move_state import (
     ATTEMPTS_MAX,
@@ -85,11 +86,26 @@ def _best_standby(
     def is_ready(head: NodeId) -> bool:
         return is_permitted(head) and _is_ready(context, volume, head)
 
-    for suits in (is_ready, is_permitted):
+    def suits_companions(head: NodeId) -> bool:
+        return is_ready(head) and all(_is_ready(context, each, head) for each in services)
+
+    services = _companion_services(context, volume)
+    for suits in (suits_companions, is_ready, is_permitted):
         heads = _options(context, volume, context.records.nodes, suits)
         if ranked := best_first(context, volume, heads):
             return ranked[0]
     return None
+
+
+def _companion_services(context: PlanningContext, volume: Volume) -> list[Volume]:
+    """Returns the volumes with the same named standby heads whose units may need this one."""
+    on = _application_attachment(volume)
+    if on is None or len(volume.standby) < 2 or (volume.serving and volume.serving.units):
+        return []
+    if on.head not in context.companion_services:
+        volumes = (each for each, _ in _companions(context, on.head))
+        context.companion_services[on.head] = [v for v in volumes if v.serving and v.serving.units]
+    return [each for each in context.companion_services[on.head] if each.standby == volume.standby]
 
 
 def _is_ready(context: PlanningContext, volume: Volume, head: NodeId) -> bool:
@@ -122,7 +138,8 @@ def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeI
     untried_source = None if source in excluded else source
     is_requested = move.planned and source is not None and can_take_over(context, volume, source)
     if why is Vacancy.UNUSABLE:
-        return untried_source if move.planned else None
+        has_link = has_client_link(context, volume, move.source) is not False
+        return untried_source if move.planned and has_link else None
     if is_requested and (untried_source or why is Vacancy.FAILED):
         return untried_source
     standby = _best_standby(context, volume, excluded) if len(failed) < ATTEMPTS_MAX else None
@@ -131,7 +148,7 @@ def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeI
     if standby or untried_source or why is Vacancy.CUT_OFF:
         return standby or untried_source
     if why is Vacancy.FAILED:
-        return _resting_head(context, volume, on, source)
+        return _resting_head(context, volume, on)
     return next_standby(context, volume) or source
 
 
@@ -172,17 +189,10 @@ def _may_return(context: PlanningContext, volume: Volume, move: Move, why: Vacan
     return _can_run(context, volume, node)
 
 
-def _resting_head(
-    context: PlanningContext, volume: Volume, on: Attachment, source: NodeId | None
-) -> NodeId | None:
+def _resting_head(context: PlanningContext, volume: Volume, on: Attachment) -> NodeId | None:
     """When all heads have failed, the first keeps trying, as it would without standby heads."""
-    for attempt in on.history.attempts:
-        if (head := attempt.head) == on.head:
-            break
-        is_standby = any(_options(context, volume, [head], head.__eq__))
-        if is_standby or (head == source and can_take_over(context, volume, head)):
-            return head
-    return None
+    earlier = takewhile(lambda head: head != on.head, (each.head for each in on.history.attempts))
+    return next((head for head in earlier if can_take_over(context, volume, head)), None)
 
 
 def _departing_user(context: PlanningContext, volume: Volume) -> NodeId | None:

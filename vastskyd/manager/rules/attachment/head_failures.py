@@ -53,11 +53,18 @@ def head_failure(context: PlanningContext, volume: Volume, on: Attachment) -> Fa
 
 
 def lacks_device(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
-    """Returns whether the head has yet to assemble the volume, as also after its reboot."""
-    status = volume_status(context, volume)
-    if on.state is not AttachmentState.ATTACHED or status is None:
-        return True
-    return status.condition is VolumeCondition.ASSEMBLING and not status.size_bytes
+    """Returns whether the head has yet to assemble the volume, as also after its reboot. A volume
+    that it merely does not report may work."""
+    status = volume_status(context, volume) if context.node_status[on.head].fresh else None
+    is_assembling = (
+        status and status.condition is VolumeCondition.ASSEMBLING and not status.size_bytes
+    )
+    return on.state is not AttachmentState.ATTACHED or bool(is_assembling)
+
+
+def is_starting(context: PlanningContext, volume: Volume) -> bool:
+    report = service_report(context, volume)
+    return report is None or report.starting or not (report.ready or report.problem)
 
 
 def _has_stalled(context: PlanningContext, volume: Volume, progress: object) -> bool:
@@ -84,15 +91,15 @@ def _assembly_failure(context: PlanningContext, volume: Volume, on: Attachment) 
     progress = assembly_progress(status), lacks_legs
     erring_s = context.condition_lasted_s(volume.id, _ERROR, f"{on.epoch} {progress} {bool(code)}")
     is_final = bool(on.due_s) and code in (ExistsError.code, DeniedError.code)
-    if not (
-        _has_stalled(context, volume, progress) or is_final or (code and erring_s >= FAILING_S)
-    ):
+    has_erred = is_final or (code and erring_s >= FAILING_S)
+    if not (_has_stalled(context, volume, progress) or has_erred):
         return None
     why = assembly_message(context, volume, status) if status else ""
     # Before 0.9.0, a head that replays a journal reports neither a message nor progress.
-    is_common = (
-        lacks_legs or code in (DamagedError.code, ConflictError.code) or (status and not why)
-    )
+    is_silent = status is not None and not why
+    if is_silent and not volume.shared:
+        return None
+    is_common = lacks_legs or is_silent or code in (DamagedError.code, ConflictError.code)
     error = volume_error(volume, on, status, why or "it was not assembled in time")
     return Failure(error, Vacancy.UNUSABLE if is_common else Vacancy.FAILED)
 
@@ -101,15 +108,17 @@ def _service_failure(context: PlanningContext, volume: Volume, on: Attachment) -
     head, report = context.node_status[on.head], service_report(context, volume)
     if has_client_link(context, volume, on.head) is False:
         error = UnreachableError(f"{on.head} has no link to the clients")
-        return Failure(error, Vacancy.UNUSABLE) if _has_stalled(context, volume, "link") else None
+        is_lasting = _has_stalled(context, volume, "link") and not is_starting(context, volume)
+        return Failure(error, Vacancy.UNUSABLE) if is_lasting else None
     is_current = volume.serving and report and report.settings == volume.serving.digest()
     problem = report.problem if report and is_current and head.fresh else ""
     awaits_index = _awaits_index(context, volume)
     is_lasting = _has_stalled(context, volume, (bool(problem), awaits_index)) and not awaits_index
     if report is None or not problem or report.starting:
         return None
-    if report.failing_s >= (FAILING_S if on.due_s else RELAPSE_S):
-        return Failure(DeviceError(problem), Vacancy.FAILED)
+    if report.failing_s is not None:
+        is_repeated = report.failing_s >= (FAILING_S if on.due_s else RELAPSE_S)
+        return Failure(DeviceError(problem), Vacancy.FAILED) if is_repeated else None
     is_unfit = not head.can_serve(volume, context.records.the_cluster())
     vacancy = Vacancy.FAILED if is_unfit else Vacancy.UNUSABLE
     return Failure(DeviceError(problem), vacancy) if is_lasting else None

@@ -19,6 +19,7 @@ from vastskyd.manager.rules.attachment.head_failures import (
     FAILURE_TIMERS,
     Failure,
     head_failure,
+    is_starting,
     lacks_device,
 )
 from vastskyd.manager.rules.attachment.move_state import (
@@ -40,8 +41,8 @@ from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.uses import is_ending, staying_users
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Severity, Volume
-from vastskyd.model.errors import BusyError, UnreachableError, VastskyError, from_code
-from vastskyd.model.ids import NodeId
+from vastskyd.model.errors import BusyError, DeviceError, UnreachableError, VastskyError, from_code
+from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.move_history import Silence
 from vastskyd.model.times import format_duration, has_passed
 
@@ -49,7 +50,9 @@ from vastskyd.model.times import format_duration, has_passed
 LINK_S = 30.0
 # Each attempt to move a volume that is in use, as by an administrator's shell, stops its services.
 REFUSAL_PAUSE_S = 600.0
-_LEAVING, _LINK = "move-leaving", "move-link"
+# A service that fails again within this time continues its round, and so cannot circle.
+STABLE_S = 180.0
+_LEAVING, _LINK, _STABLE = "move-leaving", "move-link", "move-stable"
 _TIMERS = (*FAILURE_TIMERS, _LEAVING, _LINK)
 
 
@@ -112,20 +115,29 @@ def _silence(context: PlanningContext, on: Attachment) -> Silence:
 def follow_moves(context: PlanningContext) -> None:
     """Ends the moves whose volumes run, and takes volumes from heads that fail to run them."""
     may_judge = not (stopped_nodes(context) or awaited_hosts(context))
-    watched = set()
+    watched: set[VolumeId] = set()
+    recovering: set[VolumeId] = set()
     for each in context.volumes():
         volume = _record_arrival(context, each)
         on = _wanted_attachment(volume)
-        if on is None or not may_judge or not _needs_watching(context, volume, on):
+        if on is None or not may_judge:
+            continue
+        if not _needs_watching(context, volume, on):
+            if on.history.attempts and has_arrived(context, volume):
+                recovering.add(volume.id)
+                if context.condition_lasted_s(volume.id, _STABLE) >= STABLE_S:
+                    update_history(context, volume, attempts=())
             continue
         watched.add(volume.id)
         if on.state is AttachmentState.DETACHING:
             _follow_departure(context, volume, on)
         elif not _follow_link(context, volume, on) and (why := head_failure(context, volume, on)):
             _leave_failed_head(context, volume, on, why)
-    for key in [key for key in context.condition_timers if key[1] in _TIMERS]:
-        if key[0] not in watched:
-            context.clear_timers(*key)
+    for timed, name in list(context.condition_timers):
+        if (name in _TIMERS and timed not in watched) or (
+            name == _STABLE and timed not in recovering
+        ):
+            context.clear_timers(timed, name)
 
 
 def _record_arrival(context: PlanningContext, volume: Volume) -> Volume:
@@ -162,12 +174,10 @@ def _is_held(context: PlanningContext, on: Attachment) -> bool:
 
 def _follow_link(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
     """Moves the services of a head without a link to their clients. Returns whether it has."""
-    report = service_report(context, volume)
     is_cut_off = has_client_link(context, volume, on.head) is False
     head = destination(context, volume, Vacancy.CUT_OFF) if is_cut_off else None
     lasted_s = context.condition_lasted_s(volume.id, _LINK, f"{on.epoch} {bool(head)}")
-    is_starting = report is None or report.starting or not (report.ready or report.problem)
-    if head is None or lasted_s < LINK_S or is_starting or _is_held(context, on):
+    if head is None or lasted_s < LINK_S or is_starting(context, volume) or _is_held(context, on):
         return False
     error = UnreachableError(f"{on.head} has no link to the clients")
     _report_failure(context, volume, on, error, head)
@@ -183,12 +193,23 @@ def _leave_failed_head(
         return
     if is_new := failed_attempt(on) is None:
         volume = with_failure(context, volume, failure.error.message)
-    may_leave = (is_own or context.node_status[on.head].online) and not _is_held(context, on)
+    if is_own:
+        may_leave = not _rests_with_clients(context, volume)
+    else:  # only at once, because a repair may begin afterwards
+        may_leave = is_new and context.node_status[on.head].online
+    may_leave = may_leave and not _is_held(context, on)
     head = destination(context, volume, failure.vacancy) if may_leave else None
     if is_new or head or context.running_jobs(JobKind.ATTACH, subject=volume.id):
         _report_failure(context, volume, on, failure.error, head)
     if head:
         _redirect(context, volume, head, failure.error)
+
+
+def _rests_with_clients(context: PlanningContext, volume: Volume) -> bool:
+    """A share whose SMB server fails on all heads still serves NFS, and gets no second round."""
+    attempt = failed_attempt(volume.attachment) if volume.attachment else None
+    report = service_report(context, volume)
+    return bool(attempt and attempt.count > 1 and report and report.clients)
 
 
 def _has_worked(volume: Volume, on: Attachment) -> bool:
@@ -229,20 +250,26 @@ def _redirect(context: PlanningContext, volume: Volume, head: NodeId, cause: Vas
 
 
 def _follow_departure(context: PlanningContext, volume: Volume, on: Attachment) -> None:
-    """Fences a head that can neither assemble the volume nor release it. No program loses a device
-    by that. A head that is stopping services is not interrupted."""
+    """Fences a head that can neither assemble the volume nor release it, because no program loses
+    a device by that. Otherwise only an administrator may, so an error fails the jobs."""
     lasted_s = context.condition_lasted_s(volume.id, _LEAVING, f"{on.epoch} {on.since_s}")
     if lasted_s < context.policy.attach_timeout_s:
         return
-    status = volume_status(context, volume)
-    has_device = on.head in staying_users(volume) or bool(status and status.size_bytes)
-    if failed_attempt(on) and not has_device:
-        if head := destination(context, volume, Vacancy.LOST):
-            attach_on(context, volume, head, "which does not release it")
-    elif not context.node_status[on.head].online and not volume.shared:
-        message = f"volume {volume.name} has not moved: its head {on.head} is unreachable"
-        hint = f"wait for it, or run `vastskyctl volume failover {volume.name} {on.then}`"
-        context.fail_jobs(volume.id, UnreachableError(message, hint=hint), JobKind.ATTACH)
+    attempt, status = failed_attempt(on), volume_status(context, volume)
+    is_unused = attempt and not attempt.had_device and on.head not in staying_users(volume)
+    if is_unused and (head := destination(context, volume, Vacancy.LOST)):
+        attach_on(context, volume, head, "which does not release it")
+        return
+    message = f"volume {volume.name} has not moved: its head {on.head}"
+    hint = f"wait for it, or run `vastskyctl volume failover {volume.name} {on.then}`"
+    if not context.node_status[on.head].online:
+        error: VastskyError = UnreachableError(f"{message} is unreachable", hint=hint)
+        if not volume.shared:
+            context.fail_jobs(volume.id, error, JobKind.ATTACH)
+    elif status and status.message:
+        error = DeviceError(f"{message} cannot detach it: {status.message}", hint=hint)
+        context.fail_jobs(volume.id, error, JobKind.ATTACH)
+        context.fail_jobs(volume.moved_from or on.head, error, JobKind.MAINTAIN)
 
 
 # --- the end of the detach ----------------------------------------------------------------

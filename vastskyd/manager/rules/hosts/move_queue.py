@@ -10,6 +10,7 @@ from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacl
 from vastskyd.manager.rules.attachment.head_choice import has_standby
 from vastskyd.manager.rules.attachment.move_state import Move, MovePhase, move_of
 from vastskyd.manager.state.context import PlanningContext
+from vastskyd.manager.state.leg_status import is_attached
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.waits import Lack, Obstacle
 from vastskyd.model.cluster.maintenance import Maintenance, is_departing
@@ -38,6 +39,7 @@ def due_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> list
     queued = queued_volumes(context, node, plan)
     if not queued or plan.shutting_down or plan.forced or is_departing(plan):
         return queued
+    queued = [each for each in queued if not _is_arriving(each)]  # a start is not interrupted
     moving = [
         volume
         for volume, move in moves_of(context, node)
@@ -46,6 +48,10 @@ def due_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> list
     ]
     turn = next(filter(None, map(_service_of, (*moving, *queued))), None)
     return [volume for volume in queued if _service_of(volume) == turn]
+
+
+def _is_arriving(volume: Volume) -> bool:
+    return (move := move_of(volume)) is not None and move.phase is MovePhase.ARRIVING
 
 
 def _service_of(volume: Volume) -> VolumeId | None:
@@ -67,7 +73,14 @@ def moves_of(context: PlanningContext, node: Node) -> Iterator[tuple[Volume, Mov
 def awaited_moves(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
     """Yields the moves for which the host must stay on. A new head may need its legs, and a volume
     may have to return."""
-    for volume, (_, target, phase, _) in moves_of(context, node):
+    for volume, (_, target, phase, planned) in moves_of(context, node):
+        if (
+            phase is MovePhase.ARRIVING
+            and is_attached(volume)
+            and not planned
+            and target != node.id
+        ):
+            continue
         if phase is MovePhase.REQUESTED and target != node.id:
             why = hand_over_obstacle(context, volume, target)
             yield Lack(f"volume {volume.name} waits to move to {target}{why and ': '}{why}")

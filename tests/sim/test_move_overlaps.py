@@ -1,0 +1,171 @@
+"""Tests moves that meet a second fault, an earlier failure or another command."""
+
+import asyncio
+
+import pytest
+
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.hosts import maintain, skip, still_running
+from tests.sim.fixtures.moves import (
+    FIRST,
+    HEADS,
+    NETWORK,
+    SECOND,
+    SOURCE,
+    STANDBY,
+    break_services,
+    ctl,
+    heads_so_far,
+    keep_crashing,
+    must,
+    runs_on,
+    start,
+    three_hosts,
+    until_on,
+)
+from tests.sim.served import UNIT, kernel_of, problem_kinds, steps_on
+from tests.sim.shapes import simulated
+from vastskyd.head.turns import Turn
+from vastskyd.manager.rules.attachment.move_state import RETRY_PAUSES_S
+from vastskyd.manager.rules.attachment.moves import STABLE_S
+from vastskyd.model.api import requests
+from vastskyd.simulator.faults import Fault, FaultKind
+
+pytestmark = pytest.mark.long
+
+FAIL = Fault(FaultKind.FAIL)
+
+
+@simulated(three_hosts)
+async def test_volume_that_its_head_cannot_report_stays(cluster: SimCluster) -> None:
+    await start(cluster, "plain")
+    cluster.world.plan[SOURCE, "md.arrays"] = FAIL
+    for head in HEADS:  # no leader has an earlier report
+        cluster.world.kill_daemon(head, 1)
+        await asyncio.sleep(15)
+    await asyncio.sleep(300)
+    assert runs_on(cluster, SOURCE)
+    assert await cluster.checker.write(SOURCE, "v", 1)
+
+
+@pytest.mark.parametrize("standby", ["failed-earlier", "crashes-late"])
+@simulated(three_hosts)
+async def test_service_rests_where_it_has_worked(cluster: SimCluster, standby: str) -> None:
+    await start(cluster, "service")
+    await must(cluster, f"volume set v --standby {FIRST}")
+    if standby == "failed-earlier":
+        break_services(cluster, FIRST)
+        assert (await ctl(cluster, f"volume move v {FIRST}")).code
+        await asyncio.sleep(STABLE_S + 20)
+    else:
+        cluster.spawn(keep_crashing(cluster, FIRST, 15))
+    break_services(cluster, SOURCE)
+    await cluster.until("it leaves", 90, lambda: cluster.owner("v") == FIRST)
+    kernel_of(cluster, SOURCE).unservable.clear()
+    await until_on(cluster, SOURCE, 150)
+
+
+@pytest.mark.parametrize("standby", [STANDBY, "--standby any"], ids=["named", "any"])
+@simulated(three_hosts)
+async def test_companions_avoid_the_same_unready_head(cluster: SimCluster, standby: str) -> None:
+    await start(cluster, "service")
+    await must(cluster, f"volume set v {standby}")
+    await must(cluster, f"volume create wal 8M {standby} --attach {SOURCE}")
+    unready, ready = (FIRST, SECOND) if standby == STANDBY else (SECOND, FIRST)
+    kernel_of(cluster, unready).not_installed.add(UNIT)
+    await asyncio.sleep(40)
+    cluster.world.power_cut(SOURCE)
+    await until_on(cluster, ready, 30)
+    assert await heads_so_far(cluster) == [SOURCE, ready]
+
+
+@pytest.mark.parametrize(
+    "command", [f"volume move v {FIRST}", f"node maintain {SOURCE}"], ids=["move", "maintain"]
+)
+@simulated(three_hosts)
+async def test_source_that_cannot_detach_is_reported(cluster: SimCluster, command: str) -> None:
+    await start(cluster, "service")
+    cluster.world.plan[SOURCE, "md.stop"] = FAIL
+    result = await ctl(cluster, command)
+    assert "cannot detach it" in result.output
+    assert "volume-unavailable" in await problem_kinds(cluster)
+    await must(cluster, result.output.split("`")[-2].removeprefix("vastskyctl "))
+    assert runs_on(cluster, FIRST)
+
+
+@simulated(three_hosts)
+async def test_target_that_cannot_see_its_devices_is_fenced(cluster: SimCluster) -> None:
+    await start(cluster, "plain")
+    cluster.world.plan[FIRST, "md.arrays"] = FAIL
+    cluster.world.power_cut(SOURCE)
+    await until_on(cluster, SECOND, 300)
+
+
+@simulated(three_hosts)
+async def test_replay_on_an_older_head_is_not_interrupted(cluster: SimCluster, monkeypatch) -> None:
+    await start(cluster, "plain")
+    monkeypatch.setattr(Turn, "note_work", lambda *_, **__: None)
+    cluster.world.plan[FIRST, "md.assemble"] = Fault(FaultKind.DELAY, 280)
+    await cluster.do(maintain(SOURCE), 300)
+    assert await heads_so_far(cluster) == [SOURCE, FIRST]
+
+
+@simulated(three_hosts)
+async def test_only_an_explicit_move_interrupts_a_start(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    kernel_of(cluster, FIRST).service_start_s = 600
+    job = await cluster.start_job(maintain(SOURCE))
+    await still_running(cluster, job)
+    await cluster.start_job(maintain(FIRST))
+    assert f"v to start on {FIRST}" in await still_running(cluster, job)
+    await must(cluster, f"volume move v {SECOND}")
+    assert runs_on(cluster, SECOND)
+
+
+@simulated(three_hosts)
+async def test_slowly_failing_unit_leads_to_the_next_head(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    kernel_of(cluster, FIRST).service_start_s = 150
+    kernel_of(cluster, FIRST).broken_units.add(UNIT)
+    await cluster.do(maintain(SOURCE), 520)
+    assert runs_on(cluster, SECOND)
+
+
+@simulated(three_hosts)
+async def test_restart_of_a_switch_does_not_interrupt_a_start(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    kernel_of(cluster, FIRST).service_start_s = 200
+    move = cluster.spawn(cluster.do(requests.MoveVolume(volume="v", head=FIRST), 300))
+    for head in HEADS:
+        kernel_of(cluster, head).without_carrier.add(NETWORK)
+    await asyncio.sleep(150)
+    for head in HEADS:
+        kernel_of(cluster, head).without_carrier.clear()
+    await move
+    assert await heads_so_far(cluster) == [SOURCE, FIRST]
+
+
+@simulated(three_hosts)
+async def test_damaged_volume_stays_where_it_was_moved(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    for head in HEADS:
+        kernel_of(cluster, head).needs_fsck.add(cluster.state_of("v").id)
+    steps_on(cluster, SOURCE).running = False
+    await asyncio.sleep(20)
+    assert "do not run" in (await ctl(cluster, f"volume move v {SOURCE}")).output
+    assert "needs repair" in (await ctl(cluster, f"volume move v {FIRST}")).output
+    await skip(cluster, RETRY_PAUSES_S[0])
+    assert await heads_so_far(cluster) == [SOURCE, FIRST]
+
+
+@simulated(three_hosts)
+async def test_failing_service_with_clients_gets_one_round(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    for head in HEADS:
+        kernel_of(cluster, head).broken_units.add(UNIT)
+    steps_on(cluster, SOURCE).running = False
+    await asyncio.sleep(200)
+    kernel_of(cluster, SOURCE).initiators[cluster.state_of("v").id] = ("192.0.2.77",)
+    await asyncio.sleep(10)
+    await skip(cluster, RETRY_PAUSES_S[0])
+    assert await heads_so_far(cluster) == [SOURCE, FIRST, SECOND, SOURCE]
