@@ -137,8 +137,7 @@ def failure_hint(volume: Volume) -> str:
         return ""
     others = [f"{each.head} ({each.error})" for each in on.history.attempts if each.head != on.head]
     also = f"it has also failed on {', '.join(others)}. " if others else ""
-    verb = "failover" if volume.shared else "move"
-    return (
-        f"{also}{on.head} keeps trying: remove the cause there, or run `vastskyctl volume {verb}"
-        f" {volume.name} HEAD`"
-    )
+    command = f"`vastskyctl volume move {volume.name} HEAD`"
+    if volume.shared:
+        command = f"`vastskyctl volume failover {volume.name} HEAD`"
+    return f"{also}{on.head} keeps trying: remove the cause there, or run {command}"

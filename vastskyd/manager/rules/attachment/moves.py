@@ -143,7 +143,7 @@ def follow_moves(context: PlanningContext) -> None:
 def _record_arrival(context: PlanningContext, volume: Volume) -> Volume:
     on = volume.attachment
     if on and not on.mending and has_arrived(context, volume):
-        settings = volume.serving.digest() if volume.serving else ""
+        settings = volume.serving.digest() if volume.serving else on.history.working_settings
         if on.due_s or on.history.working_settings != settings:
             history = replace(on.history, working_settings=settings)
             arrived = replace(on, due_s=None, history=history)
