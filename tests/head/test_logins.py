@@ -26,7 +26,7 @@ class Leg:
         self._ended = asyncio.Queue()
         clock = Mock(monotonic_s=lambda: 0.0, sleep=lambda _: asyncio.Event().wait())
         self.connections = Connections(
-            (ADDRESS,), 1, self, self, clock, self._ended.put_nowait, MagicMock()
+            (ADDRESS,), 1, self, self, clock, self._ended.put_nowait, MagicMock(), lambda: 1.0
         )
 
     async def attempt(self, turn):

@@ -10,6 +10,7 @@ from tests.sim.fixtures.pauses import Writers, measure
 from tests.sim.fixtures.saturation import BusyCpus
 from tests.sim.shapes import all_roles
 from tests.tiers import long_except
+from vastskyd.config.settings import Config, Timeouts
 from vastskyd.head.legs.connections import Connections
 from vastskyd.head.legs.start_waits import LegWaits
 from vastskyd.manager.state.context import Policy
@@ -18,7 +19,9 @@ from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.peer_requests import PatchReport, SendReport, method_of
 from vastskyd.model.units import MIB
+from vastskyd.node.tuning import tuning
 from vastskyd.simulator.faults import Fault, FaultKind, NoFaults
+from vastskyd.simulator.peers import SimPeers
 
 
 @pytest.mark.long
@@ -82,6 +85,25 @@ def test_new_leader_awaits_the_legs_of_a_host_that_reports_late(is_new):
 
     policy = replace(POLICY, attach_timeout_s=Policy().attach_timeout_s)
     measure(body, [], shape=all_roles(3, disks=1), head="n2", policy=policy)
+
+
+def test_long_leg_timeout_extends_the_limits_of_an_attach(monkeypatch):
+    reach = SimPeers._reach
+
+    async def slowly(*arguments):
+        await asyncio.sleep(28)
+        return await reach(*arguments)
+
+    async def body(writers):
+        cluster = writers.cluster
+        monkeypatch.setattr(SimPeers, "_reach", slowly)
+        plan = Faults({("n2", "peers.reach"): Fault(FaultKind.DELAY, 130)})
+        await begin_attaching(cluster, ["v"], plan)
+        await cluster.until("it is attached", 200, lambda: cluster.attached_on("v"))
+        assert await writers.lost_legs() == 0
+
+    policy, tuned = tuning(Config(timeouts=Timeouts(leg_timeout_s=120)))
+    measure(body, [], shape=all_roles(3, disks=1), head="n2", policy=policy, tuning=tuned)
 
 
 def test_failover_waits_only_once_for_a_host_that_never_reports():

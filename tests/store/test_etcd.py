@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from http.client import HTTPConnection
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -631,6 +632,15 @@ async def test_lease_is_kept_while_each_request_takes_3_s(hosts: list[ManagerHos
         host.etcd.gateway.call = lambda *words, s=delay_s: time.sleep(s) or call(*words)
         await asyncio.sleep(5 * delay_s)
     assert call("lease/leases", {}).get("leases") == leases
+
+
+def test_longer_lease_is_renewed_less_often() -> None:
+    gateway = Mock(limits=SharedLimits.of(60), call=lambda *_: {"ID": "1", "succeeded": True})
+    lead = Lead(NodeId("m"), gateway)
+    lead._resigned = resigned = Mock()
+    lead.claim("")
+    lead._renewing.join()
+    assert 5 < resigned.wait.call_args.args[0] <= 10
 
 
 def test_standby_defers_to_a_leader_until_that_resigns(tmp_path: Path) -> None:

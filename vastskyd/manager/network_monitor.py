@@ -37,6 +37,7 @@ class NetworkMonitor:
         clock: Clock,
         nodes: Callable[[], Mapping[NodeId, Node]],
         changed: Callable[[], None],
+        slowdown: float,
     ) -> None:
         """`node` is the manager's own node. `changed` is called when `down` has changed."""
         self.down: dict[Path, float] = {}
@@ -45,6 +46,7 @@ class NetworkMonitor:
         self._clock = clock
         self._nodes = nodes
         self._changed = changed
+        self._interval_s = _INTERVAL_S * slowdown
 
     async def run(self) -> None:
         while True:
@@ -52,7 +54,7 @@ class NetworkMonitor:
                 await self._check_all()
             except Exception as raised:  # noqa: BLE001  # as_vastsky_error logs it
                 as_vastsky_error("check the data networks", raised)
-            await self._clock.sleep(_INTERVAL_S)
+            await self._clock.sleep(self._interval_s)
 
     async def _check_all(self) -> None:
         paths = self._paths()

@@ -146,7 +146,7 @@ class Manager:
         )
         self._restarts = RestartMonitor(peers, clock, self._node_status, self._due.set)
         self._networks = NetworkMonitor(
-            node, peers, clock, lambda: self._state.nodes, self._due.set
+            node, peers, clock, lambda: self._state.nodes, self._due.set, self._watchdog.slowdown
         )
         self._returning = ReturningHosts(peers, clock, self._watchdog, self._context, self._readmit)
         self._pass_done = asyncio.Condition()

@@ -109,6 +109,7 @@ class NodeAgent:
         self._peers = peers
         self._clock = clock
         self._watchdog = watchdog or Watchdog(clock)
+        self._idle_s = _IDLE_TICK_S * self._watchdog.slowdown
         self._watchdog.changed = self._changed
         self._services: dict[str, Service] = {}
         self._loops: dict[str, Callable[[], Awaitable[None]]] = {}
@@ -276,7 +277,7 @@ class NodeAgent:
                 async with self._watchdog.turn("kernel events"):
                     remedy = self._kernel.queue_problem()
                     self._watchdog.tell("queue settings were changed", remedy, retried=False)
-                    if not await self._kernel.wait_change(_IDLE_TICK_S):
+                    if not await self._kernel.wait_change(self._idle_s):
                         continue
                     disks = self._kernel.disks_changed()
                     for name, service in self._services.items():
@@ -302,7 +303,7 @@ class NodeAgent:
                     if reported != self._reported.get(name):
                         self._reported[name] = reported
                         self._changed()
-                    await self._wakeups[name].wait(service.rest_s(_IDLE_TICK_S))
+                    await self._wakeups[name].wait(service.rest_s(self._idle_s))
 
     def _changed(self) -> None:
         self._report_due.set()

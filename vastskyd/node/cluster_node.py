@@ -182,7 +182,7 @@ class ClusterNode:
         dead_after_s: float = DEAD_AFTER_S,
     ) -> None:
         self.identity = identity
-        self.progress = Watchdog(ports.clock)
+        self.progress = Watchdog(ports.clock, dead_after_s)
         watch = self.progress.watch
         ports = msgspec.structs.replace(
             ports,
@@ -252,7 +252,9 @@ class ClusterNode:
         me = self.identity
         monitor = RouteMonitor(me.node, me.addresses, self._peers, self._clock)
         monitor.changed = lambda: self._agent.report_fields(route_faults=monitor.faults())
-        return ControlRoutes(me.node, monitor, self.managers, nodes, self._peers, self._clock)
+        return ControlRoutes(
+            me.node, monitor, self.managers, nodes, self._peers, self._clock, self.progress.slowdown
+        )
 
     def _add_monitor(self, members: ManagerMembers, shared: SharedRecords | None) -> None:
         monitor = MemberMonitor(members, self._clock, self._agent.report_fields)

@@ -291,9 +291,7 @@ class Host:
                 met=self._met,
                 dialed=self._dialed,
                 on_join=self._on_join if Role.MANAGER in identity.roles else None,
-                limits=WireLimits(
-                    heartbeat_s=timeouts.heartbeat_s, dead_after_s=timeouts.dead_after_s
-                ),
+                limits=WireLimits.of(timeouts.heartbeat_s, timeouts.dead_after_s),
             )
         )
 

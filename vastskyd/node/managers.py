@@ -102,11 +102,12 @@ class ControlRoutes:
     nodes: Callable[[], Mapping[NodeId, Node]]
     peers: Peers
     clock: Clock
+    slowdown: float
 
     async def run(self) -> None:
         try:
             while True:
-                await self.clock.sleep(_ROUTE_CHECK_S)
+                await self.clock.sleep(_ROUTE_CHECK_S * self.slowdown)
                 managers = self.managers.hosts.keys()
                 suspects = (managers | self.nodes().keys()) - self.peers.connected()
                 if self.node in managers:  # etcd needs large packets, but idle sessions do not

@@ -40,7 +40,7 @@ class Preflight:
         while True:
             async with self._node.progress.turn("preflight check"):
                 await self.check()
-            await asyncio.sleep(_INTERVAL_S)
+            await asyncio.sleep(_INTERVAL_S * self._node.progress.slowdown)
 
     async def check(self) -> tuple[str, ...]:
         """Updates the node's problems. Queries the manager only if the result depends on the

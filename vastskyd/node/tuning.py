@@ -1,6 +1,7 @@
 """Translates the configuration for the running services."""
 
 from vastskyd.config.settings import EFFECTS, Config, Effect
+from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.manager.state.context import Policy
 from vastskyd.model.cluster.smart import SmartLimits
 from vastskyd.node.cluster_node import Tuning
@@ -16,7 +17,9 @@ def changed_settings(old: Config, new: Config, effect: Effect) -> list[str]:
 
 def tuning(config: Config) -> tuple[Policy, Tuning]:
     """Returns the settings that can change at run time, for the manager and the other roles."""
+    slowdown = Timeouts(config.timeouts.leg_timeout_s).slowdown
     policy = Policy(
+        attach_timeout_s=Policy().attach_timeout_s * slowdown,
         rebuild_delay_s=config.timeouts.rebuild_delay_s,
         failover_delay_s=config.timeouts.failover_delay_s,
         rebuilds_per_disk=config.rebuild.per_disk,

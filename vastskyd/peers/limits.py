@@ -1,5 +1,7 @@
 """Defines all limits of the peer protocol. The defaults suit hundreds of nodes."""
 
+from typing import Self
+
 import msgspec
 
 from vastskyd.model.units import KIB, MIB
@@ -52,3 +54,21 @@ class WireLimits(msgspec.Struct, frozen=True):
     # logging
     log_window_s: float = 60.0
     log_lines_per_window: int = 100
+
+    @classmethod
+    def of(cls, heartbeat_s: float, dead_after_s: float) -> Self:
+        """Returns the limits for these settings. A host that may be silent for long may also be
+        slow to connect and to read.
+
+        >>> WireLimits.of(2, 6) == WireLimits(), WireLimits.of(2, 60).connect_s
+        (True, 20.0)
+        """
+        usual, step_s = cls(), dead_after_s / 3
+        return cls(
+            heartbeat_s=heartbeat_s,
+            dead_after_s=dead_after_s,
+            connect_s=max(usual.connect_s, step_s),
+            hello_s=max(usual.hello_s, step_s),
+            drain_s=max(usual.drain_s, step_s),
+            anonymous_s=max(usual.anonymous_s, step_s),
+        )

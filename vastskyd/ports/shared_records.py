@@ -15,8 +15,6 @@ _DEAD_AFTER_ELECTIONS = 6
 # A commit with its retries must end before the watchdog considers the manager hung.
 _ELECTION_MAX_S = 20.0
 _STALL_MAX_S = 120.0
-# A member with the default election timeout must still get two heartbeats within it.
-_SLOWDOWN_MAX = 5.0
 # etcd itself gives a request this long, plus two elections (ReqTimeout in its source).
 _QUEUED_S = 5.0
 
@@ -51,9 +49,9 @@ class SharedLimits(msgspec.Struct, frozen=True):
         would otherwise spend all their CPU time on heartbeats and polls.
 
         >>> [SharedLimits.of(dead_after_s).interval_s(0.1) for dead_after_s in (6, 12, 120)]
-        [0.1, 0.2, 0.5]
+        [0.1, 0.2, 2.0]
         """
-        return default_s * min(max(1.0, self.election_s), _SLOWDOWN_MAX)
+        return default_s * max(1.0, self.election_s)
 
     def timeout_after(self, took_s: float, ago_s: float) -> float:
         """Returns the timeout of a request if the last one of its kind took this long. A request

@@ -34,6 +34,16 @@ Port = TypeVar("Port")
 _RETRYING = "; retrying"
 
 
+def routine_slowdown(dead_after_s: float) -> float:
+    """Returns the factor for the intervals of routine checks, which would otherwise take most of
+    the CPU time of a host that needs such a timeout.
+
+    >>> [routine_slowdown(dead_after_s) for dead_after_s in (6, 30, 40, 60, 600)]
+    [1.0, 1.0, 2.0, 4.0, 4.0]
+    """
+    return min(4.0, 1.0 + max(0.0, dead_after_s - 30) / 10)
+
+
 class _Failing(msgspec.Struct, frozen=True):
     """The last error of a loop whose passes fail, and how many have failed in a row."""
 
@@ -43,8 +53,9 @@ class _Failing(msgspec.Struct, frozen=True):
 
 
 class Watchdog:
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, dead_after_s: float = 0.0) -> None:
         """`changed` is called when `problems` may have changed."""
+        self.slowdown = routine_slowdown(dead_after_s)
         self.changed: Callable[[], None] = lambda: None
         self._clock = clock
         self._loops: dict[asyncio.Task[Any] | None, tuple[str, float]] = {}

@@ -100,7 +100,9 @@ class Connections:
         clock: Clock,
         changed: Callable[[str], None],
         routes: RouteMonitor,
+        slowdown: Callable[[], float],
     ) -> None:
+        self._slowdown = slowdown
         self._routes = routes
         self._addresses = addresses
         self._port = port
@@ -334,7 +336,7 @@ class Connections:
         is_patient = action.turn == 1 and self._makes_progress(action.server)
         if attempt := self._attempts.get((extent, epoch)):
             attempt.is_patient, attempt.asked_s = is_patient, self._clock.monotonic_s()
-        timeout_s = _BUSY_S if is_patient else _END_PATHS_TIMEOUT_S
+        timeout_s = (_BUSY_S if is_patient else _END_PATHS_TIMEOUT_S) * self._slowdown()
         answer, address = await self._peers.reach(
             action.server, addresses, port, request, timeout_s
         )

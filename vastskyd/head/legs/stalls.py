@@ -39,7 +39,9 @@ class Stalls:
         peers: Peers,
         clock: Clock,
         sampled: Callable[[], None],
+        slowdown: Callable[[], float],
     ) -> None:
+        self._slowdown = slowdown
         self._addresses = addresses
         self._port = port
         self._statistics = statistics
@@ -115,7 +117,7 @@ class Stalls:
         stalled_s, leg = each.stalled_s(now_s), each.leg
         if leg is None or not (leg.endpoints or leg.local):
             return True
-        if stalled_s >= _ASK_AFTER_S and leg.node not in self._questions:
+        if stalled_s >= _ASK_AFTER_S * self._slowdown() and leg.node not in self._questions:
             self._questions[leg.node] = asyncio.create_task(self._ask(leg))
         return self._asked_s.get(leg.node, -math.inf) > now_s - stalled_s
 
@@ -123,10 +125,10 @@ class Stalls:
         """Excuses the host's legs on healthy disks if it is busy. They may share its network or a
         thread of its export server with the legs that are being served."""
         addresses = tuple(endpoint.address for endpoint in leg.endpoints) or self._addresses
-        node, answer = leg.node, None
+        node, answer, timeout_s = leg.node, None, _ASK_TIMEOUT_S * self._slowdown()
         try:
             answer, _ = await self._peers.reach(
-                node, addresses, leg.port or self._port, CheckProgress(), _ASK_TIMEOUT_S
+                node, addresses, leg.port or self._port, CheckProgress(), timeout_s
             )
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             log.debug("%s", as_vastsky_error(f"progress of {node}", raised).message)

@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
+from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import ObservedDevices
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.state.desired_state import LegSpec, VolumeSpec
@@ -88,7 +89,7 @@ class LegWaits:
         hosts = self._progress.setdefault(key, {})
         for leg in legs:
             hosts.setdefault(leg.node, _Progress(now_s)).note(leg, stages[leg.extent], now_s)
-        slow_s = max(leg_timeout_s, min(_SLOW_FACTOR * leg_timeout_s, _SLOW_MAX_S))
+        slow_s = min(_SLOW_FACTOR * leg_timeout_s, _SLOW_MAX_S * Timeouts(leg_timeout_s).slowdown)
         expiries = {}
         for leg in missing:
             extent = leg.extent

@@ -42,14 +42,19 @@ class LegWatch:
         self._monitor = monitor
         self._clock = clock
         self._changed = changed
-        self._stalls = Stalls(addresses, port, kernel.statistics, peers, clock, self._sampled)
+        self._stalls = Stalls(
+            addresses, port, kernel.statistics, peers, clock, self._sampled, self._slowdown
+        )
         self._probes = AddressProbes(self._stalls.backlogs, port, peers, changed)
         self.pacing = Pacing()
         self.masks = Masks(port, kernel, peers, clock, changed)
         self.blocking = BlockingSectors(self.masks.find, clock, changed)
         self.connections = Connections(
-            addresses, port, kernel.initiator, peers, clock, changed, routes
+            addresses, port, kernel.initiator, peers, clock, changed, routes, self._slowdown
         )
+
+    def _slowdown(self) -> float:
+        return self._monitor.timeouts.slowdown
 
     async def stop(self) -> None:
         await asyncio.gather(

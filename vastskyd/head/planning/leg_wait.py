@@ -32,6 +32,7 @@ _MAINTENANCE_S = 0.5
 _SILENT_FACTOR = 0.4
 # A parity leg that returns after it was dropped is rebuilt whole, so it gets more leg timeouts.
 _PARITY_FACTOR, _PARITY_MAX_S = 2, 30.0
+_SLOW_HOSTS_FROM_S = 30.0
 
 
 class State(Enum):
@@ -117,6 +118,16 @@ class Timeouts(NamedTuple):
     def extension_s(self) -> float:
         """The limit for all extensions of one wait together."""
         return 2 * self.leg_s + SEARCH_S
+
+    @property
+    def slowdown(self) -> float:
+        """The factor for the fixed limits around a leg. They suit all but the slowest hosts, where
+        each repeated request would add to the load.
+
+        >>> [Timeouts(leg_s).slowdown for leg_s in (5, 30, 120)]
+        [1.0, 1.0, 4.0]
+        """
+        return max(1.0, self.leg_s / _SLOW_HOSTS_FROM_S)
 
     @property
     def silent_s(self) -> float:

@@ -62,7 +62,7 @@ class HistoryExchange:
         """Runs until cancelled, unless this host has nothing to announce and no rival to find."""
         is_elected = self._manager is not None and self._managers.are_several
         while is_elected or self._identity.history.number:
-            await self._clock.sleep(_INTERVAL_S)
+            await self._clock.sleep(_INTERVAL_S * watchdog.slowdown)
             async with watchdog.turn(_NAME):
                 nodes = sorted(self._uninformed & self._peers.connected())
                 rounds = [self._inform(node) for node in nodes]

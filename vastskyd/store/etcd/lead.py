@@ -75,8 +75,8 @@ class Lead:
 
     def _renew(self) -> None:
         """Renews the lease, and stops if the manager hangs and no longer calls `claim`."""
-        began_s = time.monotonic()
-        while not self._resigned.wait(began_s + _RENEWAL_INTERVAL_S - time.monotonic()):
+        began_s, interval_s = time.monotonic(), self._gateway.limits.interval_s(_RENEWAL_INTERVAL_S)
+        while not self._resigned.wait(began_s + interval_s - time.monotonic()):
             if (began_s := time.monotonic()) > self._claimed_s + _UNCLAIMED_LEASES * self._lease_s:
                 return
             with contextlib.suppress(VastskyError):

@@ -47,6 +47,11 @@ _LOG_LINES: Final = 2000
 _SYSTEMCTL_TIMEOUT_S: Final = 45.0
 _RETRY_S: Final = 5.0
 _HEARTBEAT_S: Final = 0.1
+# A member with the default election timeout must still get two heartbeats within it.
+_HEARTBEAT_MAX_S: Final = 0.5
+# Twice etcd's default. A member sends on an idle stream after a third of this time (rafthttp's
+# stream.go), which must be within the default of the others. etcd 3.4 ignores the option.
+_SLOW_STREAM_TIMEOUT: Final = "10s"
 _CERTIFICATES: Final = ("server-cert.pem", "ca-cert.pem")
 
 
@@ -315,7 +320,12 @@ def _options(addresses: tuple[str, ...], limits: SharedLimits, version: tuple[in
     # etcd 3.6 renamed the option, and refuses to start if both names are set.
     prefix = "" if version >= (3, 6) else "EXPERIMENTAL_"
     interval_ms = round(1000 * limits.interval_s(_HEARTBEAT_S))
-    timers = {"HEARTBEAT_INTERVAL": f"{interval_ms}", "BACKEND_BATCH_INTERVAL": f"{interval_ms}ms"}
+    timers = {
+        "HEARTBEAT_INTERVAL": f"{min(interval_ms, 1000 * _HEARTBEAT_MAX_S):.0f}",
+        "BACKEND_BATCH_INTERVAL": f"{interval_ms}ms",
+        "RAFT_READ_TIMEOUT": _SLOW_STREAM_TIMEOUT,
+        "RAFT_WRITE_TIMEOUT": _SLOW_STREAM_TIMEOUT,
+    }
     values = {
         **(timers if limits.election_s > 1 else {}),  # a changed file restarts the member
         "ELECTION_TIMEOUT": f"{limits.election_s * 1000:.0f}",
