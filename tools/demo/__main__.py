@@ -53,7 +53,7 @@ def run(arguments: argparse.Namespace) -> None:
         arguments.transport,
         arguments.disk_mib,
         arguments.volume_mib,
-        arguments.timeouts == "long" if arguments.timeouts else is_busy(),
+        slow_hosts=arguments.timeouts == "long" if arguments.timeouts else is_busy(),
     )
     with Lab(server.default_name() if arguments.hold else "") as lab:
         scenario = Scenario(lab, options)

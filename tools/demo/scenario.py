@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tools.cluster.checks import require
-from tools.cluster.cluster import SETTINGS, Cluster, Writer, eventually
+from tools.cluster.cluster import PAUSE_S, SETTINGS, Cluster, Writer, eventually
 from tools.cluster.copies import compare_copies
 from tools.cluster.deviations import DEFAULTS, Deviations
 from tools.cluster.hosts import MIB, Hosts
@@ -28,7 +28,14 @@ FOLDER = "/srv"
 COPIES = 2
 REBUILD_DELAY_S = 5
 COMMAND_LIMIT_S = 180
-POLL_PAUSE_MAX_S = 10
+POLL_PAUSE_MAX_S = 20
+# For emulated hosts with a quarter of a core each.
+SLOW_TIMEOUTS = """\
+heartbeat_s = 10
+dead_after_s = 60
+leg_timeout_s = 120
+"""
+SLOW_WRITE_PAUSE_S = 3.0
 
 
 @dataclass(frozen=True)
@@ -39,6 +46,11 @@ class Options:
     disk_mib: int = 256
     volume_mib: int = 32
     generous_timeouts: bool = False
+    slow_hosts: bool = False
+
+
+def _hosts_of(volume: views.VolumeView) -> set[str]:
+    return {leg.node for segment in volume.segments for leg in segment.legs}
 
 
 class Scenario:
@@ -84,8 +96,23 @@ class Scenario:
         eventually(what, paced, limit_s)
 
     def await_writes(self, blocks: int = 10) -> None:
-        self.narrator.awaited = f"{blocks} more writes on {self.head}"
-        self.writer.goes_on(blocks)
+        wanted = self.writer.count() + blocks
+
+        def are_written() -> bool:
+            self.writer.check()
+            return self.writer.count() >= wanted
+
+        self.wait(f"{blocks} more writes on {self.head}", are_written, 90)
+
+    def await_redundancy(self) -> None:
+        what = "the volume to be redundant"
+
+        def is_redundant() -> bool:
+            view = self.cluster.volume(VOLUME)
+            self.narrator.awaited = f"{what}: {view.message or view.health}"
+            return view.health == "redundant"
+
+        self.wait(what, is_redundant, 90)
 
     def explain_failure(self, logs: Path) -> None:
         """Prints the status from the first host that has one, and saves the logs."""
@@ -108,12 +135,13 @@ class Scenario:
     def start_hosts(self) -> None:
         self.narrator.step("Start three Debian 13 hosts with the packages and one empty disk each")
         self.narrator.awaited = "the hosts to start"
-        if self.options.generous_timeouts:
-            self.narrator.lines(
-                "The hosts get timeouts of 30 s, as suits a busy machine, so the power cut will"
-                " pause writes about five times as long as by default."
-            )
         settings = SETTINGS.format(rebuild_delay_s=REBUILD_DELAY_S)
+        if self.options.slow_hosts:
+            settings += SLOW_TIMEOUTS
+            self.narrator.lines(
+                "The hosts get long timeouts, as suits a busy machine, so the power cut will"
+                " pause writes for a minute or two instead of seconds."
+            )
 
         def prepare(guest: Guest) -> None:
             self.hosts.prepare(guest, settings, self.options.generous_timeouts)
@@ -177,29 +205,31 @@ class Scenario:
         self.enrol([self.head])
         self.type(MANAGER, f"vastskyctl volume attach {VOLUME} {self.head}")
         self.type(self.head, f"mkfs.ext4 -q -b 4096 {DEVICE} && mount {DEVICE} {FOLDER}")
-        self.narrator.awaited = "the volume to be redundant"
-        self.cluster.healthy(VOLUME)
+        self.await_redundancy()
         where = " and ".join(sorted(self.replica_hosts()))
         self.narrator.verified(f"the volume was mounted on {self.head}, with replicas on {where}")
 
     def replica_hosts(self) -> set[str]:
-        return {leg.node for part in self.cluster.volume(VOLUME).segments for leg in part.legs}
+        return _hosts_of(eventually("a manager answers", lambda: self.cluster.volume(VOLUME), 60))
 
     def start_writer(self) -> None:
         self.narrator.step("Write checksummed blocks to a file, with fdatasync after each")
         size = self.options.volume_mib * MIB // 2
-        self.writer = Writer(self.cluster[self.head], f"{FOLDER}/blocks", "demo", size)
+        pause_s = SLOW_WRITE_PAUSE_S if self.options.slow_hosts else PAUSE_S
+        head = self.cluster[self.head]
+        self.writer = Writer(head, f"{FOLDER}/blocks", "demo", size, pause_s=pause_s)
         self.writer.begin()
         self.await_writes()
         self.narrator.lines(f"{self.writer.count()} writes acknowledged so far")
 
     def cut_power(self) -> None:
         self.narrator.step(f"Cut the power of {self.victim}, the leading manager")
+        self.await_redundancy()
         self.narrator.awaited = "all three managers to work"
         require(self.cluster.await_managers() == self.victim, "another manager leads")
         self.hosts.manager = self.head
         self.cluster[self.victim].kill()
-        self.wait("a new leader to report the host", lambda: self.hosts.online() < len(HOSTS), 60)
+        self.wait("a new leader to report the host", lambda: self.hosts.online() < len(HOSTS), 150)
         self.type(self.hosts.manager, "vastskyctl status")
         self.await_writes()
         self.narrator.verified(f"{self.victim} lost power and was reported; writes continued")
@@ -215,7 +245,7 @@ class Scenario:
             view = self.cluster.volume(VOLUME)
             if (state := f"{view.health}: {view.message}".removesuffix(": ")) != shown:
                 self.narrator.lines(shown := state)
-            return view.health == "redundant" and self.victim not in self.replica_hosts()
+            return view.health == "redundant" and self.victim not in _hosts_of(view)
 
         self.wait("the volume to be redundant again", rebuilt, 150)
         self.type(self.hosts.manager, f"vastskyctl volume show {VOLUME}")
