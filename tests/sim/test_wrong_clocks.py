@@ -1,12 +1,15 @@
 """Tests that a clock that was wrong for a while has no lasting effects."""
 
 import asyncio
-from unittest.mock import patch
+import re
+
+import pytest
 
 from tests.sim.cluster import SimCluster
 from tests.sim.disaster.site import Site
 from tests.sim.fixtures.majorities import power_cut, recover_on, written
 from tests.sim.shapes import all_roles, simulated
+from tests.tiers import long_except
 from vastskyd.manager.features.objects.certificates import new_ca
 from vastskyd.model.api import requests
 from vastskyd.model.protocol.certificates import DAY_S
@@ -30,16 +33,36 @@ async def test_scrubs_continue(cluster):
     await cluster.until("it is scrubbed again", 900, lambda: cluster.state_of("v").scrubbed != last)
 
 
+@pytest.mark.parametrize("days", long_except((0.1, 730), 0.1))
+@pytest.mark.parametrize("then", long_except(("off", "on", "resumed", "new manager"), "off"))
 @on_two_hosts
-async def test_maintenance_ends_after_the_longest_absence(cluster):
-    await cluster.do(requests.MaintainNode(node="n2"))
-    move_clocks(cluster, -730)
-    with patch("vastskyd.manager.rules.hosts.maintenance.MAINTENANCE_MAX_S", 60):
-        await asyncio.sleep(100)
+async def test_maintenance_keeps_its_duration(cluster, days, then):
+    move_clocks(cluster, days)
+    await cluster.do(requests.MaintainNode(node="n2", for_s=3600 if then == "resumed" else 50))
+    if then != "on":
         power_cut(cluster, "n2")
-        await asyncio.sleep(40)
-        assert cluster.state().node("n2").maintenance
-        await cluster.until("it ends", 100, lambda: not cluster.state().node("n2").maintenance)
+    await asyncio.sleep(10)
+    if then == "resumed":
+        await cluster.ask(requests.ResumeNode(node="n2"))
+    move_clocks(cluster, -days)
+    if then == "new manager":
+        cluster.world.kill_daemon("n1")
+    await asyncio.sleep(30)
+    status = await cluster.status()
+    assert re.search(r"(for|within) \d+ s", str((status.problems, status.notes)))
+    await cluster.until("it ends", 30, lambda: not cluster.state().node("n2").maintenance)
+
+
+@pytest.mark.long
+@on_two_hosts
+async def test_a_clock_that_was_briefly_behind_does_not_shorten_a_maintenance(cluster):
+    await cluster.do(requests.MaintainNode(node="n2", for_s=60))
+    for days in (-730, 730):
+        move_clocks(cluster, days)
+        await asyncio.sleep(20)
+    await cluster.do(requests.MaintainNode(node="n2", for_s=60))
+    await asyncio.sleep(50)
+    assert "maintenance-ended" not in await cluster.events()
 
 
 @on_two_hosts

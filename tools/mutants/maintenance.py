@@ -133,6 +133,13 @@ MUTANTS = (
         _IN_TURN,
     ),
     mutant(
+        "maintenance-trusts-a-wrong-clock",
+        "a maintenance outlasts its duration, so the host's legs are not rebuilt",
+        "vastskyd/manager/state/absences.py",
+        ("plan.for_s - lasted_s", "plan.for_s"),
+        "tests/sim/test_wrong_clocks.py::test_maintenance_keeps_its_duration",
+    ),
+    mutant(
         "maintenance-keeps-a-volume-on-a-dead-head",
         "a head dies while its volume is about to move, and no standby takes it over",
         _MOVING,

@@ -100,6 +100,7 @@ def _begin(context: PlanningContext, node: Node, request: MaintainNode) -> None:
     until_back = request.until_back or request.shutting_down
     plan = Maintenance(
         until_s=context.wall_s + request.for_s,
+        for_s=request.for_s,
         empty=request.empty,
         forced=request.force,
         until_back=until_back,
@@ -167,6 +168,6 @@ def _resume(context: PlanningContext, node: Node) -> None:
     if context.node_status[node.id].online:
         end_maintenance(context, node, "it was resumed")
     elif not node.maintenance.until_back:
-        until_s = context.wall_s + context.policy.rebuild_delay_s
-        plan = Maintenance(until_s=until_s, until_back=True, left=True)
+        for_s = context.policy.rebuild_delay_s
+        plan = Maintenance(until_s=context.wall_s + for_s, for_s=for_s, until_back=True, left=True)
         context.records.update(node, maintenance=plan)

@@ -37,7 +37,12 @@ from vastskyd.manager.rules.legs.hung_disks import hung_s
 from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
 from vastskyd.manager.state import alignment
-from vastskyd.manager.state.absences import has_rebooted, stopped_nodes, wiping_note
+from vastskyd.manager.state.absences import (
+    has_rebooted,
+    maintenance_left_s,
+    stopped_nodes,
+    wiping_note,
+)
 from vastskyd.manager.state.context import PlanningContext, disk_name, names_of, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
@@ -342,9 +347,9 @@ def rebuild_start_s(context: PlanningContext, node: Node) -> float:
         return 0.0
     start_s = context.wall_s - status.unreachable_s(context.monotonic_s)
     if not node.lost:
-        plan = node.maintenance
-        maintained_until_s = 0.0 if plan is None or plan.replacing else plan.until_s
-        start_s = max(start_s + context.policy.rebuild_delay_s, maintained_until_s)
+        start_s += context.policy.rebuild_delay_s
+        if (plan := node.maintenance) and not plan.replacing:
+            start_s = max(start_s, context.wall_s + maintenance_left_s(context, node.id, plan))
     return float(round(start_s))
 
 

@@ -46,6 +46,7 @@ from vastskyd.manager.rules.pools.snapshot_schedule import make_due_snapshots
 from vastskyd.manager.rules.pools.thin_pools import follow_pools
 from vastskyd.manager.rules.pools.unreadable_clones import follow_unreadable_clones
 from vastskyd.manager.rules.stalls import watch_work
+from vastskyd.manager.state.absences import maintenance_left_s
 from vastskyd.manager.state.context import DEAD_S, SILENT_S, PlanningContext
 from vastskyd.manager.state.extension import JobType, Phase
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
@@ -148,7 +149,7 @@ def next_timeout_s(context: PlanningContext) -> float:
         SILENT_S - (context.monotonic_s - since_s) for since_s in context.unanswered.values()
     ]
     left_s += [
-        node.maintenance.until_s - context.wall_s
+        maintenance_left_s(context, node.id, node.maintenance)
         for node in context.records.nodes.values()
         if node.maintenance is not None
     ]

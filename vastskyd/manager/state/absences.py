@@ -15,6 +15,7 @@ from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Outage
 from vastskyd.model.cluster.disks import SERVING, DiskState, ExtentState
 from vastskyd.model.cluster.jobs import JobKind
+from vastskyd.model.cluster.maintenance import NEVER_S, Maintenance
 from vastskyd.model.cluster.records import AttachmentState, Node, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
 from vastskyd.model.ids import ExtentId, NodeId
@@ -90,6 +91,16 @@ def is_released(context: PlanningContext, node: Node) -> bool:
         return False
     waits = context.running_jobs(JobKind.MAINTAIN, subject=node.id)
     return node.maintenance.released or not waits or not context.node_status[node.id].online
+
+
+def maintenance_left_s(context: PlanningContext, node: NodeId, plan: Maintenance) -> float:
+    """Returns the time until the maintenance expires. Whatever the wall clock says, it has lasted
+    as long as this manager has known it. The record is not corrected: the clock may be wrong now.
+    """
+    left_s = plan.until_s - context.wall_s
+    until_s, seen_s = context.history.maintained.get(node, (0.0, 0.0))
+    lasted_s = context.monotonic_s - seen_s if until_s == plan.until_s else 0.0
+    return left_s if plan.until_s >= NEVER_S else min(left_s, plan.for_s - lasted_s)
 
 
 def stopped_nodes(context: PlanningContext) -> list[Node]:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from vastskyd.manager.state.extension import Progress
-from vastskyd.model.ids import DiskId, ExtentId, JobId, VolumeId
+from vastskyd.model.ids import DiskId, ExtentId, JobId, NodeId, VolumeId
 
 DROPOUTS_MAX = 5
 DROPOUT_WINDOW_S = 3600.0
@@ -35,6 +35,8 @@ class WorkHistory:
 
     `unscrubbed` holds the volumes whose scrub is overdue, and whether the previous scan found them
     too. One that was just attached for the first time has had no chance yet.
+
+    `maintained` holds the `until_s` of each node's maintenance, and when it was first seen.
     """
 
     next_s: float = 0.0
@@ -45,3 +47,4 @@ class WorkHistory:
     stuck: dict[ExtentId, tuple[int, float]] = field(default_factory=dict)
     next_scrub_scan_s: float = 0.0
     unscrubbed: dict[VolumeId, bool] = field(default_factory=dict)
+    maintained: dict[NodeId, tuple[float, float]] = field(default_factory=dict)

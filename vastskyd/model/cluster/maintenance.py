@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import ClassVar
 
 from vastskyd.model.ids import NodeId, VolumeId
-from vastskyd.model.record import PointInTime, SparseRecord
+from vastskyd.model.record import Duration, PointInTime, SparseRecord
 
 SHUTDOWN_S = 1800.0  # a server with a lot of memory takes minutes to reboot
 DEPARTURE_S = 30.0  # the host repeats its notice well within this time
@@ -21,6 +21,7 @@ class Maintenance(SparseRecord):
         "life": 2,
         "began_offline": 3,
         **dict.fromkeys(("departs_until_s", "stopped", "replacing", "successor", "manager"), 4),
+        "for_s": 7,
     }
 
     until_s: PointInTime
@@ -55,6 +56,8 @@ class Maintenance(SparseRecord):
     successor: NodeId | None = None
     manager: NodeId | None = None
     """The node that becomes the only manager in its place."""
+    for_s: Duration = MAINTENANCE_MAX_S
+    """Its whole duration, which limits it if `until_s` was taken from a wrong clock."""
 
 
 def is_departing(plan: Maintenance | None) -> bool:

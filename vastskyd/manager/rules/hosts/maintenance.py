@@ -15,12 +15,17 @@ from vastskyd.manager.rules.hosts.switch_off import (
     remaining_volumes,
 )
 from vastskyd.manager.rules.legs.transport_changes import paused_change_notes
-from vastskyd.manager.state.absences import has_rebooted, stopped_nodes, waiting_for_nodes
+from vastskyd.manager.state.absences import (
+    has_rebooted,
+    maintenance_left_s,
+    stopped_nodes,
+    waiting_for_nodes,
+)
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
 from vastskyd.manager.state.waits import joined
 from vastskyd.model.cluster.jobs import Job, JobKind
-from vastskyd.model.cluster.maintenance import DEPARTURE_S, MAINTENANCE_MAX_S, NEVER_S, Maintenance
+from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
 from vastskyd.model.cluster.records import Node, Severity, Volume
 from vastskyd.model.errors import BusyError, ConflictError
 from vastskyd.model.ids import NodeId
@@ -76,12 +81,10 @@ def follow_maintenance(context: PlanningContext) -> None:
 
 
 def _has_expired(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
-    """An impossibly distant limit means that the clock was wrong, or is now. The node's absence
-    counts instead, so that its legs are rebuilt eventually."""
-    if context.wall_s + MAINTENANCE_MAX_S < plan.until_s < NEVER_S:
-        status = context.node_status[node.id]
-        return not status.online and context.monotonic_s - status.since_s >= MAINTENANCE_MAX_S
-    return context.wall_s >= plan.until_s
+    seen = context.history.maintained
+    if node.id not in seen or seen[node.id][0] != plan.until_s:
+        seen[node.id] = plan.until_s, context.monotonic_s
+    return maintenance_left_s(context, node.id, plan) <= 0
 
 
 def _has_returned(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
@@ -159,7 +162,7 @@ def maintenance_note(context: PlanningContext, node: Node) -> str:
         return f"stopped until all hosts have rebooted, or `vastskyctl node resume {node.id}`"
     if plan.replacing:
         return f"being replaced; `vastskyctl node resume {node.id}` keeps it"
-    left = format_duration(max(0.0, plan.until_s - context.wall_s))
+    left = format_duration(max(0.0, maintenance_left_s(context, node.id, plan)))
     if plan.until_back and not context.node_status[node.id].online:
         return f"shut down, and expected back within {left}"
     return f"in maintenance for {left} more; `vastskyctl node resume {node.id}` ends it"

@@ -20,6 +20,7 @@ from vastskyd.manager.state.absences import (
     absent_nodes,
     describe_absences,
     is_released,
+    maintenance_left_s,
     stopped_nodes,
     waiting_for_disks,
     waiting_for_nodes,
@@ -360,7 +361,7 @@ def _missing_managers(context: PlanningContext, node: Node) -> list[NodeId]:
 def ready_message(context: PlanningContext, node: Node, plan: Maintenance) -> str:
     """Reports that the node can be switched off, and what stops working then."""
     # Rounded up, so that an immediate answer repeats the requested duration.
-    left = format_duration(math.ceil((plan.until_s - context.wall_s) / 60) * 60)
+    left = format_duration(math.ceil(maintenance_left_s(context, node.id, plan) / 60) * 60)
     message = f"{node.id} can be switched off; for {left} its legs are not rebuilt elsewhere"
     return ". ".join((message, *_consequences(context, node, plan)))
 
