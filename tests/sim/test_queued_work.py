@@ -3,16 +3,18 @@
 import asyncio
 import re
 import time
+from contextlib import suppress
 
 import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, TUNING, SimCluster
 from tests.sim.fixtures.hosts import skip
-from tests.sim.shapes import all_roles, simulated
+from tests.sim.shapes import all_roles, simulate, simulated
 from tests.tiers import long_except
 from vastskyd.manager.rules.legs import scrub
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.records import FailureDomain, Layout, Role
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.units import MIB
 
@@ -39,6 +41,25 @@ async def test_the_destination_of_a_rebuild_is_not_blamed(cluster: SimCluster, c
             said += f"{view.message};"
     assert not re.search("without [^;]*n[12]" if cause == "pulled" else "without", said)
     assert "waits for its rebuild on n" in said
+
+
+@simulated(slow)
+async def test_a_head_does_not_blame_a_host_that_has_returned(cluster: SimCluster) -> None:
+    def message() -> str:
+        return cluster.members["n1"].local_volumes()[0].message
+
+    await cluster.create("v", 48 * MIB)
+    await cluster.attach("v", "n1")
+    cluster.world.power_cut("n2")
+    for grain in range(48):
+        await cluster.checker.write("n1", "v", grain)
+    assert message() == "without the leg on n2"
+    cluster.power_on("n2")
+    await asyncio.sleep(10)
+    assert message() == "waits for the rebuild of the leg on n2"
+    cluster.world.power_cut("n2")
+    await asyncio.sleep(15)
+    assert message() == "without the leg on n2"
 
 
 async def two_volumes(cluster: SimCluster) -> None:
@@ -102,6 +123,27 @@ async def test_an_overdue_scrub_is_reported(cluster: SimCluster) -> None:
     assert "scrub-overdue" not in await problems(cluster)
 
 
+@pytest.mark.usefixtures("frequent_scans")
+@pytest.mark.parametrize("skipped", long_except(("111", "101"), "111"))
+def test_a_segment_that_is_always_skipped_is_overdue(
+    monkeypatch: pytest.MonkeyPatch, skipped: str
+) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await cluster.create("v", 20 * MIB)
+        await cluster.attach("v", "n1")
+        monkeypatch.setattr(scrub, "WAIT_MAX_S", 1)
+        for index in map(int, skipped):
+            monkeypatch.setattr(scrub, "_obstacle", lambda *a, i=index: "x" * (a[2].segment == i))
+            await skip(cluster, POLICY.scrub_interval_s)
+            assert cluster.state_of("v").scrubbed.skipped == (index,)
+        assert ("scrub-overdue" in await problems(cluster)) == (skipped == "111")
+        monkeypatch.undo()
+        await cluster.do(requests.ScrubVolume(volume="v"))
+        assert "scrub-overdue" not in await problems(cluster)
+
+    simulate(body, lambda: SimCluster(1, all_roles(2, 1)))
+
+
 @simulated(
     lambda: SimCluster(1, all_roles(2, 1), policy=replace(POLICY, segment_max_bytes=1 << 30))
 )
@@ -115,3 +157,26 @@ async def test_a_lack_of_space_mentions_the_wipe(cluster: SimCluster) -> None:
     assert "MiB are being wiped" in (await problems(cluster))["cluster-lacks-space"]
     with pytest.raises(NoSpaceError, match="MiB are being wiped"):
         await cluster.create("v", size_bytes)
+
+
+@pytest.mark.long
+@simulated(lambda: SimCluster(1, all_roles(1, 2), copies_apart=FailureDomain.DISK))
+async def test_notes_on_placement_mention_the_wipe(cluster: SimCluster) -> None:
+    await cluster.create("v", 16 * MIB)
+    await cluster.join("n2", Role.STORAGE, Role.HEAD, disks=1, disk_bytes=128 * MIB)
+    names = [f"full{number}" for number in range(40)]
+    with suppress(NoSpaceError):
+        for name in names:
+            await cluster.create(name, 12 * MIB, copies=1)
+    for host in cluster.world.hosts.values():
+        for media in host.media:
+            media.zero_bytes_s = 1e4
+    for name in names:
+        if (view := await cluster.find(name)) and view.segments[0].legs[0].node == "n2":
+            await cluster.delete(name)
+    await cluster.attach("v", "n1")
+    (note,) = (each for each in (await cluster.status()).notes if "share hosts" in each)
+    assert "MiB are being wiped" in note
+    assert "being wiped" in str((await cluster.ask(requests.PlanRebalance())).notes)
+    with pytest.raises(NoSpaceError, match="MiB are being wiped"):
+        await cluster.ask(requests.SetLayout(volume="v", layout=Layout.MIRROR))

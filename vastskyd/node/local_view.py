@@ -139,8 +139,8 @@ def _health(
 
 def _is_destination(spec: LegSpec | None, status: LegStatus) -> bool:
     """Returns whether the leg lacks only its rebuild, as far as the head knows."""
-    is_new = spec is not None and spec.state is LegState.REBUILDING and not spec.condemned
-    return (is_new or status.condition is LegCondition.RECOVERING) and not status.message
+    waits = spec and (spec.returned or spec.state is LegState.REBUILDING) and not spec.condemned
+    return (bool(waits) or status.condition is LegCondition.RECOVERING) and not status.message
 
 
 def _reachable_legs(segment: SegmentStatus, legs: dict[ExtentId, LegSpec]) -> int:

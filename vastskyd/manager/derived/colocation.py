@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 
 from vastskyd.manager.rules.legs.migration import listed, place_farther_apart, shares_hardware
+from vastskyd.manager.state.absences import wiping_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import is_attached
 from vastskyd.manager.state.space.leg_placement import host_shortage
@@ -60,6 +61,7 @@ def _shared_hosts(
     outlooks = [(volume, _outlook(context, volume, spaces)) for volume in together]
     return [
         f"the legs of {listed(volumes)} share hosts{outlook}"
+        + (wiping_note(context) if outlook is Outlook.STUCK else "")
         for outlook in dict.fromkeys((*Outlook, *(its for _, its in outlooks)))
         if (volumes := [volume for volume, its in outlooks if its == outlook])
     ]

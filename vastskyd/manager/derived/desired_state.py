@@ -70,6 +70,7 @@ from vastskyd.model.units import SECTOR_BYTES, align_up
 # these are compared for each extent of a large cluster.
 _RELEASED = ExtentState.RELEASED
 _LEG_FAILED = LegState.FAILED
+_BEHIND = LegState.BEHIND
 _IN_SYNC = LegState.IN_SYNC
 _JOINING = LegState.JOINING
 _ATTACHED = AttachmentState.ATTACHED
@@ -405,6 +406,7 @@ def _leg_spec(
     # Even a head that shuts down too must know it, because its programs may outlast that host.
     departing = is_departing(node.maintenance) and node.id != head.id
     ready = _is_ready(status, attachment, None if local else (head.id, transport))
+    returned = leg.state is _BEHIND and ready and node_status.online and not departing
     ready = ready and ((is_admitted and not departing) or _is_needed(context, volume, segment, leg))
     if not node_status.seen and not local:
         ready = was_exported(attachment, leg)
@@ -441,6 +443,7 @@ def _leg_spec(
         shared_write_back=write_back and volume.shared,
         reads_directly=reads_directly,
         disk=extent.disk,
+        returned=returned and not disk.hung,
     )
 
 

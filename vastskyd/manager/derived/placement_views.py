@@ -7,6 +7,7 @@ from vastskyd.manager.rules.legs.balance import (
     settled_head,
 )
 from vastskyd.manager.rules.legs.move_planner import ESTIMATE_STEPS, GAP, Move, MovePlanner
+from vastskyd.manager.state.absences import wiping_note
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.space.marks import has_marks
 from vastskyd.manager.state.space.shortage import join_names
@@ -39,7 +40,8 @@ def plan_rebalance(context: PlanningContext, request: PlanRebalance) -> Rebalanc
     elif not legs:
         message = "no legs would move"
     waits = planner.waits or awaited_hosts(context)
-    notes = (*left_out_notes(planner.sweep), *([f"more may move later: {waits}"] if waits else []))
+    notes = left_out_notes(context, planner.sweep)
+    notes += (f"more may move later: {waits}",) if waits else ()
     return RebalancePlan(
         legs=legs,
         copied_bytes=copied_bytes,
@@ -70,7 +72,7 @@ def _suggestion(context: PlanningContext) -> str:
         for extent, target in () if move is None else move.targets.items():
             ends = disks[context.records.extents[extent].disk], disks[target]
             full, empty = (f"{disk_name(each)} is {_percent(context, each)}% full" for each in ends)
-            text = f"{full}, and {empty}; to even that out, run {_COMMAND}"
+            text = f"{full}, and {empty}; to even that out, run {_COMMAND}{wiping_note(context)}"
         state.suggestion = text, context.monotonic_s + _REUSED_S * len(disks)
     return state.suggestion[0]
 

@@ -51,8 +51,8 @@ def unscrubbed_volumes(context: PlanningContext) -> Iterator[Problem]:
             kind="scrub-overdue",
             severity=Severity.WARNING,
             message=f"no scrub of {join_names(names)} has completed for two intervals",
-            hint="`vastskyctl job list` shows running and failed scrubs; if they lack time, extend"
-            " scrub.start_hours or scrub.interval_h",
+            hint="`vastskyctl job list` shows running, failed and partial scrubs; if they lack"
+            " time, extend scrub.start_hours or scrub.interval_h",
         )
 
 

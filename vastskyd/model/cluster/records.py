@@ -419,6 +419,7 @@ VOLUME_FIELDS: Final = {
     "scrub_order": VolumeField(0, Kept.NEVER),
     "salvage": VolumeField(6, Kept.NEVER),
     "scrub_failed_s": VolumeField(0, Kept.COMPACTED),
+    "scrub_covered_s": VolumeField(7, Kept.NEVER),
     "unclean": VolumeField(0, Kept.NEVER),
     "sector_bytes": VolumeField(1, Kept.CLONED),
     "transport": VolumeField(1, Kept.ALWAYS, inherited=True, shown=True),
@@ -500,6 +501,8 @@ class Volume(SparseRecord):
     salvage: Salvage | None = None
     scrub_failed_s: PointInTime = 0.0
     """When a scrub last ended without a result."""
+    scrub_covered_s: PointInTime = 0.0
+    """If the last scrub skipped segments: when they were last compared."""
     unclean: bool = False
     """The last head may have had writes in flight when it lost the volume, and none has had it
     since. Legs that are recorded as in sync may differ."""

@@ -278,6 +278,7 @@ class LegSpec(SparseRecord):
         "departing": 4,
         "reads_directly": 4,
         "disk": 5,
+        "returned": 7,
     }
 
     extent: ExtentId
@@ -321,6 +322,8 @@ class LegSpec(SparseRecord):
     reads_directly: bool = False
     """Only writes need the head's export server."""
     disk: DiskId | None = None
+    returned: bool = False
+    """It is behind, and lacks only its resync. This is for `status --local`."""
 
     @property
     def wants_write_back(self) -> bool:

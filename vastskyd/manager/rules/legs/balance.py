@@ -9,10 +9,10 @@ from functools import cached_property
 from itertools import chain, islice
 
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
-from vastskyd.manager.rules.legs.move_planner import NO_SPACE, Move, MovePlanner
+from vastskyd.manager.rules.legs.move_planner import NO_SPACE, SHORTAGES, Move, MovePlanner
 from vastskyd.manager.rules.legs.moves import abandon, mark
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
-from vastskyd.manager.state.absences import describe_absences, is_down
+from vastskyd.manager.state.absences import describe_absences, is_down, wiping_note
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.extension import CANCELLED
 from vastskyd.manager.state.leg_status import reachable
@@ -105,9 +105,10 @@ def cancel_moves(context: PlanningContext, job: Job) -> None:
     context.fail_job(job, CancelledError(CANCELLED))
 
 
-def left_out_notes(sweep: Sweep) -> tuple[str, ...]:
+def left_out_notes(context: PlanningContext, sweep: Sweep) -> tuple[str, ...]:
     return tuple(
         f"{join_names(sorted(names))} {'was' if len(names) == 1 else 'were'} left out: {why}"
+        + (wiping_note(context) if why in SHORTAGES else "")
         for why, names in sorted(sweep.left_out.items())
     )
 
@@ -256,7 +257,7 @@ class _Round:
             sweep.examined |= planner.exhausted
         elif sweep.is_quiet:
             what = "no more legs" if job.done_bytes else "no legs"
-            notes = left_out_notes(sweep)
+            notes = left_out_notes(context, sweep)
             context.end_job(job, "; ".join((f"{what} need to move", *notes)))
         elif not moves:
             state.sweep = Sweep()

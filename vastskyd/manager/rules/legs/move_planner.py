@@ -29,6 +29,9 @@ from vastskyd.model.ids import DiskId, ExtentId, NodeId
 GAP = 0.10
 """Disks whose fill levels differ by at most this much count as balanced."""
 NO_SPACE = "its class lacks disks with space and the same sector size on enough hosts and racks"
+_NO_RACK = "no other rack has a suitable disk with enough space"
+_NO_COPY = "a segment with parity needs space for a copy on all its disks"
+SHORTAGES = (NO_SPACE, _NO_RACK, _NO_COPY)
 
 ESTIMATE_STEPS = 8000
 """The limit for a request, which blocks the manager while it is answered."""
@@ -99,7 +102,7 @@ class MovePlanner:
                 if target := self._first_fitting(volume, segment, leg, disks, {}):
                     yield from self._planned(volume, segment, {leg.extent: target})
                 elif disks and not self._is_put_off(volume, segment):
-                    self._leave_out(volume, "no other rack has a suitable disk with enough space")
+                    self._leave_out(volume, _NO_RACK)
 
     def balancing_moves(self) -> Iterator[Move]:
         """Yields moves from the fullest disks to the emptiest of the same class and sector size."""
@@ -249,7 +252,7 @@ class MovePlanner:
         if self._is_put_off(volume, segment):
             return
         if segment.parity is not None and not self._has_space_for_copy(volume, segment, targets):
-            self._leave_out(volume, "a segment with parity needs space for a copy on all its disks")
+            self._leave_out(volume, _NO_COPY)
             return
         for extent, disk in targets.items():
             self.levels.move(extent, disk)

@@ -151,6 +151,11 @@ def _last_scrub_s(volume: Volume) -> float:
     return volume.created_s if volume.scrubbed is None else volume.scrubbed.ended_s
 
 
+def _covered_s(volume: Volume) -> float:
+    """Returns the time since which every segment has been compared."""
+    return volume.scrub_covered_s or _last_scrub_s(volume)
+
+
 def overdue_scrubs(context: PlanningContext, volumes: Iterable[Volume]) -> list[Volume]:
     """Returns those of the volumes that have missed two scheduled scrubs."""
     if not (interval_s := context.policy.scrub_interval_s):
@@ -159,7 +164,7 @@ def overdue_scrubs(context: PlanningContext, volumes: Iterable[Volume]) -> list[
     return [
         volume
         for volume in volumes
-        if _last_scrub_s(volume) < oldest_s
+        if _covered_s(volume) < oldest_s
         and volume.copies > 1
         and LAYOUTS[volume.layout].comparable
         and volume.state is VolumeState.AVAILABLE
@@ -403,7 +408,10 @@ def _finish(context: PlanningContext, volume: Volume, scrub: Scrub) -> None:
         message=text,
     )
     if scrub.checked_bytes:
-        context.records.update(volume, scrub=None, scrubbed=result)
+        is_repeated = volume.scrubbed and {*volume.scrubbed.skipped} & {*scrub.skipped}
+        before_s = _covered_s(volume) if is_repeated else _last_scrub_s(volume)
+        covered_s = before_s if scrub.skipped else 0.0
+        context.records.update(volume, scrub=None, scrubbed=result, scrub_covered_s=covered_s)
         for job in context.running_jobs(JobKind.SCRUB, subject=volume.id):
             context.end_job(job, text)
         message = f"volume {volume.name} is scrubbed: {text}"

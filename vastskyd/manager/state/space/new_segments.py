@@ -13,6 +13,7 @@ from vastskyd.manager.state.absences import (
     absent_nodes,
     absent_spaces,
     describe_absences,
+    wiping_note,
     with_absences,
 )
 from vastskyd.manager.state.context import PlanningContext, placement_policy
@@ -275,7 +276,7 @@ def _place(
             hint += fewer_legs_hint(policy, min(policy.copies - 1, len({s.node for s in spaces})))
         raise NoSpaceError(
             f"cannot allocate {format_size(size_bytes)} in {policy.described} while"
-            f" {describe_absences(context, nodes)}",
+            f" {describe_absences(context, nodes)}{wiping_note(context)}",
             hint=hint,
         ) from error
 
