@@ -39,6 +39,7 @@ interval_h = 0
 start_hours = [23, 0]
 [backup]
 rate_max_kib_s = 128
+unlimited_targets = ["nas"]
 [zeroing]
 rate_max_kib_s = 0
 [smart]

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from vastskyd.config.settings import Backup
 from vastskyd.kernel.backup_units import BackupUnits
 from vastskyd.kernel.subprocesses import Outcome
 from vastskyd.model.backup_access import BackupAccess
@@ -39,7 +40,7 @@ class Systemd:
 
 async def test_run_outlives_the_daemon_and_keeps_no_secret_in_its_files(tmp_path: Path) -> None:
     systemd = Systemd(tmp_path)
-    await BackupUnits(tmp_path, systemd, lambda: 512).start("a-1", GIVEN)
+    await BackupUnits(tmp_path, systemd, lambda _: 512).start("a-1", GIVEN)
     assert '"rate_max_kib_s":512' in (systemd.directory / "input").read_text()
     assert (systemd.with_secret, systemd.secret_files()) == (["access"], [])
     units = BackupUnits(tmp_path, systemd)
@@ -76,3 +77,10 @@ async def test_run_that_did_not_start_can_be_started_again_or_removed(tmp_path: 
     assert not systemd.directory.exists()
     with pytest.raises(InvalidError):
         await units.start("../a", GIVEN)
+
+
+@pytest.mark.parametrize("exempt", [GIVEN.work.target, "another"])
+async def test_a_target_can_be_exempt_from_the_rate_limit(tmp_path: Path, exempt: str) -> None:
+    systemd, limit = Systemd(tmp_path), Backup(rate_max_kib_s=512, unlimited_targets=(exempt,))
+    await BackupUnits(tmp_path, systemd, limit.rate_of).start("a-1", GIVEN)
+    assert ("rate_max" in (systemd.directory / "input").read_text()) == (exempt == "another")

@@ -42,6 +42,7 @@ ALLOWED_VALUES: dict[str, str] = {
     "scrub.interval_h": "hours from 1 to 87600 (ten years), or 0 for never",
     "scrub.start_hours": "a list of hours from 0 to 23, as in start_hours = [22, 23, 0, 1]",
     "backup.rate_max_kib_s": "KiB/s from 128 to 100000000, or 0 for no limit",
+    "backup.unlimited_targets": 'a list of at most 64 names, as in unlimited_targets = ["nas"]',
     "zeroing.rate_max_kib_s": "KiB/s from 1024 to 100000000, or 0 for no background zeroing",
     "smart.interval_s": "seconds from 10 to 604800 (a week), or 0 for never",
     "smart.reallocated": "a number of sectors from 1 to 1000000, or 0 for no warning",
@@ -136,6 +137,10 @@ class Backup(Record):
     """How fast each backup job of this head writes to its target. 0: without a limit."""
 
     rate_max_kib_s: Annotated[int, msgspec.Meta(ge=0, le=100_000_000)] = 0
+    unlimited_targets: Annotated[tuple[str, ...], msgspec.Meta(max_length=64)] = ()
+
+    def rate_of(self, target: str) -> int:
+        return 0 if target in self.unlimited_targets else self.rate_max_kib_s
 
 
 class Zeroing(Record):

@@ -43,7 +43,7 @@ def unit_name(run: str) -> str:
 
 class BackupUnits:
     def __init__(
-        self, runtime_path: Path, run: Run, rate_max_kib_s: Callable[[], int] = int
+        self, runtime_path: Path, run: Run, rate_max_kib_s: Callable[[str], int] = lambda _: 0
     ) -> None:
         self._rate_max_kib_s = rate_max_kib_s
         self._directory = runtime_path / "backups"
@@ -54,8 +54,9 @@ class BackupUnits:
 
     async def start(self, run: str, given: RunInput) -> None:
         unit, directory = unit_name(run), self._directory / run
+        rate_kib_s = self._rate_max_kib_s(given.work.target)
         try:
-            _write(directory, msgspec.structs.replace(given, rate_max_kib_s=self._rate_max_kib_s()))
+            _write(directory, msgspec.structs.replace(given, rate_max_kib_s=rate_kib_s))
             await self._run(("systemctl", "start", unit), _START_TIMEOUT_S)
             (directory / _STARTED_FILE).touch()
         except OSError as error:

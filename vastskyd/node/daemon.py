@@ -222,7 +222,9 @@ class Host:
             disks=LinuxDisks(self._calls),
             smart=LinuxSmart(),
             backups=BackupUnits(
-                config.runtime_path, _run, lambda: self._new_config.backup.rate_max_kib_s
+                config.runtime_path,
+                _run,
+                lambda to: self._new_config.backup.rate_of(to),  # noqa: PLW0108 - it is reloaded
             ),
             peers=hub,
             clock=self._clock,
