@@ -90,6 +90,9 @@ class Hook:
         self._notifier.poll(self._client, now_s)
         return log.read_text().split()
 
+    def message(self) -> str:
+        return json.loads(self.program.with_suffix(".json").read_text())["message"]
+
 
 @pytest.fixture
 def hook(bus_address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hook]:
@@ -150,10 +153,10 @@ def test_lasting_problems_are_sent_once(
 def test_a_short_outage_gets_an_all_clear(cluster: FakeCluster, hook: Hook) -> None:
     hook.poll()
     cluster.events = [event(1000, "node-unreachable"), event(1001, "leg-lost")]
-    assert hook.poll(10) == ["node-unreachable", "leg-lost"]
+    assert hook.poll(10) == ["node-unreachable"]
     assert hook.poll(70) == ["node-unreachable-resolved"]
     sent = json.loads(hook.program.with_suffix(".json").read_text())
-    assert (sent["severity"], sent["message"]) == ("info", "resolved: 'é")
+    assert (sent["severity"], sent["message"]) == ("info", "resolved: 'é | earlier: 'é")
 
 
 def test_no_all_clear_while_problems_may_be_hidden(
@@ -194,13 +197,13 @@ def test_another_file_is_not_overwritten_with_the_cursor(run: Run, hook: Hook) -
 
 def test_lost_legs_share_a_notification(cluster: FakeCluster, hook: Hook) -> None:
     hook.poll()
-    kinds = ["leg-lost", "disk-failed"] * 2
+    kinds = ["leg-lost", "disk-warning"] * 2
     cluster.events = [event(number, kind) for number, kind in enumerate(kinds, 1000)]
-    assert hook.poll(10) == ["leg-lost", "disk-failed", "disk-failed"]
+    assert (hook.poll(10), hook.poll(130)) == (["disk-warning"] * 2, ["leg-lost"])
     for number, name in enumerate("aab", 2000):
         cluster.events += [replace(event(number, "leg-lost"), subject=name, message=name)]
         assert hook.poll(number) == []
-    assert [hook.poll(now_s) for now_s in (3610, 9000)] == [["leg-lost"], []]
+    assert [hook.poll(now_s) for now_s in (3730, 9000)] == [["leg-lost"], []]
     sent = json.loads(hook.program.with_suffix(".json").read_text())
     assert sent["message"].startswith("a | b | 1 more")
     hook.restart()
@@ -222,3 +225,45 @@ def test_volumes_share_a_notification_and_its_all_clear(
     assert json.loads(hook.program.with_suffix(".json").read_text())["subject"] == "a"
     early, late = sent("b", 300), sent("b", 400 + delay_s)
     assert (early, late) == (([], [kind]) if delay_s else ([kind], []))
+
+
+def test_held_events_outlast_a_restart(cluster: FakeCluster, hook: Hook) -> None:
+    hook.poll()
+    cluster.events = [event(1000, "leg-lost"), event(1001, "other")]
+    for expected in (["other"], ["leg-lost"], []):
+        assert hook.poll() == expected
+        hook.restart()
+    hook.cursor.with_suffix(".held").write_bytes(b"[\xff")
+    hook.restart()
+    assert hook.poll() == []
+
+
+def test_an_incident_combines_its_warnings_but_not_its_errors(
+    cluster: FakeCluster, hook: Hook, problems: Callable[..., None]
+) -> None:
+    hook.poll()
+    cluster.events = [event(1000, "leg-lost")]
+    assert hook.poll(0) == []
+    cause = "node-unreachable"
+    warnings = dict.fromkeys((cause, "manager-away"), "warning")
+    problems(**warnings, stalled="error")
+    cluster.events += [event(1001, cause), event(1002, "head-fenced"), event(1003, cause)]
+    assert hook.poll(10) == [cause]
+    assert hook.message() == "'é | currently: manager-away|x | earlier: 'é"
+    assert [hook.poll(now_s) for now_s in (70, 900, 910)] == [["stalled"], [], [cause]]
+    problems(**warnings, stalled="error", **{"volume-degraded": "warning"})
+    times_s = (1000, 80_000, 90_000, 200_000)
+    assert [hook.poll(now_s) for now_s in times_s] == [[], [], [cause], []]
+    problems(stalled="error", **{"volume-degraded": "warning"})
+    assert hook.poll(201_000) == [f"{cause}-resolved"]
+    assert "currently: volume-degraded" in hook.message()
+    assert (hook.poll(202_000), hook.poll(205_000)) == ([], ["volume-degraded"])
+
+
+def test_an_undelivered_problem_is_sent_again(
+    cluster: FakeCluster, hook: Hook, problems: Callable[..., None]
+) -> None:
+    problems(fails="error")
+    assert [len(hook.poll(now_s)) for now_s in (0, 60, 3000)] == [0, 2, 0]
+    hook.program.write_text(PROGRAM.replace("exit 1", "exit 0"))
+    assert (hook.poll(4000), hook.poll(9000)) == (["fails"], [])

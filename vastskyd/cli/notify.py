@@ -3,7 +3,9 @@
 import os
 import subprocess
 import time
+from collections.abc import Iterable
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 
 import msgspec
@@ -31,9 +33,21 @@ _COMBINED = (
     *_PACED, "attach-failed", "backup-failed", "cache-lost", "leg-damaged", "mending-failed",
     "move-failed", "sector-repaired", "snapshot-failed", "standby-failed", "use-revoked",
 )  # fmt: skip
+# An incident lasts from the notification of one of these problems until its all-clear.
+_CAUSES = ("node-unreachable", "disk-missing", "disk-failed", "disk-hung", "manager-away")
+# During an incident, these warnings are only added to the notifications of its cause.
+_EFFECTS = (
+    *_PACED, "backup-late", "failover-missing", "manager-away", "manager-changed",
+    "rebuild-lacks-space", "use-revoked",
+)  # fmt: skip
+_CAUSE_WAIT_S = 2 * LASTING_S  # heads notice a failure before the manager does
+SUMMARY_S = 900.0  # by default, the rebuild has begun by then
+_SUMMARY_AGAIN_S = 86_400.0
 _QUOTED_MAX = 20
 _HELD_MAX = 10_000
 
+_Key = tuple[str, str]
+"""The kind and subject of a problem or an event."""
 _Cursor = tuple[int, float]
 """An event's number and time. Numbers are reused after the database was restored or rebuilt."""
 
@@ -42,14 +56,16 @@ class Notifier:
     def __init__(self, program: Path, wanted: requests.ListEvents, file: Path | None) -> None:
         self._program, self._wanted, self._file = program.absolute(), wanted, file
         self._cursor: _Cursor | None = None
-        # All are keyed by kind and subject. `_open` has the messages of the problems that were
-        # sent, and when each was last seen. `_reported` has the subject of their notification.
-        self._since_s: dict[tuple[str, str], float] = {}
-        self._reported: dict[tuple[str, str], str] = {}
-        self._open: dict[tuple[str, str], tuple[str, float]] = {}
+        self._problems: dict[_Key, Event] = {}
+        self._since_s: dict[_Key, float] = {}
+        # The problems that were sent: their notification, and when each was last seen.
+        self._open: dict[_Key, tuple[Event, float]] = {}
         # By kind: when the next notification may be sent, and the events that wait for it.
         self._next_s: dict[str, float] = {}
         self._held: dict[str, list[Event]] = {}
+        # When the incident's next summary may be sent, and the problems that it has mentioned.
+        self._summary_s = 0.0
+        self._mentioned: set[_Key] = set()
         with suppress(OSError), program.open("rb") as script:
             if (first := script.readline(256)).startswith(b"#!") and first.endswith(b"\r\n"):
                 hint = f"convert it: `sed -i 's/\\r$//' {program}`"
@@ -62,6 +78,9 @@ class Notifier:
         except (OSError, msgspec.DecodeError) as error:
             message = f"cannot read the cursor in {file}: {error}"
             raise InvalidError(message, hint="name a file that does not exist yet") from None
+        self._saved = self._load_held()
+        for event in self._saved:
+            self._held.setdefault(event.kind, []).append(event)
 
     def run(self) -> None:
         with Client(may_start=False) as client:
@@ -77,9 +96,9 @@ class Notifier:
         say(f"{self._program} accepted a test notification")
 
     def poll(self, client: Client, now_s: float) -> None:
-        is_complete = False
+        is_complete, events = False, []
         try:
-            self._send_events(client, now_s)
+            events = self._new_events(client)
             found = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus).worst_problems
             is_complete = len(found) < views.WORST_MAX or found[-1].severity is Severity.INFO
         except VastskyError as error:
@@ -87,103 +106,162 @@ class Notifier:
             found = (views.Problem(kind=kind, severity=Severity.ERROR, message=message),)
         levels = list(Severity)[list(Severity).index(self._wanted.severity) :]
         problems = {(each.kind, each.subject): each for each in found if each.severity in levels}
+        self._problems = {key: _event(p.severity, *key, p.message) for key, p in problems.items()}
         self._since_s = {key: self._since_s.get(key, now_s) for key in problems}
-        self._send_held(now_s)
-        for key in self._reported.keys() - problems.keys() - self._open.keys():
-            del self._reported[key]
-        self._send_problems(problems, now_s)
-        for key, problem in problems.items():
-            if key in self._reported:
-                self._open[key] = self._open.get(key, (problem.message,))[0], now_s
-        for (kind, subject), (message, seen_s) in list(self._open.items()):
-            is_grouped = kind == "volume-degraded" and any(each.volumes for each in found)
-            if is_grouped or not (is_complete or kind == "cluster-unreachable"):
-                self._open[kind, subject] = message, now_s
+        self._send_events(events, now_s)
+        self._send_problems(problems.values(), now_s)
+        for key, (sent, seen_s) in list(self._open.items()):
+            is_grouped = sent.kind == "volume-degraded" and any(each.volumes for each in found)
+            is_hidden = is_grouped or not (is_complete or sent.kind == "cluster-unreachable")
+            if key in problems or is_hidden:
+                self._open[key] = sent, now_s
             elif now_s - seen_s >= LASTING_S:
-                self._resolve(kind, subject)
+                self._resolve(key, now_s)
+        self._send_summary(now_s)
+        self._send_held(now_s)
+        self._save_held()
 
-    def _send_problems(self, problems: dict[tuple[str, str], views.Problem], now_s: float) -> None:
+    # --- problems -------------------------------------------------------------------------
+
+    def _is_unsent(self, key: _Key, now_s: float) -> bool:
+        return key not in self._open and now_s - self._since_s[key] >= LASTING_S
+
+    def _send_problems(self, problems: Iterable[views.Problem], now_s: float) -> None:
         groups: dict[tuple[str, Severity, str], list[Event]] = {}
-        for key, each in problems.items():
-            has_lasted = now_s - self._since_s[key] >= LASTING_S
-            if has_lasted and key not in self._reported and self._may_send(each.kind, now_s):
+        for each in sorted(problems, key=lambda p: (p.kind in _EFFECTS, p.kind not in _CAUSES)):
+            if self._is_unsent(key := (each.kind, each.subject), now_s):
                 own = "" if each.subject_type is views.SubjectType.VOLUME else each.subject
-                group = groups.setdefault((each.kind, each.severity, own), [])
-                group.append(_event(each.severity, *key, each.message))
+                groups.setdefault((each.kind, each.severity, own), []).append(self._problems[key])
         for group in groups.values():
-            message = self._report(group, now_s)
-            self._open |= {(each.kind, each.subject): (message, now_s) for each in group}
+            if self._may_send(group[0].kind, now_s):
+                self._report(group, now_s)
 
-    def _resolve(self, kind: str, subject: str) -> None:
+    def _resolve(self, key: _Key, now_s: float) -> None:
         """Problems that were sent together get one all-clear, when the last of them has ended."""
-        message, _ = self._open.pop((kind, subject))
-        sent_as = self._reported.pop((kind, subject))
-        if not any(key[0] == kind and self._reported[key] == sent_as for key in self._open):
-            self._send(_event(Severity.INFO, f"{kind}-resolved", sent_as, f"resolved: {message}"))
+        sent, _ = self._open.pop(key)
+        if any(_key(other) == _key(sent) for other, _ in self._open.values()):
+            return
+        message = f"resolved: {sent.message}"
+        all_clear = _event(Severity.INFO, f"{sent.kind}-resolved", sent.subject, message)
+        if sent.kind in _CAUSES:
+            self._send_with_effects(all_clear)
+            self._next_s |= dict.fromkeys(_EFFECTS, now_s + PACE_S)  # resyncs and backups catch up
+        else:
+            self._send(all_clear)
 
-    def _send_events(self, client: Client, now_s: float) -> None:
+    # --- incidents ------------------------------------------------------------------------
+
+    def _cause(self) -> Event | None:
+        """Returns the notification of the latest incident that has not ended."""
+        causes = [sent for sent, _ in self._open.values() if sent.kind in _CAUSES]
+        return causes[-1] if causes else None
+
+    def _send_summary(self, now_s: float) -> None:
+        """It has the cause's kind and subject, so that the cause's all-clear applies to it."""
+        if (cause := self._cause()) is None or now_s < self._summary_s:
+            return
+        new = (key for key in self._problems.keys() - self._mentioned if key[0] in _EFFECTS)
+        if self._held or any(self._is_unsent(key, now_s) for key in new):
+            is_sent = self._send_with_effects(_event(cause.severity, *_key(cause), cause.message))
+            self._summary_s = now_s + (_SUMMARY_AGAIN_S if is_sent else PACE_S)
+
+    def _send_with_effects(self, event: Event) -> bool:
+        kinds = {*_EFFECTS} - {event.kind}
+        current = [each for each in self._problems.values() if each.kind in kinds]
+        parts = [event.message, *([f"currently: {_quoted(current)}"] if current else [])]
+        parts += [f"earlier: {_quoted(each)}" for each in self._held.values()]
+        if is_sent := self._send(msgspec.structs.replace(event, message=" | ".join(parts))):
+            self._held, self._mentioned = {}, set(map(_key, current))
+        return is_sent
+
+    # --- events ---------------------------------------------------------------------------
+
+    def _new_events(self, client: Client) -> list[Event]:
         last = client.ask(msgspec.structs.replace(self._wanted, limit=1), views.EventList).events
         newest = (last[0].number, last[0].time_s) if last else (0, 0.0)
         if self._cursor is None:
             self._advance(newest)
-        elif self._cursor != newest:
-            number, time_s = self._cursor
-            events = client.ask(self._wanted, views.EventList).events
-            is_same_log = any((each.number, each.time_s) == self._cursor for each in events)
-            new = [
-                e for e in events if e.number > number or (not is_same_log and e.time_s > time_s)
-            ]
-            groups: dict[tuple[str, Severity], list[Event]] = {}
-            for event in new:
-                groups.setdefault((event.kind, event.severity), []).append(event)
-            for event in new:
-                if event.kind not in _COMBINED:
-                    self._report([event], now_s)
-                elif group := groups.pop((event.kind, event.severity), []):
-                    self._held.setdefault(event.kind, []).extend(group)
-                    self._send_held(now_s)
-                self._advance((event.number, event.time_s))
-                if event.kind in _BEGINNINGS:
-                    self._open[event.kind, event.subject] = event.message, now_s
+        if self._cursor is None or self._cursor == newest:
+            return []
+        number, time_s = self._cursor
+        events = client.ask(self._wanted, views.EventList).events
+        is_same_log = any((each.number, each.time_s) == self._cursor for each in events)
+        return [e for e in events if e.number > number or (not is_same_log and e.time_s > time_s)]
+
+    def _send_events(self, events: list[Event], now_s: float) -> None:
+        groups: dict[tuple[str, Severity], list[Event]] = {}
+        for event in events:
+            groups.setdefault((event.kind, event.severity), []).append(event)
+        for event in events:
+            kind = event.kind
+            group = groups.pop((kind, event.severity), []) if kind in _COMBINED else [event]
+            # Each new leader reports an absent host again.
+            is_repeated = kind == "node-unreachable" and _key(event) in self._open
+            if group and (kind in _EFFECTS or is_repeated):
+                if kind in _EFFECTS and kind not in self._held:
+                    self._next_s[kind] = max(self._next_s.get(kind, 0), now_s + _CAUSE_WAIT_S)
+                self._held.setdefault(kind, []).extend(group)
+            elif group:
+                self._report(group, now_s)
+            self._save_held()
+            self._advance((event.number, event.time_s))
 
     def _send_held(self, now_s: float) -> None:
-        for kind, held in list(self._held.items()):
-            if self._may_send(kind, now_s) or len(held) >= _HELD_MAX:
+        for kind in list(self._held):
+            is_due = not self._cause() and self._may_send(kind, now_s)
+            if kind in self._held and (is_due or len(self._held[kind]) >= _HELD_MAX):
                 self._report(self._held.pop(kind), now_s)
 
     def _may_send(self, kind: str, now_s: float) -> bool:
-        return now_s >= self._next_s.get(kind, now_s)
+        return now_s >= self._next_s.get(kind, now_s) and not (kind in _EFFECTS and self._cause())
 
-    def _report(self, events: list[Event], now_s: float) -> str:
-        """Sends one notification for events of one kind, and returns its message."""
-        first = events[0]
-        by_subject: dict[str, str] = {}
-        for each in events:
-            by_subject.setdefault(each.subject, each.message)
-            self._reported[each.kind, each.subject] = first.subject
-        quoted = list(by_subject.values())[:_QUOTED_MAX]
-        if more := len(events) - len(quoted):
-            quoted.append(f"{more} more: see `vastskyctl events`")
-        if first.kind in _PACED:
-            self._next_s[first.kind] = now_s + PACE_S
-        self._send(msgspec.structs.replace(first, message=(message := " | ".join(quoted))))
-        return message
+    def _report(self, events: list[Event], now_s: float) -> None:
+        """Sends one notification for events of one kind. If that fails, lasting problems among them
+        are sent again later."""
+        sent = msgspec.structs.replace(events[0], message=_quoted(events))
+        if sent.kind in _PACED:
+            self._next_s[sent.kind] = now_s + PACE_S
+        if sent.kind in _CAUSES:
+            self._summary_s = now_s + SUMMARY_S
+        is_sent = self._send_with_effects(sent) if sent.kind in _CAUSES else self._send(sent)
+        for key in map(_key, events):
+            if not is_sent:
+                self._since_s[key] = now_s + PACE_S
+            elif key in self._problems or sent.kind in _BEGINNINGS:
+                self._open[key] = sent, now_s
+
+    # --- files and the program ------------------------------------------------------------
 
     def _advance(self, cursor: _Cursor) -> None:
         self._cursor = cursor
-        try:
-            with new_file(str(self._file or os.devnull)) as output:
-                output.write(msgspec.json.encode(cursor))
-        except OSError as error:  # a full system disk must not stop notifications
-            say(f"cannot write {self._file}: {error.strerror}", err=True)
+        _write(str(self._file or os.devnull), cursor)
 
-    def _send(self, event: Event) -> None:
+    def _held_file(self) -> str:
+        """The cursor's own file has to remain readable for release 0.8.0."""
+        return f"{self._file}.held" if self._file and self._file.is_file() else os.devnull
+
+    def _load_held(self) -> list[Event]:
+        try:
+            content = Path(self._held_file()).read_bytes()
+            return msgspec.json.decode(content or b"[]", type=list[Event])
+        except (OSError, ValueError, msgspec.DecodeError) as error:
+            if not isinstance(error, FileNotFoundError):
+                say(f"cannot read {self._held_file()}: {error}", err=True)
+            return []
+
+    def _save_held(self) -> None:
+        if (held := list(chain(*self._held.values()))) != self._saved:
+            self._saved = held
+            _write(self._held_file(), held)
+
+    def _send(self, event: Event) -> bool:
         for delay_s in ATTEMPT_DELAYS_S:
             time.sleep(delay_s)
             if (status := self._run(event)) == 0:
-                return
+                return True
             say(f"{self._program} failed with status {status} for {event.kind}", err=True)
         say(f"not delivered: {event.message}", err=True)
+        return False
 
     def _run(self, event: Event) -> int:
         members = msgspec.structs.asdict(event).items()
@@ -192,6 +270,28 @@ class Notifier:
         argv = ("timeout", "--verbose", "--kill-after=5", str(PROGRAM_LIMIT_S), self._program)
         line = msgspec.json.encode(event) + b"\n"
         return subprocess.run(argv, input=line, env=variables, check=False).returncode
+
+
+def _key(event: Event) -> _Key:
+    return event.kind, event.subject
+
+
+def _quoted(events: list[Event]) -> str:
+    firsts: dict[_Key, str] = {}
+    for each in events:
+        firsts.setdefault(_key(each), each.message)
+    quoted = list(firsts.values())[:_QUOTED_MAX]
+    if more := len(events) - len(quoted):
+        quoted.append(f"{more} more: see `vastskyctl events`")
+    return " | ".join(quoted)
+
+
+def _write(name: str, value: object) -> None:
+    try:
+        with new_file(name) as output:
+            output.write(msgspec.json.encode(value))
+    except OSError as error:  # a full system disk must not stop notifications
+        say(f"cannot write {name}: {error.strerror}", err=True)
 
 
 def _event(severity: Severity, kind: str, subject: str, message: str) -> Event:
