@@ -30,7 +30,7 @@ from vastskyd.manager.rules.hosts.ages import copies_on, describe_copy
 from vastskyd.manager.rules.hosts.certificates import certificate_problems
 from vastskyd.manager.rules.hosts.disk_discovery import ADD_DISKS, was_missed
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note
-from vastskyd.manager.rules.hosts.managers import managers_of
+from vastskyd.manager.rules.hosts.managers import has_substitute, managers_of
 from vastskyd.manager.rules.hosts.nodes import STANDBY_HINT
 from vastskyd.manager.rules.legs.bad_sectors import damage_notes
 from vastskyd.manager.rules.legs.hung_disks import hung_s
@@ -46,7 +46,12 @@ from vastskyd.manager.state.absences import (
 from vastskyd.manager.state.context import PlanningContext, disk_name, names_of, segment_name
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
-from vastskyd.manager.state.kept_legs import discard_command, has_kept_legs, last_copy_note
+from vastskyd.manager.state.kept_legs import (
+    discard_command,
+    has_kept_legs,
+    kept_note,
+    last_copy_note,
+)
 from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.node_status import NodeStatus, route_faults, unreachable_hint
 from vastskyd.manager.state.services import service_report
@@ -55,7 +60,7 @@ from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.manager.state.space.racks import in_too_few_racks
 from vastskyd.manager.state.space.shortage import join_names, list_names
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
-from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
+from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, ExtentState
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
@@ -132,6 +137,8 @@ def _of_managers(context: PlanningContext) -> Iterator[Problem]:
     if away := [node for node in down if not context.node_status[node].online]:
         message = f"{len(away)} of {len(managers)} managers unreachable ({', '.join(away)}){risk}"
         hint = "start it, or name all managers without it: `vastskyctl cluster set --manager NODE`"
+        if not has_substitute(context, away[0]):  # two managers would be refused
+            hint = "start it; if it is lost permanently, add another host"
         yield Problem(kind="manager-away", severity=Severity.WARNING, message=message, hint=hint)
     for node in managers:
         status = context.node_status[node]
@@ -390,6 +397,8 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
             message = f"disk {disk.id} is {disk.state}; its replacement is at its path {name}"
             found, is_gone = msgspec.structs.replace(found, message=message), True
             hint = f"retire the old disk: `vastskyctl disk retire {disk.id}`"
+        elif disk.state is not DiskState.UNSEEN and _is_unneeded(context, disk):
+            hint, is_gone = f"no volume needs it; retire it: `vastskyctl disk retire {name}`", True
         hint = str(last_copy_note(context, disk)) or (hint if is_gone else "")
         yield msgspec.structs.replace(found, hint=hint)
         return
@@ -415,6 +424,12 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
     elif disk.slow:
         message = f" is slow{_latency_note(context, disk)}"
         yield problem("disk-slow", Severity.WARNING, message)
+
+
+def _is_unneeded(context: PlanningContext, disk: Disk) -> bool:
+    extents = context.records.extents_on(disk.id)
+    is_empty = all(each.state is ExtentState.RELEASED for each in extents)
+    return is_empty and not kept_note(context, disk)
 
 
 def _latency_note(context: PlanningContext, disk: Disk) -> str:
