@@ -179,9 +179,12 @@ async def test_disk_with_data_but_no_signature_is_not_touched(
     assert [job.state for job in jobs] == [JobState.FAILED] * TRIES_MAX
     (refused,) = await said(cluster, "disk-refused")
     assert refused.message.endswith(f"; on s1: to enrol it anyway: `vastskyctl disk enrol {PATH}`")
+    assert f"auto_enroll has given up on s1:{PATH}" in str((await cluster.status()).notes)
     # Asked for, it is taken: no signature is on it.
     await cluster.do(requests.EnrolDisk(node=NodeId("s1"), path=PATH))
     assert media.is_member()
+    await settle(cluster)
+    assert "auto_enroll" not in str((await cluster.status()).notes)
 
 
 @simulated(lambda: SimCluster(96))

@@ -113,6 +113,7 @@ async def test_open_volume_follows_later_in_the_maintenance(cluster: SimCluster,
     cluster.world.hosts[OLD].mount("db")
     job = await cluster.do(r.MaintainNode(node=OLD))
     (first,) = await new_heads(cluster, ["log"])
+    assert "; db could not be moved away" in str((await cluster.status()).notes)
     await skip(cluster, 5400)
     cluster.world.hosts[OLD].unmount("db")
     await LATER[move](cluster)

@@ -32,6 +32,7 @@ from vastskyd.manager.derived.space import space_of, total
 from vastskyd.manager.derived.versions import version_notes, version_of
 from vastskyd.manager.derived.volume_errors import faulty_volumes
 from vastskyd.manager.derived.volume_views import count_attached
+from vastskyd.manager.rules.hosts.disk_discovery import refusal_notes
 from vastskyd.manager.rules.hosts.disks import flush_notes
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenance_notes
 from vastskyd.manager.rules.legs.transport_changes import count_transports
@@ -198,6 +199,7 @@ def _notes(context: PlanningContext, blocking: str) -> tuple[str, ...]:
         *flush_notes(context),
         *network_notes(context),
         *unreached_notes(context),
+        *refusal_notes(context),
         *maintenance_notes(context),
         *(note for each in context.extensions for note in each.notes(context)),
     )

@@ -9,6 +9,7 @@ import msgspec
 from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
 from vastskyd.manager.state.context import PlanningContext, disk_name
 from vastskyd.manager.state.new_ids import new_disk_id
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.manager_records import Candidate, Retired
@@ -207,6 +208,13 @@ def refused_automatic(context: PlanningContext, disk: Disk, error: VastskyError)
         )
         message += f"; {error.hint}" if error.hint else ""
         context.event(Severity.WARNING, "disk-refused", disk.id, message)
+
+
+def refusal_notes(context: PlanningContext) -> Iterator[str]:
+    known = context.records.candidates.values()
+    if names := sorted(each.key for each in known if each.tries >= TRIES_MAX):
+        see = "`vastskyctl disk list --all` shows why"
+        yield f"auto_enroll has given up on {join_names(names)}; {see}"
 
 
 def remember_retired(context: PlanningContext, disk: Disk) -> None:

@@ -23,6 +23,7 @@ from vastskyd.manager.state.absences import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts, first_report_left_s
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import joined
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.maintenance import DEPARTURE_S, Maintenance
@@ -172,10 +173,16 @@ def maintenance_notes(context: PlanningContext) -> tuple[str, ...]:
     """Returns a sentence for each node in maintenance that is online (others are problems), and for
     the work that it pauses."""
     return tuple(
-        f"node {node.id} is {maintenance_note(context, node)}"
+        f"node {node.id} is {maintenance_note(context, node)}{_unmoved_note(context, node)}"
         for node in context.records.nodes.values()
         if node.maintenance is not None and context.node_status[node.id].online
     ) + paused_change_notes(context)
+
+
+def _unmoved_note(context: PlanningContext, node: Node) -> str:
+    stays = node.maintenance.stays if node.maintenance else {}
+    names = sorted(volume.name for volume in attached_to(context, node) if volume.id in stays)
+    return f"; {join_names(names)} could not be moved away" if names else ""
 
 
 def maintenance_progress(context: PlanningContext, job: Job) -> tuple[int, str]:
