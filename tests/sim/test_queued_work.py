@@ -72,6 +72,17 @@ async def problems(cluster: SimCluster) -> dict[str, str]:
     return {each.kind: each.message for each in (await cluster.status()).worst_problems}
 
 
+@simulated(lambda: SimCluster(1, all_roles(2), policy=SLOW))
+async def test_a_move_within_a_host_is_no_problem(cluster: SimCluster) -> None:
+    await cluster.create("v", 16 * MIB)
+    await cluster.attach("v", "n1")
+    leg = (await cluster.volume("v")).segments[0].legs[0]
+    await cluster.start_job(requests.RetireDisk(disk=leg.disk))
+    await asyncio.sleep(5)
+    assert len(cluster.state_of("v").segments[0].legs) == 3
+    assert "copies-together" not in await problems(cluster)
+
+
 @simulated(slow)
 async def test_a_scrub_queues_for_hours(cluster: SimCluster) -> None:
     await two_volumes(cluster)

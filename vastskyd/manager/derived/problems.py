@@ -486,6 +486,8 @@ def _legs_on_one_host(context: PlanningContext, volume: Volume) -> list[str]:
     messages = []
     for segment in volume.active_segments():
         nodes = [context.node_of(leg.extent) for leg in segment.legs]
+        if len({*nodes} - {None}) >= volume.copies_of(segment):
+            continue  # a move between a host's disks adds a leg there
         for node in sorted({node for node in nodes if node is not None and nodes.count(node) > 1}):
             messages.append(
                 f"volume {volume.name}, {segment_name(volume, segment)}:"
