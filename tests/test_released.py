@@ -546,6 +546,8 @@ def test_a_manager_of_the_release_reads_todays_records(
     # It compares no ages. The next newer manager takes them from the disks, and starts a new term.
     of_ages = r"\.(disks\.\w+\.generation|generation\.manager\.terms)$"
     dropped = [each for each in dropped if not re.search(of_ages, each)]
+    # Without these, only the wall clock ends a maintenance, and a partial scrub is overdue later.
+    dropped = [each for each in dropped if not each.endswith((".for_s", ".scrub_covered_s"))]
     assert [
         each for each in dropped if not re.search(r"\.disks\.\w+\.(disk_class|flush)$", each)
     ] == []

@@ -77,7 +77,7 @@ async def test_a_move_within_a_host_is_no_problem(cluster: SimCluster) -> None:
     await cluster.create("v", 16 * MIB)
     await cluster.attach("v", "n1")
     leg = (await cluster.volume("v")).segments[0].legs[0]
-    await cluster.start_job(requests.RetireDisk(disk=leg.disk))
+    await cluster.start_job(requests.RetireDisk(disk=f"{leg.node}:{leg.disk_path}"))
     await asyncio.sleep(5)
     assert len(cluster.state_of("v").segments[0].legs) == 3
     assert "copies-together" not in await problems(cluster)

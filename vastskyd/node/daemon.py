@@ -222,9 +222,7 @@ class Host:
             disks=LinuxDisks(self._calls),
             smart=LinuxSmart(),
             backups=BackupUnits(
-                config.runtime_path,
-                _run,
-                lambda to: self._new_config.backup.rate_of(to),  # noqa: PLW0108 - it is reloaded
+                config.runtime_path, _run, lambda to: self._new_config.backup.rate_of(target=to)
             ),
             peers=hub,
             clock=self._clock,

@@ -8,6 +8,7 @@ from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.hosts.cluster_stop import follow_stop
 from vastskyd.manager.rules.hosts.move_queue import due_volumes
 from vastskyd.manager.rules.hosts.switch_off import (
+    attached_to,
     legs_of,
     move_single_copies,
     obstacles,
