@@ -4,6 +4,7 @@ Sizes and schedules are real. Copies are accelerated, and the clocks skip the id
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -21,6 +22,7 @@ from tests.sim.fixtures.administrator import (
     commands_in,
 )
 from tests.sim.fixtures.hosts import shut_down, skip
+from vastskyd.head.scrubber import Scrubber
 from vastskyd.manager.rules.legs import scrub
 from vastskyd.model.api import requests
 from vastskyd.model.units import GIB
@@ -191,6 +193,7 @@ def test_a_quarter_of_a_year(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         await set_up(office := Office(1), password)
         for number in range(1, 13):  # the shortage adds a week
             await week(office)
+            assert max(starts.values(), default=0) <= 5, "scrubs keep displacing each other"
             if number in CALENDAR:
                 await CALENDAR[number](office)
         assert not office.mailbox.received
@@ -200,6 +203,12 @@ def test_a_quarter_of_a_year(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
             await office.checker.read_all(office.attached_on(name), name)
         office.world.check()
 
+    def counted(scrubber, volume, spec, segment) -> None:
+        starts[volume.id, spec.scrub] += 1
+        begin(scrubber, volume, spec, segment)
+
+    starts, begin = Counter(), Scrubber._begin
+    monkeypatch.setattr(Scrubber, "_begin", counted)
     monkeypatch.setattr(scrub, "WAIT_MAX_S", scrub.WAIT_MAX_S / SPEED)
     monkeypatch.setattr(scrub, "_REQUEUE_S", scrub._REQUEUE_S / SPEED)
     (password := tmp_path / "password").write_text("a password\n")

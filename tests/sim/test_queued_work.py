@@ -4,6 +4,7 @@ import asyncio
 import re
 import time
 from contextlib import suppress
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
@@ -94,6 +95,19 @@ async def test_a_scrub_queues_for_hours(cluster: SimCluster) -> None:
     assert shown.message.startswith("waits: its disks are busy")
     cluster.world.kill_daemon("n1")  # a short obstacle after the long wait
     await cluster.until("it is scrubbed", 120, lambda: cluster.state_of("w").scrubbed)
+
+
+@simulated(slow)
+async def test_a_late_report_does_not_reorder_scrubs(cluster: SimCluster) -> None:
+    await two_volumes(cluster)
+    for name in "vw":
+        await cluster.start_job(requests.ScrubVolume(volume=name))
+        await asyncio.sleep(1)
+    context, first = cluster.members["n1"].manager._current._context(), cluster.state_of("v")
+    reports = {"v": None, "w": scrub._scrub_status(context, first)}
+    assert reports["w"]
+    with patch.object(scrub, "_scrub_status", lambda _, volume: reports[volume.name]):
+        assert scrub.admitted_scrubs(context, {}) == {first.id}
 
 
 @pytest.mark.long

@@ -66,6 +66,13 @@ MUTANTS = (
         "tests/kernel/test_thin_pools.py::test_expired_freeze_is_repeated",
     ),
     mutant(
+        "progress-scrubs-displace-each-other",
+        "late reports make the scrubs of two heads restart each other",
+        "vastskyd/manager/rules/legs/scrub.py",
+        ("return is_queued or ", "return "),
+        "tests/sim/test_queued_work.py::test_a_late_report_does_not_reorder_scrubs",
+    ),
+    mutant(
         "progress-hidden-mount-is-not-synced",
         "a snapshot lacks the cached data of a file system that cannot be reached",
         "vastskyd/kernel/devicemapper/freeze.py",

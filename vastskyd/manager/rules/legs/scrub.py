@@ -211,7 +211,10 @@ def admitted_scrubs(
     def order(volume: Volume) -> tuple[bool, bool, float, VolumeId]:
         job = None if volume.scrub is None else context.records.jobs.get(volume.scrub.job)
         user, started_s = ("", 0.0) if job is None else (job.started_by, job.started_s)
-        return _scrub_status(context, volume) is None, not user, started_s, volume.id
+        # A late report of a withdrawn scrub must not displace its successor, which would do the
+        # same in turn.
+        is_queued = bool(volume.scrub and volume.scrub.waits_since_s)
+        return is_queued or _scrub_status(context, volume) is None, not user, started_s, volume.id
 
     budget = CopyBudget(context, rebuilds.values())
     queue = sorted(_ready_scrubs(context), key=order)
