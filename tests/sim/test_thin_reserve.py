@@ -1,15 +1,18 @@
 """The snapshots of one volume leave space for the other thin volumes."""
 
 import asyncio
+import re
 
 import pytest
 from msgspec.structs import replace
 
 from tests.sim.cluster import POLICY, SimCluster
+from tests.sim.fixtures.hosts import skip
 from tests.sim.fixtures.pools import TWO_STORES, problems
 from tests.sim.fixtures.snapshots import HEAD
 from tests.sim.shapes import simulated
 from tests.tiers import long_except
+from vastskyd.manager.state.pools import allocated
 from vastskyd.model.api import requests
 from vastskyd.model.units import MIB
 
@@ -90,3 +93,29 @@ async def test_full_disks_are_compacted_with_one_copy(cluster: SimCluster) -> No
     await asyncio.sleep(30)
     await cluster.do(requests.SetCopies(volume="busy", copies=2))
     await create(cluster, "new", 250)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("event", ["attach", "restart", "repair"])
+@simulated(site)
+async def test_the_reserve_outlasts_an_attachment(cluster: SimCluster, event: str) -> None:
+    await create(cluster, "busy", 500, thin=True)
+    await create(cluster, "other", 200, thin=True)
+    await exhaust(cluster)
+    left = re.search(r"busy: its pool has (\d+)", await problems(cluster))
+    for grain in range(int(left[1]) - 8):
+        await cluster.world.hosts[HEAD].write("busy", BUSY_MIB + grain, 1)
+    await asyncio.sleep(20)
+    before = allocated(cluster.state_of("busy").segments).data_bytes
+    if event == "restart":
+        cluster.world.kill_daemon(HEAD)
+    else:
+        await cluster.detach("busy")
+        await asyncio.sleep(10)
+        if event == "attach":
+            await cluster.attach("busy", HEAD)
+        else:
+            await skip(cluster, POLICY.scrub_interval_s)
+            await cluster.until("it is scrubbed", 900, lambda: cluster.state_of("busy").scrubbed)
+    await asyncio.sleep(45)
+    assert allocated(cluster.state_of("busy").segments).data_bytes == before

@@ -40,6 +40,13 @@ MUTANTS = (
         "tests/sim/test_thin_reserve.py::test_only_the_volume_with_the_snapshots_blocks",
     ),
     mutant(
+        "attach-takes-the-reserve",
+        "a pool takes the reserve before its head has measured the snapshots",
+        "vastskyd/manager/state/space/thin_reserve.py",
+        ("with_all_legs(volume, status.pool.used_bytes)", "0"),
+        "tests/sim/test_thin_reserve.py::test_the_reserve_outlasts_an_attachment",
+    ),
+    mutant(
         "invariant-writes-proceed-in-maintenance",
         "a pool does not grow on its only host while that is in maintenance",
         "vastskyd/manager/state/space/pool_growth.py",

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from vastskyd.manager.state.absences import absent_spaces
 from vastskyd.manager.state.context import PlanningContext, ThinClaim
+from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.pools import (
     DATA_MIN_BYTES,
     STEP_MIN_BYTES,
@@ -36,7 +37,8 @@ def deprived_volumes(context: PlanningContext, volume: Volume, placed: Placed) -
     A pool gives way only to those whose snapshots hold less, so one of them can always use the
     reserve. It never has to leave more than its snapshots would hold with the extension.
     """
-    if not (held_bytes := _snapshot_bytes(context, volume)):
+    held_bytes = max(_snapshot_bytes(context, volume), _unmeasured_bytes(context, volume))
+    if not held_bytes:
         return []
     taken = Counter[DiskId]()
     for extent in (extent for segment in placed for extent in segment.all_extents()):
@@ -106,6 +108,15 @@ def _snapshot_bytes(context: PlanningContext, volume: Volume) -> int:
     report = pool_report(context, volume)
     excess_bytes = allocated(volume.segments).data_bytes - volume.size_bytes
     return with_all_legs(volume, max(excess_bytes, report.snapshot_bytes if report else 0))
+
+
+def _unmeasured_bytes(context: PlanningContext, volume: Volume) -> int:
+    """Returns what the snapshots may hold while a thin volume has no device, without which its head
+    cannot measure them. Nobody writes meanwhile, so an overestimate blocks nothing."""
+    status = volume_status(context, volume) if is_thin(volume) and _has_snapshots(volume) else None
+    if status is None or status.pool is None or status.size_bytes:
+        return 0
+    return with_all_legs(volume, status.pool.used_bytes)
 
 
 def _needed_bytes(volume: Volume) -> int:
