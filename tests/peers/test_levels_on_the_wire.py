@@ -123,6 +123,22 @@ async def test_the_oldest_level_gets_sessions_and_marked_refusals(
     assert caught.value.code == "Unreachable"
 
 
+@pytest.mark.parametrize("level", [6, 7])
+async def test_only_an_older_leader_s_warnings_are_marked_by_their_text(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, level: int
+) -> None:
+    warnings = ("do not erase s1:/dev/sdb before the rebuild of v has ended", "another one")
+
+    async def warn(_: Record) -> Record:
+        return Done(warnings=warnings)
+
+    monkeypatch.setattr(hello, "LEVEL", level)
+    manager, storage = await lab.pair()
+    manager.answer = warn
+    answer = await storage.hub.call(M1, Ping(), BOUND_S)
+    assert answer == Done(warnings=warnings, important_warnings=warnings[:1] if level < 7 else ())
+
+
 @pytest.mark.long
 @since(1)
 async def test_the_code_of_a_release_is_served_or_told_to_upgrade(lab: Lab, version: str) -> None:

@@ -12,6 +12,7 @@ from functools import partial
 import msgspec
 
 from vastskyd.model.errors import BusyError, FailedError, UnreachableError, VastskyError
+from vastskyd.model.protocol.old_warnings import with_marked_warnings
 from vastskyd.model.protocol.peer_requests import ANSWERS, method_of
 from vastskyd.model.record import Record
 from vastskyd.peers.framing import (
@@ -124,7 +125,7 @@ class Session:
             del self._waiting[message_id]
             if waiting.done() and not waiting.cancelled():
                 waiting.exception()  # marks it as retrieved, or asyncio would log it
-        return decode_answer(type(request), response)
+        return with_marked_warnings(decode_answer(type(request), response), self.peer.level)
 
     def _next_id(self) -> int:
         self._last_id = (self._last_id + 1) & MESSAGE_ID_MAX
