@@ -531,6 +531,7 @@ def test_a_manager_of_the_release_reads_todays_records(
             volume.pop("origin", None)  # only a database rebuild needs it to recognize a restore
         if volume.get("attachment"):
             volume["attachment"].pop("origin", None)  # it only guides the choice of heads
+            volume["attachment"].pop("history", None)  # an older manager tries no further head
     for event in written["events"].values():
         del event["user"]  # an older manager does not show it, and never rewrites an event
     read = released_program(version, program, cluster_backup(state))
@@ -557,6 +558,8 @@ def test_a_manager_of_the_release_reads_todays_records(
 def test_the_release_reads_todays_messages(version: str, captured: cluster.Capture) -> None:
     level, messages, sent = RELEASES[version].level, {}, {}
     for method, (asked, answered) in captured.messages.items():
+        if method == "set_checklist" and level < 7:
+            continue  # only a head that reports its readiness gets it
         request = msgspec.msgpack.decode(asked, type=BY_METHOD[method])
         answer = msgspec.msgpack.decode(answered, type=ANSWERS[type(request)])
         messages[method] = whole((request, answer))
