@@ -16,7 +16,7 @@ from tests.tiers import long_except
 from vastskyd.manager.rules.legs import scrub
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import FailureDomain, Layout, Role
-from vastskyd.model.errors import NoSpaceError
+from vastskyd.model.errors import BusyError, NoSpaceError
 from vastskyd.model.units import MIB
 
 SLOW = replace(POLICY, sync_rate_max_kib_s=1024, rebuilds_per_disk=1)
@@ -93,6 +93,9 @@ async def test_a_scrub_queues_for_hours(cluster: SimCluster) -> None:
     await asyncio.sleep(8)
     (shown,) = (await cluster.ask(requests.ShowJob(job=job.id))).jobs
     assert shown.message.startswith("waits: its disks are busy")
+    with pytest.raises(BusyError, match="has a waiting scrub") as refused:
+        await cluster.ask(requests.ScrubVolume(volume="w"))
+    assert f"job cancel {job.id}" in refused.value.hint
     cluster.world.kill_daemon("n1")  # a short obstacle after the long wait
     await cluster.until("it is scrubbed", 120, lambda: cluster.state_of("w").scrubbed)
 
@@ -125,6 +128,22 @@ async def test_scrubs_do_not_queue_beyond_their_hours(cluster: SimCluster) -> No
     assert not cluster.state_of("w").scrub_order
     await skip(cluster, 21 * 3600)
     await cluster.until("it has its turn", 400, lambda: cluster.state_of("w").scrubbed)
+
+
+@pytest.mark.long
+@simulated(slow)
+async def test_a_detached_volume_says_that_its_scrub_waits(cluster: SimCluster) -> None:
+    await two_volumes(cluster)
+    for name in "vw":
+        await cluster.detach(name)
+    for host in cluster.world.hosts.values():
+        host.skew_s += SLOW.scrub_interval_s
+    cluster.world.kill_daemon("n1")  # a new manager examines both at once
+    await asyncio.sleep(10)
+    await cluster.until("both begin", 400, lambda: all(cluster.state_of(v).scrub for v in "vw"))
+    await asyncio.sleep(1)
+    said = {(await cluster.volume(name)).message.partition(" on ")[0] for name in "vw"}
+    assert said == {"being scrubbed", "waits for its scrub"}
 
 
 @pytest.fixture

@@ -332,9 +332,11 @@ def scrub_volume(context: PlanningContext, request: ScrubVolume) -> Job:
             f" `vastskyctl volume attach {volume.name} HEAD`",
         )
     if volume.scrub is not None:
+        state = "has a waiting scrub" if volume.scrub.waits_since_s else "is being scrubbed"
         raise BusyError(
-            f"volume {volume.name} is being scrubbed",
-            hint=f"wait for it to finish: `vastskyctl job wait {volume.scrub.job}`",
+            f"volume {volume.name} {state}",
+            hint=f"wait for it to finish: `vastskyctl job wait {volume.scrub.job}`; or cancel it"
+            f" first: `vastskyctl job cancel {volume.scrub.job}`",
         )
     return begin_scrub(
         context, volume, attachment, rewrite_parity=request.rewrite_parity, keep=request.keep

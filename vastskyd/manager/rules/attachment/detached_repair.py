@@ -207,7 +207,10 @@ def repair_note(context: PlanningContext, volume: Volume) -> str:
     if on is not None and on.mending and on.state is not AttachmentState.DETACHING:
         what = f"read by {readers_of(volume)}" if has_readers(volume) else "being repaired"
         what = "a leg is being moved" if has_marks(volume) else what
-        what = "being scrubbed" if volume.scrub or is_scrub_due(context, volume) else what
+        if volume.scrub and not volume.scrub.waits_since_s:
+            what = "being scrubbed"
+        elif volume.scrub or is_scrub_due(context, volume):
+            what = what if RepairCheck(context).needs_repair(volume) else "waits for its scrub"
         what = "being salvaged" if volume.salvage else what
         return f"{what} on {on.head}"
     if on is None and RepairCheck(context).needs_repair(volume) and not any(ready_heads(context)):
