@@ -1,11 +1,13 @@
 """Tests disks that are reachable through several paths, in one host or in two."""
 
 import asyncio
+import re
 from contextlib import suppress
 
 import pytest
 
 from tests.sim.cluster import SimCluster
+from tests.sim.disaster.terminal import vastskyctl
 from tests.sim.parity import fill
 from tests.sim.shapes import converged, simulated
 from tests.tiers import long_except
@@ -146,6 +148,10 @@ async def test_a_replacement_may_have_the_same_path(cluster: SimCluster, state: 
     for request in (requests.RetireDisk, requests.ListDisks):
         with pytest.raises(InvalidError, match="2 disks have the name"):
             await cluster.ask(request(disk=f"n2:{old.path}"))
+    assert old.id in (await vastskyctl(cluster.ask, f"disk retire {old.serial}")).output
+    with pytest.raises(ConflictError) as refused:
+        await cluster.ask(requests.RemoveNode(node="n2"))
+    assert re.search(r"disk retire \w+`", refused.value.hint)
     await cluster.do(requests.RetireDisk(disk=old.id))
     assert not (await cluster.status()).problems
 

@@ -18,19 +18,31 @@ def nodes_and_paths(client: Client, typed: Sequence[str]) -> list[tuple[str, str
 
 def disks(client: Client, typed: Sequence[str]) -> list[str]:
     """Returns the NODE:PATH or id of each disk, without duplicates."""
-    names = dict.fromkeys(_by_serial(client, each) for each in _joined(typed))
+    names = dict.fromkeys(_by_serial(client, each, or_id=True) for each in _joined(typed))
     return [f"{ask_local(client).node}:{each}" if each.startswith("/") else each for each in names]
 
 
-def _by_serial(client: Client, word: str) -> str:
-    """Returns NODE:PATH if the word is a disk's serial number, and otherwise the word."""
+def _by_serial(client: Client, word: str, *, or_id: bool = False) -> str:
+    """Returns NODE:PATH if the word is a disk's serial number, and otherwise the word. With
+    `or_id`, an enrolled disk is named by its id if another one has the same path."""
     if _names_disk(word):
         return word
     found = client.ask(requests.ListDisks(match=word), views.DiskList).disks
-    names = [f"{each.node}:{each.path}" for each in found if each.serial.lower() == word.lower()]
+    names = [
+        each.id if or_id and _shares_path(client, each) else f"{each.node}:{each.path}"
+        for each in found
+        if each.serial.lower() == word.lower()
+    ]
     if len(names) > 1:
         raise InvalidError(f"{word} is ambiguous", hint=f"write {' or '.join(names)}")
     return names[0] if names else word
+
+
+def _shares_path(client: Client, disk: views.DiskView) -> bool:
+    if not disk.id:
+        return False
+    found = client.ask(requests.ListDisks(match=f"{disk.node}:{disk.path}"), views.DiskList).disks
+    return sum((each.node, each.path) == (disk.node, disk.path) for each in found if each.id) > 1
 
 
 def _joined(typed: Sequence[str]) -> Sequence[str]:

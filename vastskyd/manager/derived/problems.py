@@ -43,7 +43,13 @@ from vastskyd.manager.state.absences import (
     stopped_nodes,
     wiping_note,
 )
-from vastskyd.manager.state.context import PlanningContext, disk_name, names_of, segment_name
+from vastskyd.manager.state.context import (
+    PlanningContext,
+    disk_name,
+    names_of,
+    retire_command,
+    segment_name,
+)
 from vastskyd.manager.state.encryption import locked_volumes
 from vastskyd.manager.state.former_managers import exposure_warnings
 from vastskyd.manager.state.kept_legs import (
@@ -398,7 +404,7 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
             found, is_gone = msgspec.structs.replace(found, message=message), True
             hint = f"retire the old disk: `vastskyctl disk retire {disk.id}`"
         elif disk.state is not DiskState.UNSEEN and _is_unneeded(context, disk):
-            hint, is_gone = f"no volume needs it; retire it: `vastskyctl disk retire {name}`", True
+            hint, is_gone = f"no volume needs it; retire it: {retire_command(context, disk)}", True
         hint = str(last_copy_note(context, disk)) or (hint if is_gone else "")
         yield msgspec.structs.replace(found, hint=hint)
         return
@@ -419,7 +425,7 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
         yield problem("disk-warning", Severity.WARNING, f": {each}")
     if stalled_s := hung_s(context, disk):
         message = f" has completed no request for {format_duration(stalled_s)}"
-        hint = f"check `journalctl -k` on {disk.node}, or run `vastskyctl disk retire {name}`"
+        hint = f"check `journalctl -k` on {disk.node}, or run {retire_command(context, disk)}"
         yield msgspec.structs.replace(problem("disk-hung", Severity.ERROR, message), hint=hint)
     elif disk.slow:
         message = f" is slow{_latency_note(context, disk)}"

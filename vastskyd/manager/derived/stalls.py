@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from vastskyd.manager.rules.legs.scrub import overdue_scrubs
-from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.context import PlanningContext, disk_name, retire_command
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.work_history import DROPOUT_WINDOW_S, DROPOUTS_MAX
 from vastskyd.model.api.views import Problem, SubjectType
@@ -74,7 +74,7 @@ def unstable_legs(context: PlanningContext) -> Iterator[Problem]:
             message=f"disk {disk_name(disk)}: the leg of volume {min(volumes)}{more} has dropped"
             f" out at least {DROPOUTS_MAX} times within an hour",
             hint=f"check the disk, the kernel's log and the data networks of {disk.node}, or move"
-            f" its legs: `vastskyctl disk retire {disk_name(disk)}`. The warning ends at most an"
+            f" its legs: {retire_command(context, disk)}. The warning ends at most an"
             " hour after the last dropout",
         )
 

@@ -467,6 +467,17 @@ def disk_named(context: PlanningContext, text: str, disks: Iterable[Disk]) -> Di
     return found[0] if found else None
 
 
+def disk_argument(context: PlanningContext, disk: Disk) -> str:
+    """Returns what a suggested command calls the disk: its id if another disk has its path too."""
+    name = disk_name(disk)
+    others = (each for each in context.records.disks_of(disk.node) if each.id != disk.id)
+    return disk.id if any(name in names_of(context, each) for each in others) else name
+
+
+def retire_command(context: PlanningContext, disk: Disk) -> str:
+    return f"`vastskyctl disk retire {disk_argument(context, disk)}`"
+
+
 def find_disk(context: PlanningContext, text: str) -> Disk:
     """Returns the enrolled disk with this id or NODE:PATH, or raises NotFoundError."""
     if disk := disk_named(context, text, context.records.disks.values()):

@@ -4,7 +4,7 @@ from msgspec.structs import replace
 
 from vastskyd.manager.derived.job_progress import of_volume
 from vastskyd.manager.features.salvage.command import BACKUP_HINT, salvage_volume
-from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.context import PlanningContext, disk_argument, disk_name
 from vastskyd.manager.state.extension import CANCELLED, Extension, JobType, Phase, Progress
 from vastskyd.manager.state.leg_status import volume_status
 from vastskyd.manager.state.waits import Obstacle, Waiting
@@ -87,7 +87,7 @@ def _hint(context: PlanningContext, status: SalvageStatus) -> str:
     if status.doubtful and (disk := context.records.disk_of(status.doubtful)):
         return (
             "a kept replica lists lost blocks as bad too, so they may hold arbitrary data there;"
-            f" `--from {disk_name(disk)}` copies them anyway"
+            f" `--from {disk_argument(context, disk)}` copies them anyway"
         )
     hint = f"try another replica with `--from NODE:DISK`, or {BACKUP_HINT}"
     if status.blank and (disk := context.records.disk_of(status.blank)):

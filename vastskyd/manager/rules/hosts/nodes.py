@@ -21,7 +21,7 @@ from vastskyd.manager.rules.hosts.disk_retirement import (
     volumes_only_on,
 )
 from vastskyd.manager.rules.legs.migration import legs_on
-from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name
+from vastskyd.manager.state.context import DEAD_S, PlanningContext, disk_name, retire_command
 from vastskyd.manager.state.kept_legs import discard_command, has_lost_data
 from vastskyd.manager.state.leg_status import required_segments, suspect_legs
 from vastskyd.manager.state.lost_legs import awaits_unseen_legs, lost_legs_hint
@@ -106,8 +106,7 @@ def _check_empty(context: PlanningContext, node: NodeId, disks: list[Disk]) -> N
     if disks:
         raise ConflictError(
             f"node {node} still has disks: {', '.join(map(disk_name, disks))}",
-            hint=wait
-            or f"{move}; or retire each first: `vastskyctl disk retire {disk_name(disks[0])}`",
+            hint=wait or f"{move}; or retire each first: {retire_command(context, disks[0])}",
         )
     names = [volume.name for volume in volumes]
     raise ConflictError(
