@@ -161,8 +161,10 @@ def _keeps_target(context: PlanningContext, volume: Volume, on: Attachment, why:
         return True  # it has yet to find this manager
     if why is Vacancy.LOST and not (_may_fence(volume, on, node) or has_standby(context, volume)):
         return False
-    is_return = node.id == volume.moved_from and not is_departing(node.maintenance)
-    return (is_return or node.maintenance is None) and _can_run(context, volume, node)
+    # A maintenance waits for a hand-over that has begun, and for a return.
+    is_awaited = node.id == volume.moved_from or (volume.shared and why is Vacancy.RELEASED)
+    is_open = not is_departing(node.maintenance) if is_awaited else node.maintenance is None
+    return is_open and _can_run(context, volume, node)
 
 
 def _may_fence(volume: Volume, on: Attachment, successor: Node) -> bool:
