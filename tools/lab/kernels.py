@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import shutil
 import time
 from pathlib import Path
@@ -38,20 +39,36 @@ def ensure_kernel(kernel: str) -> Path:
     package = package_of(kernel)
     key = digest(package, time.strftime("%Y-%m") if kernel == BACKPORTS else "")
     text = f"downloading {package} (about 30 s, once)"
-    return build_once("kernel", key, text, lambda work: _download(work, package))
+    return build_once("kernel", key, text, lambda work: _download(work, kernel))
 
 
 def extract_backport(package: str, tree: Path) -> None:
     """Downloads a package of the backports with apt, and unpacks it with its dependencies."""
+    _extract(f"--include={package}", tree)
+
+
+def extract_alone(package: str, tree: Path) -> None:
+    """Unpacks a package of the guests' release or its backports without its dependencies."""
+    download = f'APT_CONFIG="$MMDEBSTRAP_APT_CONFIG" apt-get download {shlex.quote(package)}'
+    _extract(f'--extract-hook=cd "$1" && {download} && dpkg-deb -x ./*.deb . && rm ./*.deb', tree)
+
+
+def _extract(option: str, tree: Path) -> None:
     require_host()
     sources = [f"deb {MIRROR} {suite} main" for suite in (SUITE, f"{SUITE}-backports")]
-    extract = ["mmdebstrap", "--variant=extract", f"--include={package}"]
+    extract = ["mmdebstrap", "--variant=extract", option]
     run_host([*extract, SUITE, tree, *sources], BUILD_LIMIT_S)
 
 
-def _download(work: Path, package: str) -> None:
+def _download(work: Path, kernel: str) -> None:
     tree = work / "tree"
-    extract_backport(package, tree)
+    # Debian removes the dependencies of a superseded kernel before the kernel itself.
+    if kernel != BACKPORTS:
+        extract_alone(package_of(kernel), tree)
+    # Later image packages only depend on the kernel and its modules.
+    if not (any(tree.rglob("vmlinuz*")) and any(tree.rglob("*.ko*"))):
+        shutil.rmtree(tree, ignore_errors=True)
+        extract_backport(package_of(kernel), tree)
     # It is in /boot or, in newer packages, beside the modules.
     next(path for path in tree.rglob("vmlinuz*") if not path.is_symlink()).rename(work / "vmlinuz")
     (tree / "usr/lib/modules").rename(work / "modules")
