@@ -441,6 +441,11 @@ def test_node_show_has_disks_and_volumes(run: Run) -> None:
     assert (refused.exit_code, "there is no node nosuch" in refused.stderr) == (3, True)
 
 
+def test_node_show_says_what_large_pages_rule_out(run: Run, cluster: FakeCluster) -> None:
+    cluster.nodes = (msgspec.structs.replace(NODES[0], unsupported=("bad-block-log",)),)
+    assert "no parity and no bad block log" in run("node", "show", "m1").stdout
+
+
 def test_disk_show_has_smart_values(run: Run) -> None:
     shown = run("disk", "show", "d1").stdout
     for output in ("Volumes       data", "Health        passed", "Wear          93 %",

@@ -98,3 +98,19 @@ async def test_a_layout_change_runs_only_while_the_volume_is_detached(cluster: S
     assert cluster.state_of("v").segments[0].parity
     await cluster.attach("v", N3)
     await cluster.checker.read_all(N3, "v")
+
+
+@pytest.mark.long
+@simulated(parity_cluster)
+async def test_large_pages_are_reported_but_are_no_fault(cluster: SimCluster) -> None:
+    cluster.world.hosts["n3"].kernel.has_large_pages = True
+    cluster.world.kill_daemon("n3")
+    await asyncio.sleep(10)
+    nodes = (await cluster.ask(requests.ListNodes())).nodes
+    (node,) = (each for each in nodes if "bad-block-log" in each.unsupported)
+    assert (node.id, node.kernel_fault) == (N3, "")
+    await cluster.create("m")
+    await cluster.attach("m", "n3")
+    await create_parity(cluster, "p")
+    with pytest.raises(ConflictError, match="pages larger than 4 KiB"):
+        await cluster.attach("p", "n3")

@@ -52,7 +52,7 @@ from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import SegmentInventory, StackInventory
 from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import HeadDesiredState, VolumeSpec
-from vastskyd.model.state.reported_state import ALIGNMENT_CHECK
+from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, BAD_BLOCK_LOG
 from vastskyd.model.units import GIB
 from vastskyd.ports.device_changes import DeviceChanges
 from vastskyd.ports.devicemapper import (
@@ -117,6 +117,8 @@ class Observer:
         with suppress(VastskyError):
             if not (self._is_tested or await self._kernel.dm.checks_alignment()):
                 self.kernel_lacks = (ALIGNMENT_CHECK,)
+            if not (self._is_tested or self._kernel.md.supports_bad_block_logs()):
+                self.kernel_lacks += (BAD_BLOCK_LOG,)
             self._is_tested = True
 
     def follow(self, desired: HeadDesiredState) -> list[VolumeSpec]:

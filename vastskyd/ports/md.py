@@ -148,6 +148,9 @@ class Md(Protocol):
         """Makes the next `add` of a former member also copy the regions that are dirty in its own
         bitmap. Returns False if that is impossible, and the leg needs a full resync."""
 
+    def supports_bad_block_logs(self) -> bool:
+        """Returns whether the kernel's page size allows them."""
+
     def supports_parity(self) -> bool:
         """Returns whether the kernel has md's raid5 and raid6, or can load them."""
 

@@ -29,8 +29,10 @@ from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.errors import BusyError
 from vastskyd.model.ids import NodeId
+from vastskyd.model.state.reported_state import BAD_BLOCK_LOG
 from vastskyd.model.units import format_size
 
+_LARGE_PAGES = "over 4 KiB, so this head has no parity and no bad block log"
 _COLUMNS = (
     Column("NODE"), Column("STATE"), Column("ROLES", spare=2), Column("RACK", spare=1),
     Column("ADDRESSES", least=16),
@@ -119,6 +121,7 @@ def _show_one(
         ("Capacity", _capacity(view)),
         ("vastskyd", view.version),
         ("Kernel", view.kernel_fault),
+        ("Page size", _LARGE_PAGES if BAD_BLOCK_LOG in view.unsupported else ""),
         ("Keys", ", ".join(view.key_ids)),
         ("Volumes", ", ".join(f"{each.name} ({health(each)})" for each in volumes)),
         ("Standby for", f"{view.standby_for} volumes" if view.standby_for else ""),

@@ -162,6 +162,9 @@ class LinuxMd(Repairs):
         key = f"md:{device}"
         return bool(await self._calls.call(translated, CALL_TIMEOUT_S, what, exclusive_key=key))
 
+    def supports_bad_block_logs(self) -> bool:
+        return mmap.PAGESIZE == direct_io.BLOCK_BYTES
+
     def supports_parity(self) -> bool:
         if mmap.PAGESIZE != _JOURNAL_PAGE_BYTES:
             return False

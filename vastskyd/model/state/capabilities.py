@@ -13,10 +13,12 @@ import msgspec
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.layouts import BASIC_LAYOUTS, needs_alignment_check, uses_parity
 from vastskyd.model.cluster.records import Cluster, Role, Volume
-from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, NodeReportedState
+from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, BAD_BLOCK_LOG, NodeReportedState
 
 ALIGNMENT_FAULT: Final = "mishandles misaligned direct I/O"
-ALIGNMENT_HINT: Final = "boot a kernel with commit 14b007e17881 (Linux 7.3), or one older than 6.18"
+ALIGNMENT_HINT: Final = (
+    "boot a kernel with commit 14b007e17881 (Linux 7.2.4), or one older than 6.18"
+)
 
 
 class Scope(Enum):
@@ -110,9 +112,13 @@ class Capability(Enum):
         volumes=uses_parity,
         shown_by=lambda report: not report.head.lacks_parity,
         values=("raid5", "raid6"),
-        cause="the kernel has no raid456 module",
-        hint="on {nodes}: `modprobe raid456` says why, unless the kernel's page size is not 4 KiB;"
-        " or use another head",
+        cause="the kernel has no raid456 module, or pages larger than 4 KiB",
+        hint="on {nodes}: `modprobe raid456` and `getconf PAGESIZE` say which; or use another head",
+    )
+    SMALL_PAGES = Row(
+        "md's bad block log",
+        shown_by=lambda report: BAD_BLOCK_LOG not in report.head.kernel_lacks,
+        values=(BAD_BLOCK_LOG,),
     )
     ALIGNMENT = Row(
         "a shared, linear or mirror volume, or an unfinished clone,",

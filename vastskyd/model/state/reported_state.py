@@ -25,6 +25,7 @@ from vastskyd.model.state.needs import ReadinessReport
 from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.model.state.use_state import UseStatus
 
+BAD_BLOCK_LOG = "bad-block-log"
 ALIGNMENT_CHECK = "alignment-check"
 
 
@@ -472,7 +473,7 @@ class HeadReportedState(SparseRecord):
     networks: tuple[str, ...] = ()
     """The networks of its interfaces; empty if they are not known."""
     lacks_parity: bool = False
-    """Its kernel does not have the module raid456."""
+    """Its kernel does not have the module raid456, or has pages of more than 4 KiB."""
     uses: tuple[UseStatus, ...] = ()
     kernel_lacks: tuple[str, ...] = ()
     """What its kernel was found to lack, such as ALIGNMENT_CHECK."""

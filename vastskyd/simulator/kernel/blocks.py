@@ -239,6 +239,7 @@ class KernelState:
         self.is_shutting_down = False  # systemd then starts no unit with default dependencies
         self.stopping_units = 0  # of other software
         self.has_raid456 = True
+        self.has_large_pages = False
         self.has_dm_integrity = True
         self.logs_bad_blocks = True  # in the arrays that start from now on
         self.checks_alignment = True

@@ -38,8 +38,11 @@ class FakeParityMd(FakeMd):
             raise BusyError(f"{block.name} is in use: {block.users[0]}")
         return block
 
+    def supports_bad_block_logs(self) -> bool:
+        return not self._kernel.has_large_pages
+
     def supports_parity(self) -> bool:
-        return self._kernel.has_raid456
+        return self._kernel.has_raid456 and not self._kernel.has_large_pages
 
     async def create_parity(
         self,

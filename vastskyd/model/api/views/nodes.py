@@ -73,7 +73,8 @@ class NodeView(Record):
     kernel_fault: str = ""
     """What the head cannot run safely because of its kernel; empty if no fault was found."""
     unsupported: tuple[str, ...] = ()
-    """What its kernel or packages rule out for a head: transports, layouts, or `shared`."""
+    """What its kernel or packages rule out for a head: transports, layouts, `shared`, or
+    `bad-block-log`."""
 
 
 class SmartView(Record):
