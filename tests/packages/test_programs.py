@@ -19,8 +19,8 @@ SPEC = (ROOT / "packaging/rpm/vastskyd.spec").read_text()
 REQUIRED = {
     ("bash", "bash"): "bash",
     ("dash", "bash"): "sh",
-    ("coreutils", "coreutils"): "basename cat chown cut dd id install ln mkdir mv od readlink"
-    " realpath rm rmdir sleep stat sync tee timeout touch tr wc",
+    ("coreutils", "coreutils"): "basename cat chmod chown cut dd id install ln mkdir mv od"
+    " readlink realpath rm rmdir sleep stat tee timeout touch",
     ("findutils", "findutils"): "find xargs",
     ("grep", "grep"): "grep",
     ("util-linux", "util-linux"): "blkid blockdev fallocate fsck fstrim nsenter unshare",

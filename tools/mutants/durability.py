@@ -166,6 +166,13 @@ MUTANTS = (
         "tests/transports/test_target.py::test_interrupted_removal_is_completed",
     ),
     mutant(
+        "index-flush-error-ignored",
+        "a new index is published although it could not be flushed",
+        "vastskyd/objects/cluster/index.py",
+        (".syncfs(descriptor):", ".syncfs(descriptor) > 0:"),
+        "tests/test_coreutils.py::test_a_failed_flush_of_a_new_index_is_reported",
+    ),
+    mutant(
         "threads-in-old-qemu",
         "QEMU 7.2 gets I/O threads, and aborts when a connection is closed",
         "vastskyd/transports/nbd/io_threads.py",

@@ -1,7 +1,6 @@
 """Runs the administrator's program for events, lasting problems and their end (`events --exec`)."""
 
 import os
-import subprocess
 import time
 from collections.abc import Iterable
 from contextlib import suppress
@@ -13,6 +12,7 @@ import msgspec
 from vastskyd.cli.client import Client
 from vastskyd.cli.new_file import new_file
 from vastskyd.cli.output.text import cell, say
+from vastskyd.cli.time_limit import run_timeout
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.records import Severity
@@ -22,6 +22,7 @@ POLL_S = 10.0
 LASTING_S = 60.0
 PROGRAM_LIMIT_S = 60.0
 ATTEMPT_DELAYS_S = (0.0, 10.0, 60.0, 300.0)
+_KILL_AFTER_S = 5
 _CURSOR_MAX_BYTES = 4096
 # These events begin the problem of the same kind, which may end before the next poll.
 _BEGINNINGS = ("node-unreachable", "disk-missing", "disk-slow", "disk-hung")
@@ -267,9 +268,9 @@ class Notifier:
         members = msgspec.structs.asdict(event).items()
         variables = os.environ | {f"VASTSKY_{key.upper()}": cell(str(v)) for key, v in members}
         # timeout(1) also kills the program's children.
-        argv = ("timeout", "--verbose", "--kill-after=5", str(PROGRAM_LIMIT_S), self._program)
+        argv = ("--verbose", f"--kill-after={_KILL_AFTER_S}", str(PROGRAM_LIMIT_S), self._program)
         line = msgspec.json.encode(event) + b"\n"
-        return subprocess.run(argv, input=line, env=variables, check=False).returncode
+        return run_timeout(argv, PROGRAM_LIMIT_S + _KILL_AFTER_S, line, env=variables)
 
 
 def _key(event: Event) -> _Key:

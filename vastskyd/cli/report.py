@@ -7,7 +7,6 @@ of units contain secrets. Logs can quote some, so all text is also redacted.
 import io
 import os
 import re
-import subprocess
 import tarfile
 import time
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ import msgspec
 
 from vastskyd.cli.client import Client
 from vastskyd.cli.simulation import VARIABLE, is_simulated
+from vastskyd.cli.time_limit import run_timeout
 from vastskyd.config import files, settings, view
 from vastskyd.model.api import requests
 from vastskyd.model.errors import UnreachableError, VastskyError
@@ -102,11 +102,11 @@ def _collect(missing: list[str]) -> Iterator[tuple[str, str]]:
 def _run(argv: list[str]) -> tuple[int, str]:
     """Returns even if the command hangs in the kernel: timeout(1) also kills itself, and no pipe
     stays open."""
-    argv = ["timeout", "--signal=KILL", str(LIMIT_S), *argv]
+    argv = ["--signal=KILL", str(LIMIT_S), *argv]
     with open(os.memfd_create("output"), "w+b") as file:
-        done = subprocess.run(argv, stdout=file, stderr=file, env=ENVIRONMENT, check=False)
+        status = run_timeout(argv, LIMIT_S, stdout=file, stderr=file, env=ENVIRONMENT)
         file.seek(0)
-        return done.returncode, file.read(OUTPUT_MAX_BYTES).decode(errors="replace")
+        return status, file.read(OUTPUT_MAX_BYTES).decode(errors="replace")
 
 
 def _json(record: Record) -> str:

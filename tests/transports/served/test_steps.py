@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
+from tests import coreutils
 from tests.kernel.ext4_fixtures import write_fast_commits
 from tests.kernel.loops import loop_device
 from tests.model.join_fixtures import TEXT
@@ -36,6 +37,7 @@ VETH = """ip() {
     [[ $* != *ipvlan* ]] || set -- link add name parent type veth peer name service netns "$8"
     command ip "$@"
 }"""
+BOTH_COREUTILS = pytest.mark.parametrize("head", coreutils.BOTH, indirect=True)
 
 
 class Head:
@@ -62,8 +64,9 @@ class Head:
 
 
 @pytest.fixture
-def head(tmp_path):
+def head(tmp_path, request):
     with namespace() as space:
+        coreutils.select(space, getattr(request, "param", "gnu"))
         yield Head(space, tmp_path)
 
 
@@ -85,6 +88,7 @@ def announced(head):
 
 
 @pytest.mark.long
+@BOTH_COREUTILS
 def test_the_steps_of_a_mount_can_be_repeated(head, device):
     assert head.step("mount_start") == head.step("mount_start") == ""
     head.sh(f"echo kept > {MOUNT}/file")
@@ -121,6 +125,7 @@ def test_a_failed_probe_does_not_lead_to_mkfs(head, device, tmp_path):
 
 
 @pytest.mark.long
+@BOTH_COREUTILS
 def test_a_service_with_an_address_gets_a_directory_for_its_connections(head, device):
     def record():
         return Path(tickle.record_directory(str(head.path(f"{MOUNT}/state")))).name
@@ -132,7 +137,7 @@ def test_a_service_with_an_address_gets_a_directory_for_its_connections(head, de
     for step in ("mount_reload", "mount_start"):
         head.sh(f"rm -rf {MOUNT}/.vastsky")
         assert (head.step(step), record()) == ("", ".vastsky")
-    head.sh(f"install -d -o 4001 {MOUNT}/state")
+    head.sh(f"mkdir {MOUNT}/state; chown 4001 {MOUNT}/state")
     assert record() == ".vastsky"
     head.sh(f"chown 0 {MOUNT}/state")
     assert record() == "state"
@@ -197,6 +202,7 @@ def test_a_store_does_not_take_over_a_foreign_volume(head, device, number, simil
 
 
 @pytest.mark.long
+@BOTH_COREUTILS
 def test_only_the_former_owners_files_change_their_owner(head, device):
     head.step("mount_start")
     head.sh(
@@ -273,6 +279,7 @@ def test_a_shutdown_of_xfs_is_a_problem(head, mounted):
 
 @pytest.mark.long
 @pytest.mark.parametrize("last", [4001, 4002, 4003])
+@BOTH_COREUTILS
 def test_an_interrupted_change_of_owners_is_completed_on_any_head(head, device, last):
     mount = Mount(create=True, owner="db")
     head.configure(replace(NEW, serving=replace(NEW.serving, mount=mount)), device)
@@ -331,6 +338,7 @@ def test_a_volume_that_uses_a_shares_names_is_refused_unchanged(head, device, na
     ],
     ids=["clone", "interrupted"],
 )
+@BOTH_COREUTILS
 def test_the_state_of_another_share_is_replaced(head, device, contents):
     assert adopt(head, device, f"(cd state; mkdir nfs; {contents})") == ""
     assert head.sh(f"cd {MOUNT}/state; ls nfs; cat history") == f"{SHARE.history}\n"
@@ -637,6 +645,7 @@ def test_changes_in_the_namespace_are_noticed_and_undone(head, pattern):
 
 
 @pytest.mark.long
+@BOTH_COREUTILS
 def test_a_protected_volume_is_formatted_only_if_it_is_blank(head, device):
     head.configure(IF_BLANK, device)
     write = f"dd of={device} bs=1M seek=5 conv=fsync"
@@ -647,11 +656,12 @@ def test_a_protected_volume_is_formatted_only_if_it_is_blank(head, device):
 
 
 @pytest.mark.long
+@BOTH_COREUTILS
 def test_a_write_behind_the_check_for_data_prevents_the_format(head, tmp_path):
     with loop_device(tmp_path, 300 * MIB) as device:
         head.configure(IF_BLANK, device)
         write = f"echo data | command dd of={device} bs=1M seek=200 status=none"
-        late = f'dd() {{ [[ ${{at_mib:-0}} -lt 256 ]] || {write}; command dd "$@"; }}'
+        late = f'python3() {{ [[ ${{at_mib:-0}} -lt 256 ]] || {write}; command python3 "$@"; }}'
         assert "was written to" in head.step("mount_start", late)
         assert "is protected" in head.step("mount_start")
 
@@ -660,7 +670,7 @@ def test_a_write_behind_the_check_for_data_prevents_the_format(head, tmp_path):
 def test_a_retry_of_the_check_for_data_begins_at_the_read_error(head, tmp_path):
     with loop_device(tmp_path, 300 * MIB) as device:
         head.configure(IF_BLANK, device)
-        bad = f'dd() {{ [[ $* != *skip={257 * MIB}* ]] && command dd "$@"; }}'
+        bad = f'python3() {{ [[ ${{4:-}} != {257 * MIB} ]] && command python3 "$@"; }}'
         assert head.step("mount_start", bad).endswith(": 85%\ncannot read the volume\n")
         assert head.step("mount_start", bad) == "cannot read the volume\n"
         assert head.step("mount_start") == head.step("mount_stop") == ""
@@ -675,6 +685,7 @@ async def write_luks_header(device):
 
 @pytest.mark.long
 @pytest.mark.parametrize("offset", [2 * MIB, 141 * MIB - 1], ids=["first", "last"])
+@BOTH_COREUTILS
 def test_a_protected_volume_is_formatted_only_without_ciphertext(head, tmp_path_factory, offset):
     """Two loop devices stand for dm-crypt and the device below it."""
     with (
@@ -693,12 +704,13 @@ def test_a_protected_volume_is_formatted_only_without_ciphertext(head, tmp_path_
         assert "is protected" in head.step("mount_start")
         assert "is protected" in head.step("mount_start")
         head.sh(f"{write} if=/dev/zero")
-        unreadable = f'dd() {{ [[ $1 != if={cipher} ]] && command dd "$@"; }}'
+        unreadable = f'python3() {{ [[ $3 != {cipher} ]] && command python3 "$@"; }}'
         assert "cannot read" in head.step("mount_start", unreadable)
         assert head.step("mount_start") == head.step("mount_stop") == ""
 
 
 @pytest.mark.long
+@BOTH_COREUTILS
 def test_a_domain_share_of_0_7_0_is_recognized(head, device):
     share = Share(smb=True, domain=Domain(secret_of(TEXT), ("192.0.2.2",), 0.0))
     volume = replace(SHARE, serving=replace(SHARE.serving, mount=Mount(create=True), share=share))
@@ -713,3 +725,16 @@ def test_a_domain_share_of_0_7_0_is_recognized(head, device):
     head.sh(f"cd {MOUNT}/state; rm domain; ln -sf /run/outside acls-inherited")
     assert "is a symbolic link" in head.step("mount_start")
     assert not head.path("/run/outside").exists()
+
+
+@pytest.mark.long
+@BOTH_COREUTILS
+def test_a_share_is_restricted_and_does_not_wait_for_other_file_systems(head, device):
+    require_program("strace", "strace")
+    head.configure(replace(SHARE, serving=replace(SHARE.serving, mount=Mount(create=True))), device)
+    trace = "strace -fy --seccomp-bpf -e trace=sync,fsync"
+    calls = head.sh(f"{trace} bash {head.directory.path}/steps mount_start")
+    assert "/state/history>" in calls
+    assert not re.search(r"\bsync\(", calls)
+    modes = head.sh(f"cd {MOUNT}; stat -c %u:%g:%a . files state")
+    assert modes.split() == ["0:60999:710", "0:0:777", "0:0:700"]

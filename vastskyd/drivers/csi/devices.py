@@ -7,6 +7,7 @@ import asyncio
 import errno
 import os
 import re
+import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -25,6 +26,9 @@ _MKFS = {
 }
 _XFS_IN_PROGRESS = 126  # the offset of sb_inprogress, which mkfs.xfs clears last
 _NO_SIGNATURE = 2
+# A process, because the read can hang. Rust's dd does not align its buffer.
+_READ_BLOCK = """import mmap, os, sys
+os.readv(os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECT), [mmap.mmap(-1, 4096)])"""
 
 
 def _mounts() -> list[Mount]:
@@ -97,7 +101,7 @@ class Devices:
         return int(Path(f"/sys/dev/block/{self._number(volume)}/size").read_text()) * 512
 
     async def is_readable(self, volume: str) -> bool:
-        read = ("dd", f"if={self._device(volume)}", "iflag=direct", "bs=4096", "count=1")
+        read = (sys.executable, "-ISc", _READ_BLOCK, self._device(volume))
         return (await run(read, _READ_TIMEOUT_S, ok=(0, 1))).status == 0
 
     async def format(self, volume: str, kind: str) -> None:

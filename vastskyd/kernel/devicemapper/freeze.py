@@ -31,10 +31,10 @@ _CHECK = """grep -qx 'mnt_id:.{place.mount.id}' /proc/self/fdinfo/3 3<. &&
 grep -q '^{place.mount.id} [0-9]* {place.mount.number} ' /proc/{place.pid}/mountinfo || exit
 """
 # A process outside vastskyd's unit owns the freeze, so that the file system is thawed even if
-# vastskyd is killed.
+# vastskyd is killed. Rust's timeout(1) sends SIGKILL only with --foreground.
 _FREEZE = """trap '' PIPE TERM
 fsfreeze --freeze . || exit
-echo frozen; timeout --signal=KILL {hold_s} cat; exec fsfreeze --unfreeze ."""
+echo frozen; timeout --foreground --signal=KILL {hold_s} cat; exec fsfreeze --unfreeze ."""
 _BY_SYSTEMD = (*subprocesses.BY_SYSTEMD, "--pipe", "--")
 
 _WRITE_AND_WAIT = 7  # SYNC_FILE_RANGE_WRITE_AND_WAIT in include/uapi/linux/fs.h

@@ -4,6 +4,7 @@ The data directory is postgresql/MAJOR. A new or upgraded one is built as postgr
 its name only when it is complete and durable.
 """
 
+import ctypes
 import glob
 import logging
 import os
@@ -145,6 +146,16 @@ def _call(*command: str | Path, cwd: Path, input: str = "") -> str:
     return done.stdout
 
 
+def _sync_file_system(directory: Path) -> None:
+    """Reports write errors, unlike Rust's sync(1)."""
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+            raise ConfigError(f"cannot flush {directory}: {os.strerror(ctypes.get_errno())}")
+    finally:
+        os.close(descriptor)
+
+
 def installed_versions(patterns: tuple[str, ...]) -> dict[int, Path]:
     """Maps major versions to the directories of their programs."""
     found: dict[int, Path] = {}
@@ -243,7 +254,7 @@ class _Index:
         _call(server, *options, cwd=self._root, input=statements)
 
     def _publish(self, major: int) -> None:
-        _call("sync", "--file-system", self._staging, cwd=self._root)
+        _sync_file_system(self._staging)
         self._staging.rename(self._root / str(major))
         sync_directory(self._root)
 

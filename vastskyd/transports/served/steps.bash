@@ -3,6 +3,7 @@
 # vastskyd copies this file beside the volume's `environment`, so the release that started a step
 # also stops it. Every step can be repeated. It is not written in Python because clients wait for
 # these steps, one after the other, during a failover. For the same reason it prefers builtins.
+# Coreutils may be the Rust implementation: see docs/internals/packaging.md.
 set -euo pipefail
 shopt -s nullglob
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
@@ -127,7 +128,7 @@ check_blank() {
     before=$written
     size_bytes=$(blockdev --getsize64 "$DEVICE") || fail "cannot read the volume's size"
     # An encrypted volume begins with 1 MiB of encrypted zeros (LinuxCrypt.format).
-    check_zeros "if=$DEVICE" bs=1M count=1
+    check_zeros "$DEVICE" 0 1
     [[ ! -s $SETTINGS/check-at ]] || check_stored "$(<"$SETTINGS/check-at")"
     for ((at_mib = 1; at_mib << 20 < size_bytes; at_mib += 128)); do
         percent=$((100 * (at_mib << 20) / size_bytes))
@@ -137,23 +138,32 @@ check_blank() {
     done
     count_writes
     ((written == before)) || unusable "the protected volume was written to during the check for data"
-    check_zeros "if=$DEVICE" bs=1M count=1 # I/O statistics can be disabled
+    check_zeros "$DEVICE" 0 1 # I/O statistics can be disabled
 }
 
 # Sets the caller's `written`, in sectors (Documentation/block/stat.rst).
 count_writes() {
-    must "flush the volume" sync "$DEVICE"
+    must "flush the volume" python3 -ISc \
+        'import os, sys; sys.tracebacklimit = 0; os.fsync(os.open(sys.argv[1], os.O_RDONLY))' "$DEVICE"
     read -r _ _ _ _ _ _ written _ <"/sys/class/block/$(basename "$(realpath "$DEVICE")")/stat" ||
         fail "cannot read the volume's I/O statistics"
 }
 
 # check_stored OFFSET-MIB: reads 128 MiB.
-check_stored() { check_zeros "if=$STORED_DEVICE" "skip=$((STORED_OFFSET + ($1 << 20)))" bs=8M count=16; }
+check_stored() { check_zeros "$STORED_DEVICE" $((STORED_OFFSET + ($1 << 20))) 128; }
 
-# check_zeros DD-OPERAND...: dm-crypt's writes bypass the page cache of STORED_DEVICE.
+# check_zeros DEVICE OFFSET LENGTH-MIB: dm-crypt's writes bypass the page cache of STORED_DEVICE.
 check_zeros() {
     local count
-    count=$(dd "$@" iflag=direct,skip_bytes status=none | tr -d '\0' | wc -c) || fail "cannot read the volume"
+    count=$(python3 -ISc 'import mmap, os, sys
+sys.tracebacklimit = 0
+device, at = os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECT), int(sys.argv[2])
+end, count = at + (int(sys.argv[3]) << 20), 0
+buffer = mmap.mmap(-1, min(end - at, 8 << 20))
+while at < end and (length := os.preadv(device, [buffer], at)):
+    count += buffer[:length] != bytes(length)
+    at += length
+print(count)' "$@") || fail "cannot read the volume"
     ((count)) || return 0
     unusable "the volume is protected, and has data of an unknown format; to erase it," \
         "run \`vastskyctl volume set $NAME --no-protect\`, and repeat --mkfs"
@@ -233,14 +243,23 @@ set_owner() {
     rm -f "$MOUNT"/.vastsky-owner-* || true
 }
 
-flush() { must "write to the volume" sync --file-system "$MOUNT"; }
-
-# change_owner OLD NEW. Unlike a list of paths, chown's own traversal cannot be led out of the
-# volume by a directory that is replaced with a symbolic link meanwhile.
-change_owner() {
-    [[ $1 == "$2" ]] || must "change the files' owner" \
-        find "$MOUNT" -mindepth 1 -maxdepth 1 -exec chown -hR "--from=$1" "$2" {} +
+flush() {
+    must "write to the volume" python3 -ISc 'import ctypes, os, sys
+if ctypes.CDLL(None, use_errno=True).syncfs(os.open(sys.argv[1], os.O_RDONLY)):
+    sys.exit(os.strerror(ctypes.get_errno()))' "$MOUNT"
 }
+
+# change_owner OLD NEW. Unlike a list of paths, GNU chown's traversal cannot be led out of the
+# volume by a directory that is replaced with a symbolic link meanwhile. Rust's can.
+change_owner() {
+    [[ $1 != "$2" ]] || return 0
+    local action=(-maxdepth 1 -exec chown -hR)
+    [[ $(chown --version) == *"(GNU coreutils)"* ]] || action=(-execdir chown -h)
+    must "change the files' owner" find "$MOUNT" -mindepth 1 "${action[@]}" "--from=$1" "$2" {} +
+}
+
+# give_to_root GID MODE DIRECTORY
+give_to_root() { chown "0:$1" "$3" && chmod "$2" "$3"; }
 
 # An adopted volume may use a share's names for its own data.
 check_share_names() {
@@ -273,7 +292,7 @@ check_domain() {
     elif [[ -n $DOMAIN_SID && -d $MOUNT/files ]]; then
         [[ -z $(find "$MOUNT/files" -mindepth 1 -print -quit) ]] ||
             unusable "the volume's files were not created in a domain; $again without --domain-join"
-        must "prepare $MOUNT/files" install -d -o 0 -g 0 -m 777 "$MOUNT/files"
+        must "prepare $MOUNT/files" give_to_root 0 777 "$MOUNT/files"
     fi
 }
 
@@ -282,7 +301,7 @@ prepare_share() {
     check_domain
     # SMB users must pass through the top directory; the head's own users must not.
     if [[ $(stat -c %u:%g:%a "$MOUNT") != "0:$SMB_GROUP:710" ]]; then
-        must "restrict $MOUNT" install -d -o 0 -g "$SMB_GROUP" -m 710 "$MOUNT"
+        must "restrict $MOUNT" give_to_root "$SMB_GROUP" 710 "$MOUNT"
     fi
     [[ -d $MOUNT/files ]] || must "create $MOUNT/files" mkdir -m 777 "$MOUNT/files"
     [[ -d $MOUNT/state ]] || must "create $MOUNT/state" mkdir -m 700 "$MOUNT/state"
@@ -293,7 +312,7 @@ prepare_share() {
         rm -rf "$MOUNT/state/nfs"
         mkdir "$MOUNT/state/nfs"
         printf '%s\n' "$HISTORY" >"$MOUNT/state/history"
-        sync "$MOUNT/state/history"
+        dd if=/dev/null "of=$MOUNT/state/history" conv=notrunc,fsync status=none
     fi
     if [[ -n $DOMAIN_SID && ! -L $MOUNT/state/domain ]]; then
         must "mark the file system" touch "$MOUNT/state/acls-inherited"
