@@ -353,7 +353,13 @@ done
 
 %changelog
 * Sat Jan 02 2027 vastskyd maintainers - 0.9.0-1
-- Raise the peer protocol to level 7
+- Raise the peer protocol to level 7; hosts before 0.7.0 are refused
+- Close all volumes at shutdown, and wait for hosts that shut down too
+- Retry a failed automatic change of managers
+- Try the next standby head if a volume or its services do not start
+- Report standby heads that could not take over; move services with volume move
+- Fix misleading reports and floods of notifications while work is queued
+- Fix a late write after a queued iSCSI or NVMe/TCP login
 
 * Sat Jan 02 2027 vastskyd maintainers - 0.8.0-1
 - Read "From 0.7.0" in the upgrade guide: some fixes need a manual step

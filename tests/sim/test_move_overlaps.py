@@ -48,19 +48,20 @@ async def test_volume_that_its_head_cannot_report_stays(cluster: SimCluster) -> 
     assert await cluster.checker.write(SOURCE, "v", 1)
 
 
-@pytest.mark.parametrize("standby", ["failed-earlier", "crashes-late"])
+@pytest.mark.parametrize("standby", ["failed-earlier", "failed-just-now", "crashes-late"])
 @simulated(three_hosts)
 async def test_service_rests_where_it_has_worked(cluster: SimCluster, standby: str) -> None:
     await start(cluster, "service")
     await must(cluster, f"volume set v --standby {FIRST}")
-    if standby == "failed-earlier":
+    if standby != "crashes-late":
         break_services(cluster, FIRST)
         assert (await ctl(cluster, f"volume move v {FIRST}")).code
-        await asyncio.sleep(STABLE_S + 20)
+        await asyncio.sleep(20 + STABLE_S * (standby == "failed-earlier"))
     else:
         cluster.spawn(keep_crashing(cluster, FIRST, 15))
     break_services(cluster, SOURCE)
-    await cluster.until("it leaves", 90, lambda: cluster.owner("v") == FIRST)
+    await asyncio.sleep(80)
+    assert cluster.owner("v") == (SOURCE if standby == "failed-just-now" else FIRST)
     kernel_of(cluster, SOURCE).unservable.clear()
     await until_on(cluster, SOURCE, 150)
 
@@ -169,3 +170,37 @@ async def test_failing_service_with_clients_gets_one_round(cluster: SimCluster) 
     await asyncio.sleep(10)
     await skip(cluster, RETRY_PAUSES_S[0])
     assert await heads_so_far(cluster) == [SOURCE, FIRST, SECOND, SOURCE]
+
+
+@simulated(three_hosts)
+async def test_failed_move_returns_to_a_source_that_had_a_brief_fault(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    break_services(cluster, SOURCE, FIRST)
+    await asyncio.sleep(8)
+    await cluster.start_job(requests.MoveVolume(volume="v", head=FIRST))
+    kernel_of(cluster, SOURCE).unservable.clear()
+    await until_on(cluster, SOURCE)
+
+
+@simulated(three_hosts)
+async def test_volume_does_not_rest_on_a_removed_standby_head(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    break_services(cluster, FIRST, SECOND)
+    cluster.world.power_cut(SOURCE)
+    await cluster.until("it tries the second", 90, lambda: cluster.owner("v") == SECOND)
+    await must(cluster, f"volume set v --standby {SECOND}")
+    await asyncio.sleep(100)
+    assert cluster.owner("v") == SECOND
+
+
+@pytest.mark.parametrize("kind", ["plain", "shared"])
+@simulated(three_hosts)
+async def test_lack_of_a_ready_successor_is_reported(cluster: SimCluster, kind: str) -> None:
+    """Neither volume has named standby heads, and a head in maintenance is no successor."""
+    await start(cluster, kind)
+    await must(cluster, f"volume set v {'--no-standby' if kind == 'shared' else '--standby any'}")
+    kernel_of(cluster, FIRST).not_installed.add("mdadm")
+    await asyncio.sleep(120)
+    assert "standby-unready" not in await problem_kinds(cluster)
+    await cluster.do(maintain(SECOND))
+    assert f"{FIRST} lacks the program" in (await problem_kinds(cluster))["standby-unready"]

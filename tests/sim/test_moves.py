@@ -58,6 +58,8 @@ async def test_maintenance_keeps_a_share_that_runs_nowhere_else(cluster: SimClus
     assert runs_on(cluster, SOURCE)
     await asyncio.sleep(20)
     assert await heads_so_far(cluster) == [SOURCE, FIRST, SECOND, SOURCE]
+    assert (await ctl(cluster, f"node maintain {SOURCE} --require-idle")).code == 4
+    assert runs_on(cluster, SOURCE)
     kernel_of(cluster, SECOND).unservable.clear()
     await must(cluster, f"node maintain {SOURCE} --require-idle")
     assert runs_on(cluster, SECOND)

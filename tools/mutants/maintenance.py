@@ -220,7 +220,7 @@ MUTANTS = (
         "shared-volume-cannot-fall-back",
         "a shared volume waits forever for a dead head",
         _HEAD_CHOICE,
-        ("node) and not volume.shared)", "node))"),
+        ("node) and not is_awaited)", "node))"),
         f"{_TESTS}::test_shared_volume_falls_back_from_a_dead_head",
     ),
     mutant(

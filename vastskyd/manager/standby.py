@@ -16,6 +16,7 @@ from vastskyd.ports.store import Store
 log = logging.getLogger(__name__)
 
 _INTERVAL_S = 0.3
+_POLL_MAX_S = 3.0  # a leader that shuts down waits only 5 s for its successor
 # After a boot, etcd or the other managers may need this long. Failures are logged only then.
 _SILENT_S = 30.0
 _RECOVER = "if most members cannot be repaired: `vastskyctl cluster recover --again`"
@@ -66,7 +67,7 @@ class Standby:
                 if not self._is_overdue and self._clock.monotonic_s() - heard_s > _SILENT_S:
                     log.warning("no manager can decide: %s", error.message)
                     self._is_overdue = True
-            await self._clock.sleep(self._shared.limits.interval_s(_INTERVAL_S))
+            await self._clock.sleep(min(_POLL_MAX_S, self._shared.limits.interval_s(_INTERVAL_S)))
 
     async def _claim(self) -> NodeId:
         """A lease that expires while etcd is slow here too shows no fault of the leader. If that is

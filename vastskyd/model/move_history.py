@@ -16,6 +16,8 @@ class FailedAttempt(SparseRecord):
     was_unready: bool = False
     """The head's own checks had found an obstacle."""
     had_device: bool = True
+    was_listed: bool = False
+    """It was a named standby head. If it no longer is, the volume does not return to it."""
 
 
 class Silence(SparseRecord):

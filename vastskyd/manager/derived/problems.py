@@ -482,7 +482,7 @@ def volume_problems(
         is_down = is_unknown and on and not context.node_status[on.head].online
         hint = f"start its head, or run `vastskyctl volume failover {volume.name} HEAD`"
         if not is_down:
-            hint = failure_hint(volume) if health is Health.UNAVAILABLE else ""
+            hint = failure_hint(context, volume) if health is Health.UNAVAILABLE else ""
         yield msgspec.structs.replace(found, hint=hint)
 
 

@@ -56,6 +56,7 @@ def unready_heads(context: PlanningContext) -> Iterator[tuple[NodeId, str, str]]
         node.id
         for node in context.records.nodes.values()
         if Role.HEAD in node.roles and not node.lost
+        if node.maintenance is None or node.maintenance.until_back
         if context.node_status[node.id].unreachable_s(context.monotonic_s) < _REBOOT_MAX_S
     ]
     names: dict[NodeId, list[str]] = defaultdict(list)
@@ -78,9 +79,11 @@ def _unready(
     records = context.records
     ids = records.indexes.requiring[group]
     takes_any = ANY_HEAD in group.standby and ANY_HEAD not in records.nodes
-    heads = heads if takes_any else [each for each in group.standby if each in heads]
+    named = group.standby or group.users
+    heads = heads if takes_any else [each for each in named if each in heads]
+    one_suffices = takes_any or not group.standby
     sample = records.volumes[next(iter(ids))]
-    enough = min(2, len(heads)) if takes_any else len(heads)  # one may be the volume's own head
+    enough = min(2, len(heads)) if one_suffices else len(heads)  # one may be the volume's own head
     ready = (head for head in heads if _is_ready_for_group(context, sample, head))
     if len(list(islice(ready, enough))) == enough:
         return
@@ -88,7 +91,7 @@ def _unready(
     attached = ((each, on.head) for each in volumes if (on := each.user_attachment()))
     for volume, own in islice(attached, 1 + _EXAMINED_MAX // len(heads)):
         found = {head: _lasting(context, volume, head) for head in heads if head != own}
-        if takes_any and not all(found.values()):
+        if one_suffices and not all(found.values()):
             continue
         for head in sorted(found)[: _SHOWN_MAX if takes_any else None]:
             if new := [o for o in found[head] if not (o.has_own_kind and head in group.standby)]:

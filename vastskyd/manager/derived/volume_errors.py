@@ -36,7 +36,7 @@ def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]
     records = context.records
     if volume.attachment is not None and (failure := mount_problem(context, volume)):
         message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
-        yield _error(volume, "service-failed", message, failure_hint(volume))
+        yield _error(volume, "service-failed", message, failure_hint(context, volume))
     for other in second_volumes(records, volume):
         hint = split_brain_hint(records, other)
         yield _error(other, "split-brain", split_brain(records, other), hint)

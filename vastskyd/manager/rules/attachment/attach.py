@@ -236,7 +236,10 @@ def with_failure(context: PlanningContext, volume: Volume, error: str) -> Volume
         boot_id=with_boot_id(context, on).boot_id,
         was_unready=bool(obstacles(context, volume, on.head)),
         had_device=on.state is AttachmentState.ATTACHED,
+        was_listed=on.head in volume.standby,
     )
+    if on.origin == on.head and attempts[on.head].count == 1:  # it had returned to this head
+        attempts = {on.head: attempts[on.head]} | attempts
     first, *others = attempts.values()
     return update_history(context, volume, attempts=(first, *others[1 - ATTEMPTS_MAX :]))
 

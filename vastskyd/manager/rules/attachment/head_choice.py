@@ -22,6 +22,7 @@ from vastskyd.manager.rules.readiness import has_client_link, obstacles
 from vastskyd.manager.state.absences import is_released
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.uses import staying_users
+from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.records import Attachment, Node, Role, Volume
 from vastskyd.model.ids import ANY_HEAD, NodeId
@@ -141,7 +142,7 @@ def destination(context: PlanningContext, volume: Volume, why: Vacancy) -> NodeI
         has_link = has_client_link(context, volume, move.source) is not False
         return untried_source if move.planned and has_link else None
     if is_requested and (untried_source or why is Vacancy.FAILED):
-        return untried_source
+        return untried_source or _resting_head(context, volume, on)
     standby = _best_standby(context, volume, excluded) if len(failed) < ATTEMPTS_MAX else None
     if why is Vacancy.LOST:
         standby = standby or _departing_user(context, volume)
@@ -178,13 +179,15 @@ def _may_fence(volume: Volume, on: Attachment, successor: Node) -> bool:
 
 def _may_return(context: PlanningContext, volume: Volume, move: Move, why: Vacancy) -> bool:
     """Returns whether the move's source can have the volume back. A host that was declared safe to
-    switch off gets only a shared volume, whose users wait."""
+    switch off gets it only if clients, users or a repeated `node maintain` wait."""
     on, node = volume.attachment, context.records.nodes.get(move.source)
     if on is None or node is None or is_departing(node.maintenance):
         return False
     if node.id == on.head:
         return why is Vacancy.RELEASED
-    if not keeps_head(volume) or (is_released(context, node) and not volume.shared):
+    jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id)
+    is_awaited = volume.shared or volume.serving or jobs
+    if not keeps_head(volume) or (is_released(context, node) and not is_awaited):
         return False
     if why is Vacancy.LOST and not _may_fence(volume, on, node):
         return False
@@ -193,8 +196,9 @@ def _may_return(context: PlanningContext, volume: Volume, move: Move, why: Vacan
 
 def _resting_head(context: PlanningContext, volume: Volume, on: Attachment) -> NodeId | None:
     """When all heads have failed, the first keeps trying, as it would without standby heads."""
-    earlier = takewhile(lambda head: head != on.head, (each.head for each in on.history.attempts))
-    return next((head for head in earlier if can_take_over(context, volume, head)), None)
+    earlier = takewhile(lambda each: each.head != on.head, on.history.attempts)
+    heads = (each.head for each in earlier if each.head in volume.standby or not each.was_listed)
+    return next((head for head in heads if can_take_over(context, volume, head)), None)
 
 
 def _departing_user(context: PlanningContext, volume: Volume) -> NodeId | None:

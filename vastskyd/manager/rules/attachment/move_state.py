@@ -6,6 +6,7 @@ from typing import NamedTuple
 from vastskyd.manager.rules.readiness import has_client_link, obstacles
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.leg_status import is_attached
+from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.manager.state.uses import has_devices, is_ending
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Volume
@@ -130,10 +131,10 @@ def extended_delay_s(delay_s: float, alarms: int) -> float:
     return max(delay_s, min(FAILOVER_DELAY_MAX_S, delay_s * 2.0**alarms))
 
 
-def failure_hint(volume: Volume) -> str:
+def failure_hint(context: PlanningContext, volume: Volume) -> str:
     """Says which heads have failed and how to continue; empty unless the present one has."""
     on = volume.attachment
-    if on is None or failed_attempt(on) is None:
+    if on is None or failed_attempt(on) is None or lost_legs_hint(context, volume, on):
         return ""
     others = [f"{each.head} ({each.error})" for each in on.history.attempts if each.head != on.head]
     also = f"it has also failed on {', '.join(others)}. " if others else ""

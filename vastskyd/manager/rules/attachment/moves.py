@@ -28,6 +28,7 @@ from vastskyd.manager.rules.attachment.move_state import (
     failure_hint,
     false_alarms,
     has_arrived,
+    keeps_head,
     move_of,
 )
 from vastskyd.manager.rules.hosts.maintenance import keep_on
@@ -37,6 +38,7 @@ from vastskyd.manager.state.absences import stopped_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.leg_status import volume_status
+from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.uses import is_ending, staying_users
 from vastskyd.model.cluster.jobs import JobKind
@@ -155,6 +157,8 @@ def _record_arrival(context: PlanningContext, volume: Volume) -> Volume:
 
 def _needs_watching(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
     """A volume that has never run since an administrator attached it stays where it was put."""
+    if on.state is not AttachmentState.ATTACHED and not keeps_head(volume):
+        return False  # states.py detaches it if the attach fails
     if on.due_s or volume.moved_from or on.then:
         return on.then != on.head
     if not (context.node_status[on.head].online and (volume.standby or volume.shared)):
@@ -229,9 +233,13 @@ def _report_failure(
     if head:
         message += f"; it {'returns' if head == volume.moved_from else 'moves'} to {head}"
     hint = (
-        f"`vastskyctl volume show {volume.name}` shows its state" if head else failure_hint(volume)
+        f"`vastskyctl volume show {volume.name}` shows its state"
+        if head
+        else failure_hint(context, volume)
     )
-    error = from_code(cause.code, message, cause.hint or hint)
+    error = from_code(
+        cause.code, message, lost_legs_hint(context, volume, on) or cause.hint or hint
+    )
     fail_move(context, volume, error)
     if head is None and volume.moved_from and failed_attempt(on) is None:
         context.fail_jobs(volume.moved_from, error, JobKind.MAINTAIN)

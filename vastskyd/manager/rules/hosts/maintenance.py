@@ -9,6 +9,7 @@ from vastskyd.manager.rules.hosts.cluster_stop import follow_stop
 from vastskyd.manager.rules.hosts.move_queue import due_volumes
 from vastskyd.manager.rules.hosts.switch_off import (
     attached_to,
+    has_returned_volumes,
     legs_of,
     move_single_copies,
     obstacles,
@@ -111,10 +112,13 @@ def _end_job(context: PlanningContext, node: Node, plan: Maintenance) -> None:
 
 
 def use_error(context: PlanningContext, node: Node, plan: Maintenance) -> BusyError | None:
-    """Returns the error of a replacement that only volumes in use still prevent."""
+    """Returns the error of a replacement that only volumes which cannot move still prevent."""
     used = [f"{name} ({why})" for name, why in remaining_volumes(context, node, plan).items()]
-    hint = f"close them and repeat the command; or give up: `vastskyctl node resume {node.id}`"
-    return BusyError(f"volumes are in use: {', '.join(used)}", hint=hint) if used else None
+    what, step = "are in use", "close them"
+    if has_returned_volumes(context, node):
+        what, step = "could not be moved", "remove the causes"
+    hint = f"{step} and repeat the command; or give up: `vastskyctl node resume {node.id}`"
+    return BusyError(f"volumes {what}: {', '.join(used)}", hint=hint) if used else None
 
 
 def _put(context: PlanningContext, node: Node, plan: Maintenance | None) -> None:

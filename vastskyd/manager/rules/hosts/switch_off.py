@@ -100,6 +100,13 @@ def remaining_volumes(context: PlanningContext, node: Node, plan: Maintenance) -
     }
 
 
+def has_returned_volumes(context: PlanningContext, node: Node) -> bool:
+    """Returns whether a volume stays on the node because other heads have failed to run it."""
+    stays = node.maintenance.stays if node.maintenance else {}
+    kept = (each.attachment for each in attached_to(context, node) if each.id in stays)
+    return any(on and on.origin == node.id for on in kept)
+
+
 def only_copies(context: PlanningContext, node: Node) -> list[str]:
     """Returns the names of the volumes that have all legs of a segment on the node, including
     the legs to which it is being copied."""
@@ -383,7 +390,7 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
         for head, names in sorted(moved_away(context, node.id).items()):
             yield f"Moved to {head}: {list_names(names)}"
         step = "close it" if len(kept) == 1 else "close them"
-        if any(v.attachment and v.attachment.history.attempts for v in attached_to(context, node)):
+        if has_returned_volumes(context, node):
             step = "remove the cause"
         yield f"To move {list_names(kept)}, {step} and repeat this command"
     if arriving := [each.name for each, move in moves_of(context, node) if move.target != node.id]:
