@@ -85,7 +85,7 @@ def awaited_moves(context: PlanningContext, node: Node, plan: Maintenance) -> It
             why = hand_over_obstacle(context, volume, target)
             yield Lack(f"volume {volume.name} waits to move to {target}{why and ': '}{why}")
         elif phase is MovePhase.LEAVING or (phase is MovePhase.ARRIVING and volume.shared):
-            yield f"volume {volume.name} is moving to {target}"
+            yield Obstacle(f"volume {volume.name} is moving to {target}")
         elif phase is MovePhase.ARRIVING and not (plan.forced or plan.shutting_down):
             yield Obstacle(f"waiting for {volume.name} to start on {target}")
     if queued := queued_volumes(context, node, plan):
