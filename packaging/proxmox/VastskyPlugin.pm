@@ -118,7 +118,7 @@ sub on_add_hook ($class, $storeid, $scfg, @) {
         if $lvm !~ /vastsky-guest|use_devicesfile=1/;
     my $nodes = eval { ctl($QUERY_S, qw(node list))->{nodes} } or warn $@;
     warn "no disk of this storage can be used on $_->{id}, whose kernel mishandles misaligned direct"
-        . " I/O: choose a kernel as in /usr/share/doc/vastskyd/guide/proxmox.md\n"
+        . " I/O: see /usr/share/doc/vastskyd/guide/proxmox.md\n"
         for grep { $_->{kernel_fault} } ($nodes // [])->@*;
     return;
 }

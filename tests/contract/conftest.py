@@ -44,6 +44,7 @@ _SIMULATED = () if _IN_GUEST else _SUITES
 # What has no world here is not collected; test_on_real_kernel.py runs all of it in a guest.
 _REAL_ONLY = [
     "test_alignment.py",
+    "test_alignment_filters.py",
     "test_discards.py",
     "test_dm_taken.py",
     "test_frozen_volumes.py",

@@ -17,6 +17,7 @@ from pathlib import Path
 from tests.contract.world import Served
 from vastskyd.kernel.call_client import CallClient, Calls
 from vastskyd.kernel.call_worker import start
+from vastskyd.kernel.devicemapper import alignment
 from vastskyd.kernel.key_files import KeyFiles
 from vastskyd.kernel.md import mdadm
 from vastskyd.kernel.subprocesses import run
@@ -325,7 +326,9 @@ class LabWorld:
         for number in range(ROUNDS):
             try:
                 for device in await kernel.dm.devices():
-                    if device.open_count == 0:
+                    name = Path(device.device).name
+                    is_filtered = kernel.dm.uses_filters and alignment.needs_filter(name)
+                    if device.open_count == 0 or (is_filtered and not alignment.holders(name)):
                         await kernel.dm.remove(device.name)
                 # Parity arrays first: they use their journals.
                 for array in sorted(await kernel.md.arrays(), key=lambda one: not one.journal):

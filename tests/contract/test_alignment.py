@@ -22,7 +22,7 @@ def dm_devices() -> set[Path]:
 
 async def test_the_probe_predicts_whether_a_misaligned_read_fails_a_path(world: World) -> None:
     dm, before = world.kernel.dm, dm_devices()
-    is_safe = await dm.checks_alignment()
+    is_safe = await dm.protect_alignment()
     assert dm_devices() == before
     device = await dm.ensure_leg(LEG, await world.make_legs(1, 8 * MIB), 8 * MIB)
     await dm.stop_queueing(LEG)

@@ -38,7 +38,7 @@ async def has_reserve(pooled):
 
 def load_table(wanted):
     """Does what `ensure_pool` does before the swap. Loading a table would wait for a commit."""
-    parts = thin_pools._ensure_parts(NAME, wanted)
+    parts = thin_pools._ensure_parts(NAME, wanted, filters=False)
     numbers = [sysfs.device_number(parts[part]) for part in ("map", "space")]
     lines = pool_tables.pool(*numbers, wanted.space[0].length_bytes)
     ioctl.call(Command.TABLE_LOAD, NAME.dm_name(), table=lines)

@@ -15,6 +15,7 @@ from tools.bench import (
     ceph,
     control,
     data_path,
+    filters,
     lists,
     parity,
     partners,
@@ -111,7 +112,7 @@ def parse_arguments() -> argparse.Namespace:
         help="with --data or --partners: also measure a volume with two copies and these options"
         " of `volume create`, as in --extra='--transport iscsi'",
     )
-    parser.add_argument("--seconds", type=int, help="with --partners: for each run")
+    parser.add_argument("--seconds", type=int, help="with --partners or --filters: for each run")
     parser.add_argument(
         "--writes", action="store_true", help="with --partners: only writes, and only beside DRBD"
     )
@@ -129,6 +130,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--snapshots", action="store_true", help="snapshot write amplification")
     parser.add_argument("--shares", action="store_true", help="NFS and SMB throughput")
     parser.add_argument("--shared", action="store_true", help="shared volumes, and hand-overs")
+    parser.add_argument("--filters", action="store_true", help="the cost of an alignment filter")
     parser.add_argument("--scale", action="store_true", help="manager load in a large cluster")
     parser.add_argument("--volumes", type=int, default=10_000, help="with --scale")
     parser.add_argument("--nodes", type=int, default=100, help="with --scale")
@@ -176,6 +178,8 @@ def main() -> int:
         snapshots.run(options.deb, options.encryption)
     elif options.shared:
         shared.run(options.deb, options.rounds, options.encryption)
+    elif options.filters:
+        filters.run(options.deb, options.rounds, options.seconds)
     elif options.shares:
         shares.run(options.deb, options.rounds)
     elif options.ceph:

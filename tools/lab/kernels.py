@@ -14,6 +14,7 @@ from .host import BUILD_LIMIT_S, LabError, build_once, digest, require_host, run
 
 STABLE, BACKPORTS, UML, STOCK = "stable", "backports", "uml", "stock"
 DEFAULT_KERNEL = os.environ.get("VASTSKY_LAB_KERNEL") or STABLE
+WITH_ALIGNMENT_FAULT = "6.18.15"
 
 
 def kernels_by_host() -> dict[str, str]:

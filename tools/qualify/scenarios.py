@@ -13,6 +13,7 @@ FEATURES = {
     ],
     "Shared volumes": [
         "apart/test_shared_volumes_lab.py::test_two_hosts_write_while_the_head_moves_and_is_killed",
+        "apart/test_alignment_lab.py",
         "apart/test_libvirt_lab.py",
         "apart/test_csi_lab.py",
     ],

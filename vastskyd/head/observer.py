@@ -115,7 +115,7 @@ class Observer:
     async def test_kernel(self) -> None:
         """Sets `kernel_lacks` once. After an error, the next call tries again."""
         with suppress(VastskyError):
-            if not (self._is_tested or await self._kernel.dm.checks_alignment()):
+            if not (self._is_tested or await self._kernel.dm.protect_alignment()):
                 self.kernel_lacks = (ALIGNMENT_CHECK,)
             if not (self._is_tested or self._kernel.md.supports_bad_block_logs()):
                 self.kernel_lacks += (BAD_BLOCK_LOG,)

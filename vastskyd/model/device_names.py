@@ -410,6 +410,25 @@ class MaskName(msgspec.Struct, frozen=True):
         return match and MaskName(ExtentId(match[1]), int(match[2]))
 
 
+FILTER_UUID_PREFIX = "VASTSKY-FILTER-"
+
+
+class FilterName(msgspec.Struct, frozen=True):
+    """The devices `padding` and `entry` of the alignment filter on the device named `below`."""
+
+    below: str
+
+    def dm_name(self, part: str) -> str:
+        """Has the prefix of links, like a split device."""
+        return f"vastsky-link-filter-{self._suffix(part)}"
+
+    def dm_uuid(self, part: str) -> str:
+        return FILTER_UUID_PREFIX + self._suffix(part)
+
+    def _suffix(self, part: str) -> str:
+        return f"{self.below.removeprefix('vastsky-')}-{part}"
+
+
 def volume_dm_name(name: str) -> str:
     """Returns the device-mapper name. The udev rule makes /dev/vastsky/NAME from it."""
     return f"vastsky-volume-{name}"

@@ -210,8 +210,9 @@ class DeviceMapper(Protocol):
     async def throttle_copies(self, percent: int) -> None:
         """Limits the copying of all mirrors on this host to a share of the time, from 1 to 100."""
 
-    async def checks_alignment(self) -> bool:
-        """Tests whether direct I/O with a misaligned buffer fails before it reaches a target."""
+    async def protect_alignment(self) -> bool:
+        """Returns whether misaligned direct I/O to every volume fails before it reaches a link,
+        leg or mirror. If the kernel does not ensure that, later tables get alignment filters."""
 
     async def replace_with_error(self, name: str) -> None:
         """Fails all future I/O of the device. Used for an open device that must be removed."""

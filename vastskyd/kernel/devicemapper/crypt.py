@@ -9,7 +9,7 @@ import errno
 from functools import partial
 
 from vastskyd.kernel import direct_io, luks, sysfs
-from vastskyd.kernel.devicemapper import active_table, ioctl, links, tables
+from vastskyd.kernel.devicemapper import active_table, alignment, ioctl, links, tables
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag, Target
 from vastskyd.kernel.key_files import KeyFiles
@@ -52,7 +52,7 @@ class LinuxCrypt:
             read = partial(direct_io.read, table.below, 0, HEADER_BYTES)
             header = await self._dm.change(table.below, "read the LUKS header of", read)
             volume_key = await luks.unlock(header, key)
-        act = partial(_ensure, name, uuid, table, volume_key)
+        act = partial(_ensure, name, uuid, table, volume_key, filters=self._dm.uses_filters)
         await links.wait(name, await self._dm.change(name, "set up", act), uuid)
 
     def _key_files(self) -> KeyFiles:
@@ -90,8 +90,11 @@ def _active_key(name: str, uuid: str) -> VolumeKey | None:
         return None
 
 
-def _ensure(name: str, uuid: str, table: CryptTable, key: VolumeKey) -> str:
-    wanted = crypt_table(sysfs.device_number(table.below), table, key)
+def _ensure(name: str, uuid: str, table: CryptTable, key: VolumeKey, *, filters: bool) -> str:
+    below = table.below
+    if filters and alignment.needs_filter(sysfs.kernel_name(below)):
+        below = alignment.ensure_entry(below)  # dm-crypt reads into the program's buffer
+    wanted = crypt_table(sysfs.device_number(below), table, key)
     answer, udev = active_table.created(name, uuid), ioctl.udev_flags(uuid)
     have = active_table.read(name) if answer.flags & Flag.ACTIVE_PRESENT else ()
     if not tables.same(wanted, have):

@@ -1,12 +1,11 @@
 """Manages the device-mapper devices of extents, legs and volumes.
 
-Nothing is cached: every call queries the kernel.
+No state of a device is cached: every call queries the kernel.
 """
 
 import asyncio
 import contextlib
 import errno
-import mmap
 import os
 from collections.abc import Callable, Collection
 from contextlib import suppress
@@ -18,6 +17,7 @@ from vastskyd.kernel import bad_sectors, device_users, kill_writers, modules, su
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper import (
     active_table,
+    alignment,
     copies,
     ioctl,
     legs,
@@ -28,6 +28,7 @@ from vastskyd.kernel.devicemapper import (
 )
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import (
+    FILTER_UUID_PREFIX,
     UUID_PREFIX,
     ChangeName,
     LegName,
@@ -60,7 +61,6 @@ REMOVE_TIMEOUT_S = 5.0
 _REMOVE_RETRY_S = 0.1
 KILL_TIMEOUT_S = 30.0
 UMOUNT_TIMEOUT_S = 20.0
-_PROBE = "vastskyd-alignment-probe"
 _STAT_WRITTEN = 6  # sectors written: Documentation/block/stat.rst
 
 
@@ -70,6 +70,7 @@ class LinuxDeviceMapper:
         self._journal = asyncio.Lock()
         # One change at a time per device: two callers would load tables over each other.
         self._locks: dict[str, asyncio.Lock] = {}
+        self.uses_filters = False
 
     async def devices(self, uuids: Collection[str] | None = None) -> tuple[DmDevice, ...]:
         return await self.ask("list devices", partial(_devices, uuids))
@@ -77,7 +78,7 @@ class LinuxDeviceMapper:
     async def ensure_linear(
         self, name: str, uuid: str, targets: tuple[LinearTarget, ...], *, public: bool
     ) -> str:
-        act = partial(_ensure_linear, name, uuid, targets, public=public)
+        act = partial(_ensure_linear, name, uuid, targets, public=public, filters=self.uses_filters)
         device = await self.change(name, "set up", act)
         if public and links.has(name):
             await links.wait(name, device, uuid)
@@ -167,11 +168,15 @@ class LinuxDeviceMapper:
     async def throttle_copies(self, percent: int) -> None:
         await self.ask("throttle mirrors", partial(copies.throttle, percent))
 
-    async def checks_alignment(self) -> bool:
+    async def protect_alignment(self) -> bool:
         try:
-            return await self.change(_PROBE, "read", _checks_alignment)
+            if await self.change(alignment.PROBE, "read", alignment.kernel_checks):
+                return True
+            self.uses_filters = True  # also if the second probe has to be repeated
+            self.uses_filters = await self.change(alignment.PROBE, "read", alignment.filter_checks)
+            return self.uses_filters and await self.ask("list filters", alignment.is_complete)
         finally:
-            await self.remove(_PROBE)
+            await self.remove(alignment.PROBE)
 
     async def replace_with_error(self, name: str) -> None:
         await self.change(name, "replace with an error table", partial(_swap_for_error, name))
@@ -271,10 +276,14 @@ def _leg_statuses(names: Collection[MultipathName]) -> dict[str, MultipathStatus
     return found
 
 
-def _ensure_linear(name: str, uuid: str, targets: tuple[LinearTarget, ...], *, public: bool) -> str:
+def _ensure_linear(
+    name: str, uuid: str, targets: tuple[LinearTarget, ...], *, public: bool, filters: bool
+) -> str:
     table = tables.linear(
         tuple((sysfs.device_number(t.device), t.offset_bytes, t.length_bytes) for t in targets)
     )
+    if filters:
+        table = alignment.with_filters(table)
     udev = ioctl.udev_flags(uuid) if public else ioctl.INTERNAL
     device = active_table.ensure(name, uuid, table, udev)
     if public and UseName.parse(uuid) is None:  # a use leaves that to the head
@@ -293,19 +302,6 @@ def _refuse_discards(device: str) -> None:
         sysfs.write_attribute(limit, "0")
 
 
-def _checks_alignment() -> bool:
-    """Reads from an error target into a misaligned buffer. EIO shows that the request got there."""
-    device = active_table.ensure(_PROBE, _PROBE, tables.error(mmap.PAGESIZE), ioctl.INTERNAL)
-    descriptor = os.open(device, os.O_RDONLY | os.O_DIRECT)
-    try:
-        os.preadv(descriptor, [memoryview(mmap.mmap(-1, SECTOR_BYTES + 1))[1:]], 0)
-    except OSError as error:
-        return error.errno == errno.EINVAL
-    finally:
-        os.close(descriptor)
-    return False
-
-
 def _swap_for_error(name: str) -> None:
     size_bytes = tables.size_bytes(active_table.read(name))
     active_table.swap(name, tables.error(size_bytes), ioctl.INTERNAL)
@@ -322,7 +318,7 @@ def _flush(name: str) -> bool:
         if error.errno != errno.EINVAL:  # thin_ctr in drivers/md/dm-thin.c: the pool has failed
             raise
         return False
-    if table[0].kind == "linear":
+    if tables.is_linear(table):
         _refuse_discards(device)
     descriptor = os.open(device, os.O_RDONLY)
     try:
@@ -368,6 +364,7 @@ def _remove(name: str) -> None:
     user to have none. But md (6.12) does not count its flushes, and may release a failed member
     before they return. Removing the device then frees a multipath table in use (seen as an oops in
     fail_path). So the device is suspended with a flush first, and queued I/O fails before that."""
+    alignment.remove_filter(name)
     answer = ioctl.call(Command.DEV_STATUS, name)
     quiet = answer.open_count == 0 and bool(answer.flags & Flag.ACTIVE_PRESENT)
     if quiet:
@@ -420,7 +417,7 @@ def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevi
         open_count = 1
         uuid = sysfs.attribute(f"{sysfs.BLOCK}/dm-{minor}/dm/uuid") or ""
         suspended = sysfs.attribute(f"{sysfs.BLOCK}/dm-{minor}/dm/suspended") == "1"
-    if not uuid.startswith(UUID_PREFIX):
+    if not uuid.startswith(UUID_PREFIX) or uuid.startswith(FILTER_UUID_PREFIX):
         return None
     kernel_name = f"dm-{minor}"
     directory = f"{sysfs.BLOCK}/{kernel_name}"
@@ -430,7 +427,7 @@ def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevi
         device=f"/dev/{kernel_name}",
         size_bytes=sysfs.size_bytes(directory),
         open_count=open_count,
-        slaves=sysfs.names(f"{directory}/slaves"),
+        slaves=alignment.slaves(kernel_name),
         suspended=suspended,
         named=not links.has(name) or links.is_made(name, f"/dev/{kernel_name}"),
     )

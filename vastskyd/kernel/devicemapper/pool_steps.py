@@ -109,7 +109,7 @@ def send(name: PoolName, message: str, done_already: int = 0) -> bool:
 def is_origin(step: PoolStep, volume: str) -> bool:
     """Returns whether the step creates a snapshot of the thin device that is the volume."""
     table = active_table.read(active_table.below_crypt(volume))
-    if table and table[0].kind == "linear":
+    if tables.is_linear(table):
         raise DeviceError(f"{volume} does not use its pool, so it cannot have a snapshot")
     found = pool_tables.thin_device(table)
     return found is not None and found[1] == step.device

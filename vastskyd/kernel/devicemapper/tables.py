@@ -40,6 +40,11 @@ def linear(ranges: tuple[tuple[str, int, int], ...]) -> tuple[Target, ...]:
     return tuple(targets)
 
 
+def is_linear(table: tuple[Target, ...]) -> bool:
+    """Returns whether a volume's table maps its segments directly, or through alignment filters."""
+    return bool(table) and table[0].kind in ("linear", "delay")
+
+
 def leg(numbers: tuple[str, ...], size_bytes: int) -> tuple[Target, ...]:
     """Returns a multipath table that queues I/O when all paths fail.
 

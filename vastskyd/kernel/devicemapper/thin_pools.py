@@ -19,6 +19,7 @@ import msgspec
 from vastskyd.kernel import direct_io, mounts, sysfs
 from vastskyd.kernel.devicemapper import (
     active_table,
+    alignment,
     freeze,
     ioctl,
     links,
@@ -78,7 +79,7 @@ class LinuxThinPools:
         await self._in_background(what, key, lambda: self._write_metadata(name, table, size_bytes))
 
     async def _write_metadata(self, name: PoolName, table: PoolTable, size_bytes: int) -> None:
-        act = partial(_write_metadata, name, table, size_bytes)
+        act = partial(_write_metadata, name, table, size_bytes, filters=self._dm.uses_filters)
         self._restoring.add(name)
         try:
             await self._deactivate(name)
@@ -113,7 +114,11 @@ class LinuxThinPools:
         await self._in_background(what, (name, (path, ranges, data_bytes)), start)
 
     async def ensure_pool(self, name: PoolName, table: PoolTable, *, new: bool) -> None:
-        await self._dm.change(name.dm_name(), "set up", partial(_ensure_pool, name, table, new=new))
+        await self._dm.change(
+            name.dm_name(),
+            "set up",
+            partial(_ensure_pool, name, table, new=new, filters=self._dm.uses_filters),
+        )
         self._last.pop(name, None)
 
     async def pool_status(self, name: PoolName, wait_s: float = STATUS_WAIT_S) -> PoolStatus:
@@ -315,15 +320,15 @@ def _top_of(kernel_name: str) -> str:
     """Returns the device that this host's programs use. For a shared volume it is two levels up."""
     for link in sysfs.names(sysfs.BLOCK / kernel_name / "holders"):
         if LinkName.parse(sysfs.attribute(sysfs.BLOCK / link / "dm" / "uuid") or ""):
-            return next(iter(sysfs.names(sysfs.BLOCK / link / "holders")), kernel_name)
+            return next(iter(alignment.holders(link)), kernel_name)
     return kernel_name
 
 
 # --- thin metadata ----------------------------------------------------------------------------
 
 
-def _write_metadata(name: PoolName, table: PoolTable, size_bytes: int) -> None:
-    device = _ensure_parts(name, table)["map"]
+def _write_metadata(name: PoolName, table: PoolTable, size_bytes: int, *, filters: bool) -> None:
+    device = _ensure_parts(name, table, filters=filters)["map"]
     if pool_tables.last_step(direct_io.read(device, 0, direct_io.BLOCK_BYTES)):
         return
     _restore(
@@ -397,10 +402,11 @@ def _length(targets: tuple[LinearTarget, ...]) -> int:
     return sum(target.length_bytes for target in targets)
 
 
-def _ensure_parts(name: PoolName, table: PoolTable) -> dict[str, str]:
+def _ensure_parts(name: PoolName, table: PoolTable, *, filters: bool) -> dict[str, str]:
     """Creates the data device and the metadata device, and returns their paths."""
+    space = pool_tables.space(_ranges(table.space))
     wanted = {
-        "space": pool_tables.space(_ranges(table.space)),
+        "space": alignment.with_filters(space) if filters else space,
         "map": tables.linear(_ranges(table.metadata)),
     }
     return {
@@ -413,8 +419,8 @@ def _ranges(targets: tuple[LinearTarget, ...]) -> tuple[tuple[str, int, int], ..
     return tuple((sysfs.device_number(t.device), t.offset_bytes, t.length_bytes) for t in targets)
 
 
-def _ensure_pool(name: PoolName, table: PoolTable, *, new: bool) -> None:
-    parts = _ensure_parts(name, table)
+def _ensure_pool(name: PoolName, table: PoolTable, *, new: bool, filters: bool) -> None:
+    parts = _ensure_parts(name, table, filters=filters)
     numbers = {part: sysfs.device_number(device) for part, device in parts.items()}
     wanted = pool_tables.pool(
         numbers["map"], numbers["space"], _length(table.space), table.block_bytes
@@ -471,7 +477,7 @@ def _status(name: PoolName) -> PoolStatus:
     below = frozenset(
         slave
         for part in sysfs.names(sysfs.BLOCK / f"dm-{answer.minor}" / "slaves")
-        for slave in sysfs.names(sysfs.BLOCK / part / "slaves")
+        for slave in alignment.slaves(part)
     )
     found = pool_steps.state(name)
     return PoolStatus(

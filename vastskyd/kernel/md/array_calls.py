@@ -1,6 +1,7 @@
 """Makes the kernel calls on md arrays, with timeouts and translated errors."""
 
 import errno
+import fcntl
 import os
 from collections.abc import Callable
 from functools import partial
@@ -18,6 +19,9 @@ T = TypeVar("T")
 
 CALL_TIMEOUT_S = 10.0
 READ_TIMEOUT_S = 5.0
+_NEW_ARRAY = Path("/sys/module/md_mod/parameters/new_array")
+# Number 0x32 of md (major 9) in include/uapi/linux/raid/md_u.h.
+_STOP_ARRAY = 0x932
 
 
 class ArrayCalls:
@@ -69,3 +73,19 @@ def translate_errors(what: str, act: Callable[[], T]) -> T | None:
         if error.errno == errno.EBUSY:
             raise BusyError(f"md: {what}: it is in use") from error
         raise DeviceError(f"md: {what}: {error.strerror}", hint="see `journalctl -k`") from error
+
+
+def allocate(array: str, metadata_version: str) -> None:
+    """Creates an array without members. `array` is its kernel name."""
+    sysfs.write_attribute(_NEW_ARRAY, array)
+    sysfs.write_attribute(attributes.directory(array) / "metadata_version", metadata_version)
+
+
+def stop(device: str) -> None:
+    """Stops the array by ioctl. Writing `clear` to array_state would stop even an array that is
+    open (seen on 6.12)."""
+    fd = os.open(device, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.ioctl(fd, _STOP_ARRAY)
+    finally:
+        os.close(fd)

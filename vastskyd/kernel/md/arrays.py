@@ -6,7 +6,6 @@ superblock to a leg that queues I/O, so every call has a timeout.
 """
 
 import asyncio
-import fcntl
 import logging
 import mmap
 import os
@@ -20,6 +19,7 @@ from vastskyd.kernel import device_users, direct_io, modules, subprocesses, sysf
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.md import (
     add_leg,
+    array_calls,
     attributes,
     bad_blocks,
     bitmap,
@@ -73,9 +73,6 @@ _JOURNAL_PAGE_BYTES = 4096
 # How long an array stays marked as active after its last write. md's default is 0.2 s. Each later
 # write would wait for a superblock on every leg, and cause another one afterwards.
 SAFE_MODE_DELAY_S = 5
-
-# Number 0x32 of md (major 9) in include/uapi/linux/raid/md_u.h.
-_STOP_ARRAY = 0x932
 
 
 class LinuxMd(Repairs):
@@ -210,7 +207,8 @@ class LinuxMd(Repairs):
         legs = await self._calls.call(prepare, MDADM_TIMEOUT_S, what, exclusive_key=f"md:{uuid}")
         async with self._numbering:
             array = f"md{mdadm.free_number(mdadm.PARITY_OFFSET)}"
-            await self._calls.call(partial(parity.allocate, array), CALL_TIMEOUT_S, f"add {array}")
+            allocate = partial(array_calls.allocate, array, "1.2")
+            await self._calls.call(allocate, CALL_TIMEOUT_S, f"add {array}")
             self._starting.add(array)
         try:
             await self._start_parity(array, legs, journal)
@@ -500,7 +498,7 @@ class LinuxMd(Repairs):
         return device
 
     async def _stop(self, device: str) -> None:
-        await self._change(device, f"stop {device}", partial(_stop_array, device))
+        await self._change(device, f"stop {device}", partial(array_calls.stop, device))
 
     async def _until_free(self, act: Callable[[], Awaitable[None]], message: str) -> None:
         """Repeats the call for BUSY_TIMEOUT_S while the kernel reports that the device is busy.
@@ -536,13 +534,3 @@ async def _systemctl(verb: str, array: str) -> None:
 def _completed_requests(counters: list[Path]) -> list[list[str]]:
     """Returns each device's numbers of reads and writes (Documentation/block/stat.rst)."""
     return [(sysfs.attribute(each) or "").split()[0:5:4] for each in counters]
-
-
-def _stop_array(device: str) -> None:
-    """Stops the array by ioctl. Writing `clear` to array_state would stop even an array that is
-    open (seen on 6.12)."""
-    fd = os.open(device, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        fcntl.ioctl(fd, _STOP_ARRAY)
-    finally:
-        os.close(fd)

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
@@ -27,8 +28,11 @@ _FROM = 1024
 # assemble that array while another has the number (Assemble.c). Parity arrays are started without
 # mdadm, so they get other numbers.
 PARITY_OFFSET = 1 << 16
+FILTER_OFFSET = 1 << 17
 _END = 1 << 20  # MINORBITS in include/linux/kdev_t.h
 _BEFORE = range(128, 512)
+# Held in the call worker while the array of an alignment filter is incomplete.
+STARTING_FILTER = threading.Lock()
 
 
 def config(*, with_log: bool = False) -> str:
@@ -85,17 +89,22 @@ def _link(text: str, array: str) -> Iterator[str]:
 
 def unmade() -> tuple[str, ...]:
     """Returns arrays without a leg, among the numbers that only vastskyd uses."""
-    return tuple(
-        name
-        for name in sysfs.names(sysfs.BLOCK)
-        if _is_ours(name)
-        and sysfs.attribute(attributes.directory(name) / "array_state") == "inactive"
-        and not attributes.members_of(name)
-    )
+    with STARTING_FILTER:
+        return tuple(
+            name
+            for name in sysfs.names(sysfs.BLOCK)
+            if (_number(name) >= _FROM or _number(name) in _BEFORE)
+            and sysfs.attribute(attributes.directory(name) / "array_state") == "inactive"
+            and not attributes.members_of(name)
+        )
 
 
-def _is_ours(name: str) -> bool:
+def is_filter(name: str) -> bool:
+    """Returns whether a kernel name is that of an alignment filter's array."""
+    return _number(name) >= _FROM + FILTER_OFFSET
+
+
+def _number(name: str) -> int:
+    """Returns the number of an array, or -1 for another kernel name."""
     digits = name.removeprefix("md")
-    if digits == name or not digits.isdigit():
-        return False
-    return int(digits) >= _FROM or int(digits) in _BEFORE
+    return int(digits) if digits != name and digits.isdigit() else -1

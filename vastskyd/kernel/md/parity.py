@@ -8,7 +8,6 @@ import contextlib
 import os
 import time
 from functools import lru_cache, partial
-from pathlib import Path
 
 from vastskyd.kernel import direct_io, sysfs
 from vastskyd.kernel.md import (
@@ -26,7 +25,6 @@ from vastskyd.model.errors import BusyError, ConflictError, DeviceError, LateErr
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB, SECTOR_BYTES
 from vastskyd.ports.md import ParityGeometry
 
-_NEW_ARRAY = Path("/sys/module/md_mod/parameters/new_array")
 _LOG_OFFSET_BYTES = MIB
 # Less than the time limit of `prepare_members`.
 _REWIND_S = 20.0
@@ -125,11 +123,6 @@ def _rewound(journal: str, uuid: str, block: bytes) -> bytes:
 
     earliest = Ring(bytes.fromhex(uuid), count, read).earliest(tail // BLOCK_SECTORS)
     return superblock.with_journal_tail(block, earliest * BLOCK_SECTORS)
-
-
-def allocate(array: str) -> None:
-    sysfs.write_attribute(_NEW_ARRAY, array)
-    sysfs.write_attribute(attributes.directory(array) / "metadata_version", "1.2")
 
 
 def start(array: str, legs: tuple[str, ...], journal: str) -> None:

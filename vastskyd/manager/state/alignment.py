@@ -2,6 +2,7 @@
 
 Such a kernel passes a misaligned request down. md refuses it, but dm-multipath retries it for ever,
 and dm-mirror crashes. vastskyd sends none, so these heads can still repair detached volumes.
+A head with alignment filters reports no such fault.
 """
 
 from vastskyd.manager.state.context import PlanningContext

@@ -17,7 +17,7 @@ from vastskyd.model.state.reported_state import ALIGNMENT_CHECK, BAD_BLOCK_LOG, 
 
 ALIGNMENT_FAULT: Final = "mishandles misaligned direct I/O"
 ALIGNMENT_HINT: Final = (
-    "boot a kernel with commit 14b007e17881 (Linux 7.2.4), or one older than 6.18"
+    "install vastskyd 0.9.0 or later and the kernel modules raid0, dm-delay and dm-zero, and reboot"
 )
 
 

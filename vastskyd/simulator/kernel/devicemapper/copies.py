@@ -26,7 +26,7 @@ class FakeCopyDm(FakeMirrorDm):
         async with self._door.step("dm.throttle_copies"):
             self._kernel.copy_percent = percent
 
-    async def checks_alignment(self) -> bool:
+    async def protect_alignment(self) -> bool:
         return self._kernel.checks_alignment
 
     async def copy_status(self, name: ChangeName) -> CopyStatus:

@@ -1,0 +1,176 @@
+"""One of three hosts has a kernel that passes misaligned direct I/O down.
+
+The tests of the cluster build on each other.
+"""
+
+from pathlib import Path
+
+import pytest
+
+from tests.contract.test_on_real_kernel import check, run_suites, shipment
+from tools.cluster import fua_writer
+from tools.cluster.cluster import Cluster, Writer, eventually, unite
+from tools.cluster.deviations import Deviations
+from tools.cluster.hosts import MANAGER, MIB, Hosts
+from tools.lab.disks import Disk
+from tools.lab.kernels import WITH_ALIGNMENT_FAULT
+from tools.lab.lab import Lab
+from vastskyd.model.api import views
+
+pytestmark = pytest.mark.lab
+
+DEVIATIONS = Deviations(one_manager="etcd would take the CPU time of the emulated head")
+HEAD, OTHER, THIRD = "head2", MANAGER, "head3"
+DISK = "d1"
+JOB_S = 400
+VOLUMES = {
+    "single": "--copies 1",
+    "mirror": "--layout mirror",
+    "shared": "--shared --thin",
+    "secret": "--shared --encrypt",
+}
+MISALIGNED_READS = """\
+import errno, mmap, os, sys
+for name in sys.argv[1:]:
+    fd = os.open(f"/dev/vastsky/{name}", os.O_RDONLY | os.O_DIRECT)
+    try:
+        os.preadv(fd, [memoryview(mmap.mmap(-1, 8192))[1:4097]], 0)
+    except OSError as error:
+        print(errno.errorcode[error.errno])
+"""
+
+
+def test_filters_on_their_own():
+    with Lab(kernels={"store1": WITH_ALIGNMENT_FAULT}) as lab:
+        lab.up({"store1": [Disk("d1"), Disk("d2")]})
+        check([run_suites(lab["store1"], shipment(), ("contract/test_alignment_filters.py",))])
+
+
+@pytest.fixture(scope="module")
+def cluster(lab_template, debs):
+    with Lab(kernels={HEAD: WITH_ALIGNMENT_FAULT}) as lab:
+        hosts = Hosts(lab, heads=(OTHER, HEAD, THIRD), stores=())
+        plan = {name: [Disk(DISK, 640 * MIB, volatile=name == HEAD)] for name in hosts.heads}
+        lab.up(plan, debs, hosts.prepare)
+        unite(hosts, DISK, DEVIATIONS)
+        made = Cluster(lab, hosts)
+        key = made.ctl("cluster key create").stdout.encode()
+        lab.each(lambda guest: guest.run("vastskyctl cluster key load", JOB_S, stdin=key))
+        for name, options in VOLUMES.items():
+            lab[HEAD].run(f"vastskyctl volume create {name} 16M {options} --attach", JOB_S)
+        yield made
+
+
+def devices(*names):
+    return " ".join(f"/dev/vastsky/{name}" for name in names)
+
+
+def check_refusals(cluster, *names):
+    said = cluster[HEAD].run(["python3", "-c", MISALIGNED_READS, *names], 60).stdout
+    assert said.split() == ["EINVAL"] * len(names)
+
+
+def has_filters(guest):
+    return "link-filter" in guest.run("dmsetup ls").stdout
+
+
+def test_the_head_refuses_requests_instead_of_volumes(cluster):
+    check_refusals(cluster, *VOLUMES)
+    nodes = cluster.hosts.look(views.NodeList, "ListNodes").nodes
+    assert not any(node.kernel_fault for node in nodes)
+    assert has_filters(cluster[HEAD])
+
+
+def test_flushed_and_fua_writes_survive_a_power_cut(cluster):
+    """They depend on the cache of the head's own disk, and on the commits of a pool."""
+    head, program = cluster[HEAD], Path(fua_writer.__file__).read_bytes()
+    assert cluster.stores_of("single") == [HEAD]
+    head.run(f"python3 - write {devices(*VOLUMES)}", JOB_S, stdin=program)
+    unflushed = f"of={devices('single')} bs=4k seek=1 count=1 oflag=direct"
+    head.run(f"dd if=/dev/urandom {unflushed}")
+    head.kill()
+    cluster.power_on(HEAD)
+    cluster.online(JOB_S)
+    for name in VOLUMES:
+        cluster.ctl(f"volume attach {name} {HEAD}", JOB_S)
+        cluster.attached(name, JOB_S)
+    head.run(f"python3 - verify {devices(*VOLUMES)}", JOB_S, stdin=program)
+    head.run(f"cmp -i 4096:0 -n 4096 {devices('single')} /dev/zero")  # the cache was lost
+    check_refusals(cluster, *VOLUMES)
+
+
+@pytest.mark.parametrize("name", ["mirror", "secret"])
+def test_a_mounted_volume_is_frozen_for_its_first_snapshot_and_grows(cluster, name):
+    head, device = cluster[HEAD], devices(name)
+    cluster.healthy(name, limit_s=JOB_S)
+    head.run(f"mkfs.ext4 -qF {device} && mount {device} /mnt && echo unsynced >/mnt/file", JOB_S)
+    try:
+        cluster.ctl(f"snapshot create {name}@one", JOB_S)
+        cluster.ctl(f"volume grow {name} 24M", JOB_S)
+        head.run(f"dd if=/dev/zero of={device} bs=1M seek=23 count=1 oflag=direct", JOB_S)
+    finally:
+        head.run("umount /mnt", JOB_S)
+    cluster.ctl(f"volume attach {name}@one", JOB_S)
+    check_refusals(cluster, name)
+    assert "needs_recovery" not in head.run(f"dumpe2fs -h {device}@one").stdout
+    assert head.run(f"debugfs -R 'cat file' {device}@one").stdout == "unsynced\n"
+    cluster.ctl(f"volume detach {name}@one", JOB_S)
+
+
+def test_an_unfinished_clone_of_a_mirror_is_usable(cluster):
+    head = cluster[HEAD]
+    cluster.ctl("volume clone mirror@one clone", JOB_S)
+    cluster.ctl(f"volume attach clone {HEAD}", JOB_S)
+    check_refusals(cluster, "clone")
+    assert head.run(f"debugfs -R 'cat file' {devices('clone')}").stdout == "unsynced\n"
+    cluster.healthy("clone", limit_s=JOB_S)
+    head.run(f"e2fsck -fn {devices('clone')}", JOB_S)
+    cluster.ctl("volume detach clone", JOB_S)
+
+
+def test_a_volume_gets_a_second_copy_during_writes(cluster):
+    writer = Writer(cluster[HEAD], devices("single"), "single", slots=32).begin()
+    writer.goes_on(3)
+    cluster.ctl("volume set single --copies 2", JOB_S)
+    check_refusals(cluster, "single")
+    cluster.healthy("single", limit_s=JOB_S)
+    writer.end()
+    writer.verify()
+    cluster.ctl("volume detach single", JOB_S)
+
+
+def test_writes_continue_through_a_restart_and_moves_between_kernels(cluster):
+    head = cluster[HEAD]
+    writer = Writer(head, devices("secret"), "secret", slots=32).begin()
+    writer.goes_on(3)
+    head.run("systemctl restart vastskyd", JOB_S)
+    cluster.online(JOB_S)
+    cluster.ctl(f"volume attach secret {OTHER} --also", JOB_S)
+    for name in (OTHER, HEAD):
+        cluster.ctl(f"volume move secret {name}", JOB_S)
+        writer.goes_on(3, JOB_S)
+        check_refusals(cluster, "secret")
+        assert not has_filters(cluster[OTHER])
+    writer.end()
+    writer.verify(cluster[OTHER])
+    for name in (OTHER, HEAD):
+        cluster.ctl(f"volume detach secret --from {name}", JOB_S)
+
+
+def test_a_fenced_head_writes_nothing_more_and_keeps_no_filter(cluster):
+    head, other, names = cluster[HEAD], cluster[OTHER], ("mirror", "shared")
+    writers = [Writer(head, devices(name), name, slots=32).begin() for name in names]
+    for writer in writers:
+        writer.goes_on(3)
+    head.pause()
+    eventually("the head is unreachable", lambda: cluster.hosts.online() == 2, 120)
+    cluster.ctl(f"volume failover mirror {OTHER} --yes", JOB_S)
+    cluster.ctl(f"volume attach shared {OTHER}", JOB_S)
+    for name in names:
+        other.run(f"dd if=/dev/zero of={devices(name)} bs=1M count=16 oflag=direct", JOB_S)
+    head.resume()
+    eventually("its writers are killed", lambda: all(each.has_ended for each in writers), JOB_S)
+    eventually("its filters are removed", lambda: not has_filters(head), 120)
+    for name in names:
+        cluster.healthy(name, limit_s=JOB_S)
+        other.run(f"dd if={devices(name)} bs=1M iflag=direct | cmp -n 16M - /dev/zero", JOB_S)
