@@ -23,7 +23,7 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "fsfreeze").write_text(FSFREEZE)
     (tmp_path / "fsfreeze").chmod(0o755)
     (tmp_path / "calls").touch()
-    monkeypatch.setattr(freeze, "_BY_SYSTEMD", ())
+    monkeypatch.setattr(subprocesses, "piped", lambda *command: command)
     monkeypatch.setattr(freeze, "_THAW_TIMEOUT_S", 600)
     monkeypatch.setattr(freeze, "HOLD_MAX_S", 600)
     monkeypatch.setitem(subprocesses.ENVIRONMENT, "PATH", f"{tmp_path}:/usr/bin:/bin")

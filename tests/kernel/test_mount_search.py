@@ -23,7 +23,7 @@ def devices(tmp_path_factory):
 
 @pytest.fixture
 def container(devices, monkeypatch):
-    monkeypatch.setattr(freeze, "_BY_SYSTEMD", ())
+    monkeypatch.setattr(freeze.subprocesses, "piped", lambda *command: command)
     with namespace() as made:
         made.sh("mount -t tmpfs none /mnt; mkdir /mnt/a /mnt/b")
         yield made

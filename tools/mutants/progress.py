@@ -87,6 +87,13 @@ MUTANTS = (
         "tests/kernel/test_freeze.py::test_other_file_system_on_the_mount_point_is_not_frozen",
     ),
     mutant(
+        "progress-late-unit-uses-a-reused-pid",
+        "a unit that starts after its caller was killed uses the streams of another process",
+        "vastskyd/kernel/subprocesses.py",
+        (' [ "$t" = "$SINCE" ];', ""),
+        "tests/kernel/test_piped.py::test_nothing_runs_without_its_caller",
+    ),
+    mutant(
         "progress-volume-grows-before-its-segments",
         "a volume gets its new size while a new segment still waits for its legs",
         "vastskyd/head/planning/assembly.py",

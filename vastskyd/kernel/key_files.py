@@ -16,7 +16,7 @@ from vastskyd.model.errors import DeniedError, VastskyError
 
 log = logging.getLogger(__name__)
 
-BY_SYSTEMD = (*subprocesses.BY_SYSTEMD, "--pipe", "--")
+BY_SYSTEMD = subprocesses.piped()
 TIMEOUT_S = 30.0
 RETRY_S = 60.0
 

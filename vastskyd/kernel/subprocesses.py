@@ -27,6 +27,16 @@ BY_SYSTEMD = (
     "--property=DefaultDependencies=no",  # or systemd would refuse it during a shutdown
 )  # fmt: skip
 
+# The unit opens the pipes of systemd-run in /proc. That process may have been killed and its PID
+# reused, so the unit pins its directory and compares the start time (proc_pid_stat(5)).
+_START_TIME = "set -efu; f() { t=${20}; }; read -r s <stat; f ${s##*) }"
+_ANNOUNCE = f'cd /proc/$$; {_START_TIME}; cd /; exec "$0" --setenv=CALLER=$$ --setenv=SINCE=$t "$@"'
+# 208 is systemd's EXIT_STDIN. The shell's own statuses have other meanings for the callers.
+_CONNECT = (
+    f'trap "exit 208" EXIT; cd /proc/$CALLER || exit; {_START_TIME}; [ "$t" = "$SINCE" ];'
+    ' exec <fd/0 >fd/1 2>fd/2; cd /; trap - EXIT; exec "$@"'
+)
+
 # A killed process may sleep in the kernel until its I/O returns.
 REAP_TIMEOUT_S = 1.0
 
@@ -42,7 +52,27 @@ class Outcome(msgspec.Struct, frozen=True):
     def failure(self) -> DeviceError:
         lines = [line for line in self.errors.splitlines() if line.strip()] or ["no message"]
         message = "; ".join(lines[-ERROR_LINES:])
-        return DeviceError(f"`{shlex.join(self.argv)}` failed with status {self.status}: {message}")
+        return DeviceError(f"`{_line(self.argv)}` failed with status {self.status}: {message}")
+
+
+def _line(argv: Sequence[str]) -> str:
+    """Omits what `piped` has added, which is not needed outside the sandbox."""
+    if _ANNOUNCE in argv:
+        words = [word.replace("$$", "$") for word in argv]
+        argv = words[words.index(_CONNECT) + 2 :]
+    return shlex.join(argv)
+
+
+def piped(*command: str, options: Sequence[str] = ()) -> tuple[str, ...]:
+    """Returns a command line that runs `command` outside the sandbox with the caller's standard
+    streams, which must not be sockets. `options` are for systemd-run.
+
+    No descriptor passes through the bus, because Fedora's SELinux policy forbids that. env(1) puts
+    the unit into vastskyd's domain; see docs/internals/packaging.md.
+    """
+    words = ("env", "sh", "-c", _CONNECT, "sh", *command)
+    escaped = (word.replace("$", "$$") for word in words)  # systemd expands variables
+    return ("sh", "-c", _ANNOUNCE, *BY_SYSTEMD, *options, "--", *escaped)
 
 
 @contextlib.contextmanager
@@ -68,7 +98,7 @@ async def run(
 
     `text` is its standard input, and it inherits the descriptors in `keep`.
     """
-    line = shlex.join(argv)
+    line = _line(argv)
     try:
         process = await asyncio.create_subprocess_exec(
             *argv,

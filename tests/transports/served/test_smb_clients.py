@@ -130,7 +130,7 @@ def test_thousands_of_open_files_are_listed(
     status = json.loads(asyncio.run(server.run_in("", ("smbstatus", "-s/etc/smb.conf", "--json"))))
     status["open_files"] = dict.fromkeys(range(20_000), *status["open_files"].values())
     (tmp_path / "status").write_text(json.dumps(status))
-    monkeypatch.setattr(subprocesses, "BY_SYSTEMD", ("sh", "-c", f"cat {tmp_path}/status"))
+    monkeypatch.setattr(subprocesses, "piped", lambda *_, **__: ("cat", f"{tmp_path}/status"))
     running = {f"vastsky-smb@{ID}.service": systemd.UnitState(running=True, pid=4321)}
     monkeypatch.setattr(systemd.Systemd, "states", AsyncMock(return_value=running))
     ((_, session),) = asyncio.run(smb_sessions.sessions(systemd.Systemd(), ID))

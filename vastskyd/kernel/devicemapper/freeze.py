@@ -25,8 +25,8 @@ _HOLD_MARGIN_S = 2  # the owner's timer starts before vastskyd learns of the fre
 _THAW_TIMEOUT_S = 5.0
 _SYNC_TIMEOUT_S = 600.0
 
-# The path may lead elsewhere by now, and IDs of mounts are reused. The scripts avoid "$", which
-# systemd would expand. Nothing from a container is executed: only the directory is entered.
+# The path may lead elsewhere by now, and IDs of mounts are reused. Nothing from a container is
+# executed: only the directory is entered.
 _CHECK = """grep -qx 'mnt_id:.{place.mount.id}' /proc/self/fdinfo/3 3<. &&
 grep -q '^{place.mount.id} [0-9]* {place.mount.number} ' /proc/{place.pid}/mountinfo || exit
 """
@@ -35,7 +35,6 @@ grep -q '^{place.mount.id} [0-9]* {place.mount.number} ' /proc/{place.pid}/mount
 _FREEZE = """trap '' PIPE TERM
 fsfreeze --freeze . || exit
 echo frozen; timeout --foreground --signal=KILL {hold_s} cat; exec fsfreeze --unfreeze ."""
-_BY_SYSTEMD = (*subprocesses.BY_SYSTEMD, "--pipe", "--")
 
 _WRITE_AND_WAIT = 7  # SYNC_FILE_RANGE_WRITE_AND_WAIT in include/uapi/linux/fs.h
 _BLKFLSBUF = 0x1261
@@ -49,8 +48,8 @@ class Frozen(NamedTuple):
 
 
 def _command(place: Place, script: str) -> tuple[str, ...]:
-    path = place.path.replace("$", "$$")
-    return (*_BY_SYSTEMD, "env", f"--chdir={path}", "sh", "-c", _CHECK.format(place=place) + script)
+    checked = _CHECK.format(place=place) + script
+    return subprocesses.piped("env", f"--chdir={place.path}", "sh", "-c", checked)
 
 
 async def sync(place: Place) -> None:

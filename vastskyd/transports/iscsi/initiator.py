@@ -7,7 +7,6 @@ session that was once seen disconnected counts as dead until it is removed.
 """
 
 import asyncio
-import os
 import shutil
 from collections.abc import Container, Iterable
 from contextlib import suppress
@@ -44,15 +43,15 @@ _LOGGED_OUT = (0, 2, 21, 22)
 
 # The commands run in their own unit, because open-iscsi's database is read-only in vastskyd's
 # sandbox. The settings contain secrets, which a command line would show to all users, so they are
-# passed in a file and deleted from the database after the login. Records of the target from
+# passed in a pipe and deleted from the database after the login. Records of the target from
 # anyone's discovery are deleted too: iscsiadm would use them all.
-_BY_SYSTEMD = (*subprocesses.BY_SYSTEMD, "--pipe", "--")
 _LOG_IN = """
+settings=$(cat) || exit
 rm -rf "/var/lib/iscsi/nodes/$1" "/etc/iscsi/nodes/$1"
 iscsiadm -m node -T "$1" -p "$2" -o new > /dev/null || exit
 for nodes in /var/lib/iscsi/nodes /etc/iscsi/nodes; do
     for record in "$nodes/$1"/*/default; do
-        if [ -f "$record" ]; then cat "$3" > "$record"; fi
+        if [ -f "$record" ]; then printf '%s\\n' "$settings" > "$record"; fi
     done
 done
 iscsiadm -m node -T "$1" -p "$2" --login
@@ -134,11 +133,8 @@ class OpenIscsi:
         target = names.target_name(path.extent, path.epoch)
         portal = with_port(endpoint.address, endpoint.port)
         settings = node_record.format_record(path, endpoint, export_name, timeout_s)
-        with subprocesses.memory_file(settings.encode()) as record:
-            file = f"/proc/{os.getpid()}/fd/{record}"
-            group = f"{portal},{node_record.PORTAL_GROUP}"
-            script = ("/bin/sh", "-c", _LOG_IN, "log-in", target, group, file)
-            outcome = await _run(*script)
+        group = f"{portal},{node_record.PORTAL_GROUP}"
+        outcome = await _run("/bin/sh", "-c", _LOG_IN, "log-in", target, group, text=settings)
         if outcome.status in _UNREACHABLE:
             # LIO reports a missing target as out of service.
             cause = TimeoutError() if outcome.status in _TIMED_OUT else None
@@ -209,8 +205,9 @@ async def _await_release(session: Session) -> None:
         await asyncio.sleep(_POLL_S)
 
 
-async def _run(*argv: str) -> subprocesses.Outcome:
-    return await subprocesses.run((*_BY_SYSTEMD, *argv), COMMAND_TIMEOUT_S, ok=range(256))
+async def _run(*argv: str, text: str | None = None) -> subprocesses.Outcome:
+    command = subprocesses.piped(*argv)
+    return await subprocesses.run(command, COMMAND_TIMEOUT_S, ok=range(256), text=text)
 
 
 def shorten_timeouts(timeout_s: int) -> None:

@@ -66,8 +66,8 @@ class Systemd:
         pid = (await self.states([unit]))[unit].pid
         if not pid:
             raise DeviceError(f"{unit} does not run", hint=f"`journalctl -u {unit}` has its log")
-        launcher = (*subprocesses.BY_SYSTEMD, f"--property=RuntimeMaxSec={_INSIDE_S}", "--pipe")
-        words = (*launcher, "--", *inside(pid), *command)
+        limit = f"--property=RuntimeMaxSec={_INSIDE_S}"
+        words = subprocesses.piped(*inside(pid), *command, options=[limit])
         done = await subprocesses.run(words, _QUERY_TIMEOUT_S, output_max_bytes=_INSIDE_MAX_BYTES)
         return done.output
 
