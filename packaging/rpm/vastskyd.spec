@@ -8,6 +8,12 @@ for site in %{site_directories}; do
 done
 /usr/bin/python3 -I -m compileall -q %{modules} || :}
 
+# After vastskyd has refused its removal, rpm still erases the transaction's other packages.
+%global stay_with_daemon %{expand:
+if [ $1 -eq 0 ] && [ -x %{_libexecdir}/vastskyd/refuse-removal ]; then
+    %{_libexecdir}/vastskyd/refuse-removal 2>/dev/null || exit 1
+fi}
+
 Name:           vastskyd
 Version:        0.9.0
 Release:        1%{?dist}
@@ -58,6 +64,8 @@ Suggests:       samba-winbind-clients
 Suggests:       vastsky-objects
 Suggests:       vastskyd-doc
 Suggests:       xfsprogs
+Requires(post): findutils grep kmod systemd-udev
+Requires(preun): coreutils
 %{?systemd_requires}
 
 %description
@@ -220,12 +228,21 @@ ln -s ../reference/metrics/alerts.yaml ../reference/metrics/dashboard.json %{bui
 python3 -m compileall -q vastskyd
 
 # Only vastskyd itself is enabled and, after an upgrade, restarted: the export units are the data
-# path. File triggers reload systemd, udev and D-Bus. Removal, but not an upgrade, is refused on a
-# host that is in use.
+# path. File triggers reload systemd, but none loads modules or applies new udev rules. Removal, but
+# not an upgrade, is refused on a host that is in use.
 %post
 systemd-sysusers vastskyd.conf || :
 %tmpfiles_create vastskyd.conf
 %systemd_post vastskyd.service
+if [ -d /run/systemd/system ]; then
+    udevadm control --reload || :
+    udevadm trigger --action=change --subsystem-match=block \
+        --property-match='DM_NAME=vastsky-volume-*' \
+        --property-match='DM_NAME=vastsky-extent-*' || :
+    busctl --quiet call org.freedesktop.DBus /org/freedesktop/DBus org.freedesktop.DBus \
+        ReloadConfig || :
+    grep '^[a-z]' %{_modulesloaddir}/vastskyd.conf | xargs modprobe -qab || :
+fi
 
 %preun
 if [ $1 -eq 0 ]; then
@@ -236,7 +253,11 @@ fi
 %postun
 %systemd_postun_with_restart vastskyd.service
 
+%preun -n vastsky-client
+%{stay_with_daemon}
+
 %preun -n python3-vastskyd
+%{stay_with_daemon}
 find %{modules} -path '*/__pycache__*' -delete || :
 if [ $1 -eq 0 ]; then
     find %{site_directories} -maxdepth 1 -name vastskyd.pth -delete || :
