@@ -8,7 +8,14 @@ from fnmatch import fnmatch
 from itertools import chain
 
 from tools.lab.kernels import BACKPORTS, STABLE, UML
-from tools.qualify.scenarios import FEATURES, FULL_HEAD, MIXED_KERNELS, PROCEDURES, STOCK_SERVER
+from tools.qualify.scenarios import (
+    FEATURES,
+    FULL_HEAD,
+    MIXED_KERNELS,
+    PROCEDURES,
+    RPM,
+    STOCK_SERVER,
+)
 from tools.qualify.scheduler import Job
 from tools.qualify.shares import SHARED_CLUSTER, file_of, guest_share, uses_shared_cluster
 from tools.releases.history import RELEASES
@@ -44,6 +51,7 @@ def fixed_tests(inventory: Inventory) -> set[str]:
     """Returns the guest tests of every run."""
     scenarios = [MIXED_KERNELS, FULL_HEAD, STOCK_SERVER, *PROCEDURES, *chain(*FEATURES.values())]
     tests = {test for scenario in scenarios for test in select(inventory, scenario)}
+    tests.update(select(inventory, RPM))
     versions = tuple(f"[{version}]" for version in UPGRADED_RELEASES)
     tests |= {test for test in inventory if test.startswith(UPGRADES) and test.endswith(versions)}
     return tests | {test for test in inventory if test.startswith(CONTRACTS)}

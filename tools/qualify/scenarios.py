@@ -42,6 +42,8 @@ FEATURES = {
 }
 """For each line of the README's feature list: scenarios with a fault and a verifying writer."""
 
+RPM = "../packages/test_rpm_lab.py"
+
 PROCEDURES = [
     "apart/test_readme_clients_lab.py",
     "apart/test_readme_managers_lab.py",

@@ -70,10 +70,10 @@ def _git(version: str, *arguments: str) -> bytes:
         ) from error
 
 
-def packages(version: str) -> tuple[Path, ...]:
-    """Returns the Debian packages of a release. Its own ./run builds and caches them."""
+def packages(version: str, command: str = "package") -> tuple[Path, ...]:
+    """Returns the packages that the release's own `./run COMMAND` builds and caches."""
     tree = source_tree(version)
-    return tuple(tree / line for line in _run(["./run", "package"], tree).decode().splitlines())
+    return tuple(tree / line for line in _run(["./run", command], tree).decode().splitlines())
 
 
 def run_python(version: str, *arguments: str, stdin: bytes = b"") -> bytes:
