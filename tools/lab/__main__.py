@@ -19,6 +19,7 @@ from typing import Any
 
 from . import server
 from .host import LabError, cache_dir, labs_dir, require_host
+from .kernels import NAMES
 from .preflight import check_machine
 from .template import DEFAULT_MEMORY_MIB, ensure_template
 
@@ -266,7 +267,7 @@ def parser() -> argparse.ArgumentParser:
             action="append",
             default=[],
             metavar="[HOST=]KERNEL",
-            help="stable (default), backports, uml, stock, or a backported version such as 6.18.15",
+            help=f"{', '.join(NAMES)}, or a backported version such as 6.18.15; default: stable",
         )
     command("check", do_check, "check this machine, and install the programs that the lab needs")
     command("prepare", do_prepare, "build the guest image and the template")

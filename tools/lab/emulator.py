@@ -50,11 +50,13 @@ KERNEL_OPTIONS = (
 
 @dataclass(frozen=True)
 class Profile:
-    """The options of the kernel, and of QEMU's CPUs and network cards."""
+    """The options of the kernel, and of QEMU's board, CPUs and network cards."""
 
     kernel_options: str = KERNEL_OPTIONS
     cpus: str = "1"
     nic_options: str = "romfile="
+    board: str = "q35,usb=off,vmport=off,smbus=off,sata=off"
+    emulated_cpu: str = CPU
 
 
 @dataclass(frozen=True)
@@ -149,11 +151,11 @@ def unpack_tree(work: Path) -> None:
         shutil.rmtree(work / "tree" / name, ignore_errors=True)
 
 
-def accel_arguments(accel: str) -> list[str]:
+def accel_arguments(accel: str, emulated_cpu: str = CPU) -> list[str]:
     """The arguments that choose hardware or software emulation."""
     if accel == "kvm":
         return ["-accel", "kvm", "-cpu", "host,-vmx,-svm"]
-    return ["-accel", f"tcg,thread=multi,tb-size={TCG_CODE_MIB}", "-cpu", CPU]
+    return ["-accel", f"tcg,thread=multi,tb-size={TCG_CODE_MIB}", "-cpu", emulated_cpu]
 
 
 def tsc_option() -> str:
@@ -266,9 +268,9 @@ def command_line(emulator: Emulator, machine: Machine) -> list[str]:
     arguments = [
         *emulator.prefix,
         "-nodefaults", "-no-user-config", "-display", "none", "-name", machine.folder.name,
-        *accel_arguments(machine.accel),
+        *accel_arguments(machine.accel, machine.profile.emulated_cpu),
         "-smp", machine.profile.cpus, "-m", str(machine.memory_mib),
-        "-machine", "q35,usb=off,vmport=off,smbus=off,sata=off",
+        "-machine", machine.profile.board,
         *kernel_arguments(machine.image, machine.profile.kernel_options),
         *socket_arguments(machine.folder),
         "-blockdev", flat(root_block_options(machine)),

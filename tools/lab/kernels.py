@@ -13,6 +13,8 @@ from .guestroot import MIRROR, SUITE
 from .host import BUILD_LIMIT_S, LabError, build_once, digest, require_host, run_host
 
 STABLE, BACKPORTS, UML, STOCK = "stable", "backports", "uml", "stock"
+TESTING, ARM64 = "testing", "arm64"
+NAMES = (STABLE, BACKPORTS, UML, STOCK, TESTING, ARM64)
 DEFAULT_KERNEL = os.environ.get("VASTSKY_LAB_KERNEL") or STABLE
 WITH_ALIGNMENT_FAULT = "6.18.15"
 
@@ -30,7 +32,7 @@ def package_of(kernel: str) -> str:
     if kernel == BACKPORTS:
         return f"linux-image-cloud-amd64/{SUITE}-backports"
     if not re.fullmatch(r"\d+\.\d+\.\d+", kernel):
-        names = f"{STABLE}, {BACKPORTS}, {UML}, {STOCK}"
+        names = ", ".join(NAMES)
         raise LabError(f"kernel {kernel!r}: use {names} or a version such as 6.18.15")
     return f"linux-image-{kernel}+deb13-cloud-amd64/{SUITE}-backports"
 

@@ -18,11 +18,18 @@ from .disks import Disk
 from .guest import Guest, Result
 from .host import LabError, artifacts_dir, labs_dir, read_json, say, write_json
 from .installed import ensure_installed
-from .kernels import DEFAULT_KERNEL, STOCK, kernels_by_host
+from .kernels import ARM64, DEFAULT_KERNEL, STOCK, TESTING, kernels_by_host
 from .network import JUMBO_MTU, STANDARD_MTU, Segments, namespace_name
+from .platforms.arm64 import ensure_arm64_template
+from .platforms.debian_testing import ensure_testing_template
 from .stock.template import ensure_stock_template
 from .template import DEFAULT_MEMORY_MIB, Template, copy_of, ensure_template
 
+PROFILES: dict[str, Callable[[Sequence[Path]], Template]] = {
+    STOCK: ensure_stock_template,
+    TESTING: ensure_testing_template,
+    ARM64: ensure_arm64_template,
+}
 MAX_GUESTS = 200
 EVIDENCE_LIMIT = 1 << 20
 EVIDENCE = {
@@ -72,7 +79,7 @@ class Lab:
         kernels: Mapping[str, str] | None = None,
     ) -> None:
         """Additional Debian `packages` get an image of their own. `kernels` names the kernels of
-        the hosts that do not run the default one; `stock` selects the stock profile."""
+        the hosts that do not run the default one, or their PROFILES."""
         self.name = name or f"{os.getpid()}-{next(NUMBERS)}"
         if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,40}", self.name):
             raise LabError(f"lab name {self.name!r}: use letters, digits, dots and dashes")
@@ -139,8 +146,8 @@ class Lab:
         return self
 
     def _template(self, kernel: str, debs: Sequence[Path]) -> Template:
-        if kernel == STOCK:
-            return ensure_stock_template(debs)
+        if kernel in PROFILES:
+            return PROFILES[kernel](debs)
         return ensure_installed(ensure_template(self.memory_mib, self.packages, kernel), debs)
 
     def _claim(self) -> None:

@@ -12,6 +12,7 @@ from tools.qualify.scenarios import (
     FEATURES,
     FULL_HEAD,
     MIXED_KERNELS,
+    PLATFORMS,
     PROCEDURES,
     RPM,
     STOCK_SERVER,
@@ -33,7 +34,7 @@ UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 HEAVY_UML_CORES, HEAVY_QEMU_CORES = 1.3, 2.0
 """On two cores, a heavy job does not run beside QEMU, and runs alone if it uses QEMU itself."""
 HEAVY_ON_UML = ("alignment", "mixed-kernels", "site")
-ALONE = (FAULT_MATRIX, "full-head", "readme-clients", "stock")
+ALONE = (FAULT_MATRIX, "full-head", "readme-clients", "stock", "debian-testing", "arm64")
 """These measure reaction times, or need two cores."""
 HEAVY_ON_QEMU = ("contract-thin",)  # three busy guests; the other contracts have two
 
@@ -49,9 +50,9 @@ def select(inventory: Inventory, scenario: str) -> list[str]:
 
 def fixed_tests(inventory: Inventory) -> set[str]:
     """Returns the guest tests of every run."""
-    scenarios = [MIXED_KERNELS, FULL_HEAD, STOCK_SERVER, *PROCEDURES, *chain(*FEATURES.values())]
+    scenarios = [MIXED_KERNELS, FULL_HEAD, STOCK_SERVER, RPM, *PLATFORMS, *PROCEDURES]
+    scenarios += chain(*FEATURES.values())
     tests = {test for scenario in scenarios for test in select(inventory, scenario)}
-    tests.update(select(inventory, RPM))
     versions = tuple(f"[{version}]" for version in UPGRADED_RELEASES)
     tests |= {test for test in inventory if test.startswith(UPGRADES) and test.endswith(versions)}
     return tests | {test for test in inventory if test.startswith(CONTRACTS)}

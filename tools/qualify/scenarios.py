@@ -56,4 +56,5 @@ PROCEDURES = [
 
 MIXED_KERNELS = "apart/test_mixed_kernels_lab.py"
 STOCK_SERVER = "apart/test_stock_lab.py"
+PLATFORMS = ["apart/test_debian_testing_lab.py", "apart/test_arm64_lab.py"]
 FULL_HEAD = "apart/test_full_head_lab.py"

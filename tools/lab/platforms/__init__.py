@@ -1,0 +1,1 @@
+"""Profiles of other platforms: Debian testing, and Debian 13 on arm64."""
