@@ -48,6 +48,7 @@ export function serviceCard(volume) {
             [_("Name"), owner],
             ...serviceProperties(volume),
             [_("Floating IP address"), service.address],
+            [_("Host network"), service.host_network && _("Yes")],
             [_("Gateway"), service.gateway],
             [_("Mount point"), h("code", null, service.mount_point)],
             [_("Owner"), service.owner],
@@ -55,16 +56,17 @@ export function serviceCard(volume) {
 }
 
 function configure(volume) {
-    const { units = [], address = "", owner = "" } = volume.service ?? {};
+    const { units = [], address = "", owner = "", host_network = false } = volume.service ?? {};
     const settings = values => ({
         units: splitList(values.units), no_units: units.length > 0 && splitList(values.units).length === 0,
         address: values.address.trim(), no_address: Boolean(address) && !values.address.trim(),
         owner: values.owner.trim() === owner ? null : values.owner.trim(), mkfs: values.mkfs,
+        ...values.host_network === host_network ? {} : { host_network: values.host_network },
     });
     openDialog({
         title: format(_("Mounted services of volume $0"), volume.name),
         button: _("Save"),
-        values: { units: units.join(" "), address, owner, mkfs: false },
+        values: { units: units.join(" "), address, host_network, owner, mkfs: false },
         intro: () => h("p", null, format(
             _("The host that the volume is attached to mounts it at $0, and then starts the services."),
             `/srv/vastsky/${volume.name}`)),
@@ -75,8 +77,9 @@ function configure(volume) {
             },
             {
                 name: "address", label: _("Floating IP address (optional)"),
-                help: _("With its prefix length, such as 192.0.2.10/24. The services then have only this address."),
+                help: _("With its prefix length, such as 192.0.2.10/24. Without the host's network, the services have only this address."),
             },
+            { name: "host_network", label: _("Use the host's network, firewall and routes"), kind: "checkbox" },
             { name: "owner", label: _("Owner (optional)"), help: _("The user who owns the mount point on every host.") },
             !volume.service && { name: "mkfs", label: _("Create an ext4 file system if the volume is empty"), kind: "checkbox" },
         ],
@@ -86,9 +89,10 @@ function configure(volume) {
     });
 }
 
-const mountArguments = ({ units, no_units, address, no_address, owner, mkfs }) => [
+const mountArguments = ({ units, no_units, address, no_address, host_network, owner, mkfs }) => [
     repeatOption("--unit", units), no_units && "--no-units", address && ["--address", address],
     no_address && "--no-address", owner !== null && ["--owner", owner], mkfs && "--mkfs",
+    host_network && "--host-network", host_network === false && "--no-host-network",
 ].filter(Boolean).flat();
 
 function stop(volume) {

@@ -59,7 +59,7 @@ AREAS = {
         " /test_durability /test_queue_settings_",
     ),
     "shares": Area(
-        "share served/ serving.py volume_serv vastsky-smb@ vastsky-tickle@ vastsky-nfs@"
+        "share served/ serving.py volume_serv vastsky-smb@ tickle@ vastsky-nfs@"
         " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@"
         " needs.py readiness.py checklists.py standby_checks.py standby_heads.py",
         "/test_share_ /test_shares_ /test_serve_ /test_standby_heads_",

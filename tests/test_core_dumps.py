@@ -10,6 +10,7 @@ from vastskyd.kernel.subprocesses import BY_SYSTEMD
 
 UNITS = Path(__file__).resolve().parents[1] / "units"
 WITHOUT_SECRETS = {"address", "attach", "file", "let-go", "mount", "net", "nfs", "sync", "tickle"}
+WITHOUT_SECRETS |= {"host-tickle"}
 PROGRAM = """
 import subprocess
 open("/proc/self/coredump_filter", "wb", buffering=0).write(b"0x33")

@@ -40,6 +40,8 @@ def test_only_given_settings_are_sent(
         ["--mount", "--unit", "a.service", "--no-units"],
         ["--unit", "a.service"],
         ["--mkfs"],
+        ["--host-network"],
+        ["--no-host-network"],
         ["--owner", ""],
         ["--address", "192.0.2.10/24", "--no-address"],
     ],
@@ -60,6 +62,8 @@ def serving(cluster: FakeCluster, state: ServiceState, problem: str = "") -> vie
     [
         ("", {}),
         ("--mkfs", {"mkfs": True}),
+        ("--host-network", {"host_network": True}),
+        ("--no-host-network", {"host_network": False}),
         ("--unit b.service --unit a.service", {"units": ("b.service", "a.service")}),
         ("--owner db --gateway 192.0.2.1", {"owner": "db", "gateway": "192.0.2.1"}),
         ("--owner= --gateway= --no-units", {"owner": "", "gateway": "", "no_units": True}),

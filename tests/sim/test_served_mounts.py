@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.sim.cluster import POLICY, TUNING, SimCluster
+from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.services import IQN
 from tests.sim.served import (
     ADDRESS,
@@ -266,3 +267,29 @@ async def test_repeating_mkfs_while_the_volume_is_not_mounted_formats_nothing(
     await cluster.detach()
     await serve(cluster, mkfs=True)
     assert not cluster.state_of("v").serving.mount.create
+
+
+@simulated(hosts)
+async def test_the_hosts_network_needs_no_gateway_and_no_ipvlan(cluster: SimCluster) -> None:
+    kernel_of(cluster, "n1").not_installed.add("ipvlan")
+    await mounted(cluster, gateway="192.0.2.1")
+    await serve(cluster, host_network=True)
+    with pytest.raises(InvalidError, match="cannot have a gateway"):
+        await serve(cluster, gateway="192.0.2.1")
+    await serve(cluster, address=OTHER_ADDRESS)
+    view = await until_state(cluster, "serving")
+    assert (view.host_network, view.gateway) == (True, "")
+    await cluster.do(requests.MoveVolume(volume="v", head=N1))
+    assert served_on(cluster, "n1").serving.host_network
+    await serve(cluster, host_network=False)
+    assert not (await service(cluster)).host_network
+
+
+def test_the_hosts_network_is_refused_beside_an_older_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: SimCluster) -> None:
+        await mounted(cluster, "n1", host_network=False)
+        with pytest.raises(ConflictError, match="--host-network` is not supported on n2"):
+            await serve(cluster, host_network=True)
+
+    run_older(monkeypatch, {"n2"}, "0.8.0")
+    simulate(body, hosts)

@@ -17,6 +17,7 @@ BOTH = Share(nfs=(NfsNetwork(network="192.0.2.0/24"),), smb=True)
 SERVING = Serving(initiators=(), user="", secret="", address="192.0.2.10/24", mount=Mount())
 SHARE = ServedVolume(ID, "/dev/dm-3", replace(SERVING, share=BOTH), "docs", 1 << 30, "first")
 SERVICE = replace(SHARE, serving=replace(SERVING, units=("db.service",)))
+ON_HOST = replace(SERVICE, serving=replace(SERVICE.serving, host_network=True))
 ISCSI = ServedVolume(ID, "/dev/dm-3", replace(SERVING, initiators=("iqn.x",), mount=None))
 MARKERS = {"mount": "mounted", "address": "announced"}
 

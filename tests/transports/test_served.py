@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from tests.model.join_fixtures import TEXT
-from tests.transports.serving_fixtures import BOTH, ID, ISCSI, SERVICE, SHARE, Host, short
+from tests.transports.serving_fixtures import BOTH, ID, ISCSI, ON_HOST, SERVICE, SHARE, Host, short
 from vastskyd.model.cluster.serving import Domain, Mount, NfsNetwork, Share
 from vastskyd.model.errors import BusyError, DeviceError, InvalidError
 from vastskyd.model.join_file import secret_of
@@ -106,15 +106,45 @@ def test_one_failed_server_does_not_keep_the_other_from_its_clients(host):
     assert host.do("served") != (SHARE,)
 
 
-def test_a_users_unit_starts_only_after_the_mount_has_written_its_drop_in(host):
+def test_a_users_unit_starts_after_the_mount_and_the_address(host):
     host.do("serve", SERVICE)
-    assert host.log[:3] == ["start mount net", "start db tickle", "start address"]
+    assert host.log[:3] == ["start mount net", "start address", "start db tickle"]
+
+
+def test_a_service_changes_to_the_hosts_network_and_back(host):
+    host.do("serve", SERVICE)
+    host.do("serve", ON_HOST)
+    restart = ["reload mount", "start address", "start db host-tickle"]
+    assert host.log[:4] == ["stop net db tickle address", *restart]
+    (host.root / "proc/1/net").mkdir(parents=True)
+    (host.root / "proc/1/net/dev").write_text("    lo: 0 0\n  eth0: 0 0\n")
+    assert host.do("status", ID).ready
+    host.do("serve", SERVICE)
+    assert host.running == {"mount", "net", "db", "tickle", "address"}
+
+
+def test_steps_of_an_older_release_are_replaced_for_the_hosts_network(host):
+    host.do("serve", SERVICE)
+    (host.directory / "steps").write_text("older")
+    host.do("serve", ON_HOST)
+    assert "HOST_NETWORK_IP" in (host.directory / "steps").read_text()
+
+
+def test_the_heads_own_clients_are_not_counted(host):
+    host.do("serve", ON_HOST)
+    (host.root / "proc/1/net").mkdir(parents=True)
+    (host.root / "proc/1/net/tcp").write_text(
+        "0: 00000000:1538 00000000:0000 0A\n"
+        "1: 0A0200C0:1538 630200C0:8000 01\n"
+        "2: 010200C0:1538 640200C0:8000 01\n"
+    )
+    assert host.do("initiators", ID) == ("192.0.2.99",)
 
 
 def test_no_address_is_added_without_a_server(host):
-    host.failing = {"db"}
+    host.failing = {"nfs", "smb"}
     with pytest.raises(DeviceError):
-        host.do("serve", SERVICE)
+        host.do("serve", SHARE)
     assert "address" not in host.running
 
 

@@ -30,6 +30,7 @@ EXPOSURE_MOST = {
     "vastsky-notify.service": 74,
     "vastsky-smb@.service": 29,
     "vastsky-tickle@.service": 21,
+    "vastsky-host-tickle@.service": 21,
     "vastsky-sync@.service": 17,
     "vastsky-trim@.service": 19,
     "vastsky-mount@.service": 47,
@@ -151,6 +152,13 @@ OPEN = {
         "IPAddressDeny",
         "PrivateUsers",
         "RestrictAddressFamilies_AF_PACKET",
+    },
+    "vastsky-host-tickle@.service": ANY_OPEN
+    | {
+        "CapabilityBoundingSet_CAP_DAC_FOWNER_IPC_OWNER",
+        "CapabilityBoundingSet_CAP_NET_BIND_SERVICE_BROADCAST_RAW",
+        "IPAddressDeny",
+        "PrivateUsers",
     },
     "vastsky-trim@.service": ANY_OPEN
     | {

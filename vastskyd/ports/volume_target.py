@@ -1,7 +1,7 @@
 """Defines the port through which a head serves volumes to clients outside the cluster.
 
 A volume's steps start in this order and stop in reverse: mount, network namespace, services,
-floating address. iSCSI has only the last two.
+floating address. iSCSI has only the last two. A user's units start after the address.
 """
 
 from collections.abc import Sequence

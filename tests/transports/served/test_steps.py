@@ -16,7 +16,7 @@ from tests.kernel.loops import loop_device
 from tests.model.join_fixtures import TEXT
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
-from tests.transports.serving_fixtures import ID, ISCSI, SERVICE, SHARE
+from tests.transports.serving_fixtures import ID, ISCSI, ON_HOST, SERVICE, SHARE
 from tests.units.unit_fixtures import UNITS
 from vastskyd.kernel.devicemapper.crypt import LinuxCrypt
 from vastskyd.model.cluster.serving import Domain, Mount, Share
@@ -738,3 +738,15 @@ def test_a_share_is_restricted_and_does_not_wait_for_other_file_systems(head, de
     assert not re.search(r"\bsync\(", calls)
     modes = head.sh(f"cd {MOUNT}; stat -c %u:%g:%a . files state")
     assert modes.split() == ["0:60999:710", "0:0:777", "0:0:700"]
+
+
+@pytest.mark.long
+def test_a_unit_in_the_hosts_network_needs_no_namespace(head, device):
+    assert head.step("mount_start") == ""
+    for volume, has_namespace in ((SERVICE, True), (ON_HOST, False)):
+        head.sh(f"rmdir {MOUNT}/.vastsky")
+        head.configure(volume, device)
+        assert head.step("mount_reload") == ""
+        drop_in = head.sh(f"test -d {MOUNT}/.vastsky && cat /run/systemd/system/db.service.d/*")
+        assert ("vastsky-net@" in drop_in) == (NETNS in drop_in) == has_namespace
+        assert "VASTSKY_ADDRESS=192.0.2.10" in drop_in

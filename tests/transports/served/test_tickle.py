@@ -182,7 +182,7 @@ def clients() -> Iterator[Namespace]:
 class Head:
     """A served volume's namespace. Its link is down at first."""
 
-    def __init__(self, host: Namespace, name: str, state: Path) -> None:
+    def __init__(self, host: Namespace, name: str, state: Path, host_ip: str = "") -> None:
         self._host = host
         self._inside = ("ip", "netns", "exec", name)
         host.sh(f"""
@@ -197,7 +197,7 @@ class Head:
         """)
         assert next_line(host.start(*self._inside, sys.executable, "-c", SERVER)) == "listening"
         program = (sys.executable, "-m", "vastskyd", "--tickle", str(state))
-        self.tickler = host.start(*self._inside, *program)
+        self.tickler = host.start(*self._inside, "env", f"HOST_NETWORK_IP={host_ip}", *program)
 
     def sh(self, script: str) -> str:
         return self._host.run(*self._inside, "sh", "-ec", script).stdout
@@ -245,3 +245,21 @@ def test_neighbours_without_a_connection_learn_of_the_move(
     head.sh("ip link set service address 02:00:00:00:00:03 up")
     for address in FLOATING:
         block_until(lambda a=address: "00:03" in clients.sh(f"ip neighbour show {a}"), address)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("ip", FLOATING)
+def test_only_the_floating_address_of_a_host_is_tickled(
+    clients: Namespace, tmp_path: Path, ip: str
+) -> None:
+    on_host = "ip link set service name eth0 address 02:00:00:00:00:02; ip link set eth0 up"
+    old = Head(clients, "old", tmp_path, ip)
+    old.sh(on_host)
+    idle = {to: clients.start(sys.executable, "-c", IDLE_CLIENT, to) for to in FLOATING}
+    block_until(lambda: len(old.sh("ss -Htn state established").splitlines()) == len(idle))
+    block_until(lambda: bool(tickle.load(str(tmp_path))))
+    assert [each.local for each in tickle.load(str(tmp_path))] == [ip_address(ip).packed]
+    old.sh("ip link set eth0 down")
+    Head(clients, "new", tmp_path, ip).sh(on_host)
+    assert next_line(idle.pop(ip)) == "reset"
+    assert [each.poll() for each in idle.values()] == [None]

@@ -158,6 +158,7 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
         ("Owner", service.owner),
         ("Units", ", ".join(service.units)),
         ("Address", service.address),
+        ("Host network", "yes" if service.host_network else ""),
         ("Gateway", service.gateway),
         ("Problem", service.problem),
     )

@@ -123,6 +123,7 @@ def _of_serving(serving: Serving) -> Settings:
         "initiators": serving.initiators,
         "address": serving.address,
         "gateway": serving.gateway,
+        "host network": serving.host_network,
         "owner": serving.mount and serving.mount.owner,
         "units": serving.units,
         "NFS clients": tuple(

@@ -9,7 +9,7 @@ from vastskyd.manager.commands.service_checks import (
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import service_report
-from vastskyd.manager.state.support import hosts_without
+from vastskyd.manager.state.support import check_cluster, hosts_without
 from vastskyd.model.api.requests import ServeMount
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import (
@@ -30,6 +30,8 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     check_kind(volume, ServiceKind.MOUNT)
     serving = _changed(context, volume, request)
     changed = msgspec.structs.replace(volume, serving=serving)
+    if serving.host_network and not (volume.serving and volume.serving.host_network):
+        check_cluster(context, Capability.HOST_NETWORK)
     check_service_heads(context, changed)
     if changed == volume:
         return
@@ -79,7 +81,13 @@ def _changed(context: PlanningContext, volume: Volume, request: ServeMount) -> S
     mount = old.mount or Mount()
     address = "" if request.no_address else old.address
     address = checked_address(context, volume, request.address) or address
-    kept_gateway = old.gateway if address else ""
+    host_network = old.host_network if request.host_network is None else request.host_network
+    if host_network and request.gateway:
+        raise InvalidError(
+            "a service in the host's network uses the head's routes, and cannot have a gateway",
+            hint="omit --gateway, or use --no-host-network",
+        )
+    kept_gateway = old.gateway if address and not host_network else ""
     owner = mount.owner if request.owner is None else request.owner
     report = None if old.mount is None else service_report(context, volume)
     if request.mkfs and not (mount.create or mount.created):
@@ -92,6 +100,7 @@ def _changed(context: PlanningContext, volume: Volume, request: ServeMount) -> S
     return msgspec.structs.replace(
         old,
         address=address,
+        host_network=host_network,
         gateway=checked_gateway(
             address, kept_gateway if request.gateway is None else request.gateway
         ),

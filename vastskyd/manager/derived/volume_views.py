@@ -458,4 +458,5 @@ def service_view(context: PlanningContext, volume: Volume) -> ServiceView | None
         units=serving.units,
         clients=report.clients,
         problem=report.problem,
+        host_network=serving.host_network,
     )

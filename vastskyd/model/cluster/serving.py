@@ -125,6 +125,7 @@ class Serving(SparseRecord):
         "units": 2,
         "share": 2,
         "store": 2,
+        "host_network": 7,
     }
 
     initiators: tuple[str, ...]
@@ -143,6 +144,8 @@ class Serving(SparseRecord):
     """The systemd services that run while the volume is mounted."""
     share: Share | None = None
     store: StorePart | None = None
+    host_network: bool = False
+    """Whether the address and the units stay in the head's network namespace."""
 
     def __repr__(self) -> str:
         return repr_without(self, "secret")

@@ -100,6 +100,14 @@ class Capability(Enum):
         roles=_MANAGER_AND_HEAD,
         cluster=lambda cluster: cluster.allow_unencrypted,
     )
+    HOST_NETWORK = Row(
+        "`volume serve --host-network`",
+        "0.9.0",
+        Scope.ALL,  # storage hosts record it for a rebuild of the database
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: volume.serving and volume.serving.host_network,
+        for_repair=False,
+    )
     REPORTED = Row(
         "this kind of volume",
         roles=(Role.HEAD, Role.STORAGE),

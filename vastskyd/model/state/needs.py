@@ -128,7 +128,7 @@ def service_needs(serving: Serving) -> list[Need]:
         needs += _all(NeedKind.USER, serving.mount.owner)
     if serving.mount.created:  # the type of other file systems is not recorded
         needs += _all(NeedKind.PROGRAM, "e2fsck")
-    if serving.address and serving.store is None:
+    if serving.address and serving.store is None and not serving.host_network:
         needs += _all(NeedKind.MODULE, "ipvlan", "veth")
     if serving.share and serving.share.nfs:
         needs += _all(NeedKind.MODULE, "nfsd")

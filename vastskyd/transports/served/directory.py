@@ -24,6 +24,10 @@ class Applied(msgspec.Struct, frozen=True):
     """Whether all units have started or reloaded with them."""
 
 
+def _steps() -> bytes:
+    return resources.files(__package__).joinpath("steps.bash").read_bytes()
+
+
 class SettingsDirectory:
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -38,8 +42,7 @@ class SettingsDirectory:
         try:
             self.path.mkdir(0o700, parents=True, exist_ok=True)
             if not self.has("steps"):
-                steps = resources.files(__package__).joinpath("steps.bash")
-                self._replace("steps", steps.read_bytes())
+                self._replace("steps", _steps())
             for name, text in files.items():
                 if name.startswith("etc/"):
                     self._publish(name, text.encode())
@@ -75,6 +78,9 @@ class SettingsDirectory:
     def has(self, marker: str) -> bool:
         """Returns whether a file exists, such as `mounted` or `announced` of steps.bash."""
         return (self.path / marker).exists()
+
+    def has_current_steps(self) -> bool:
+        return self.has("steps") and (self.path / "steps").read_bytes() == _steps()
 
     def announced_link(self) -> str:
         """Returns the interface with the floating address, or "" if that is withdrawn or fenced."""

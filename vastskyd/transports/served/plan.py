@@ -24,7 +24,12 @@ def unit(step: str, volume: VolumeId) -> str:
 def has_namespace(volume: ServedVolume) -> bool:
     """Returns whether to use a network namespace. Object stores must reach all heads, so do not."""
     serving = volume.serving
-    return serving.mount is not None and bool(serving.address) and volume.objects is None
+    uses_host = serving.host_network or volume.objects is not None
+    return serving.mount is not None and bool(serving.address) and not uses_host
+
+
+def host_network_ip(volume: ServedVolume) -> str:
+    return volume.serving.ip if volume.serving.host_network else ""
 
 
 def foundations(volume: ServedVolume) -> tuple[str, ...]:
@@ -53,6 +58,13 @@ def servers(volume: ServedVolume) -> tuple[str, ...]:
 
 
 def tickler(volume: ServedVolume) -> tuple[str, ...]:
+    if host_network_ip(volume):
+        return (unit("host-tickle", volume.volume),)
+    return in_namespace(volume)
+
+
+def in_namespace(volume: ServedVolume) -> tuple[str, ...]:
+    """Returns the unit through whose process vastskyd inspects the namespace."""
     return (unit("tickle", volume.volume),) if has_namespace(volume) else ()
 
 
@@ -61,7 +73,7 @@ def address(volume: ServedVolume) -> tuple[str, ...]:
 
 
 def units(volume: ServedVolume) -> tuple[str, ...]:
-    """Returns all units, in the order in which they start."""
+    """Returns all units, in the order in which a share starts them."""
     return (*foundations(volume), *servers(volume), *tickler(volume), *address(volume))
 
 
@@ -152,6 +164,7 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
         "NETWORK": serving.network,
         "GATEWAY": serving.gateway,
         "IN_NAMESPACE": "yes" if has_namespace(volume) else "",
+        "HOST_NETWORK_IP": host_network_ip(volume),
         "ISCSI_PORT": str(SERVED_PORT),  # for the steps of 0.7.0 and earlier
         "S3_PORT": "" if volume.objects is None else str(volume.objects.s3_port),
     } | (_blank_check(volume) if mount.if_blank else {})

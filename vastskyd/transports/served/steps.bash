@@ -71,7 +71,7 @@ mount_start() {
 
 # For tickle.py. Without lost+found, the service may not tolerate a directory that it cannot read.
 prepare_record() {
-    [[ -n $IN_NAMESPACE && -z $SMB_GROUP && -d $MOUNT/lost+found ]] || return 0
+    [[ -n $IN_NAMESPACE${HOST_NETWORK_IP:-} && -z $SMB_GROUP && -d $MOUNT/lost+found ]] || return 0
     [[ -e $MOUNT/.vastsky ]] || mkdir -m 700 "$MOUNT/.vastsky" || true # the volume may be full
 }
 
@@ -437,13 +437,14 @@ bind_units() {
     rm "$changed"
 }
 
-# drop_in UNIT PREVIOUS-UNIT
+# drop_in UNIT PREVIOUS-UNIT. vastskyd adds the address before it starts the unit. `Before=` lets a
+# fenced head remove the address without waiting for the unit.
 drop_in() {
-    local needs="vastsky-mount@$ID.service${ADDRESS:+ vastsky-net@$ID.service}"
+    local needs="vastsky-mount@$ID.service${IN_NAMESPACE:+ vastsky-net@$ID.service}"
     printf '%s\n' "[Unit]" "BindsTo=$needs" "After=$needs $2" "Before=vastsky-address@$ID.service" \
         "AssertPathExists=!$SETTINGS/fenced" "[Service]" "ReadWritePaths=$MOUNT" \
         "Environment=VASTSKY_MOUNT=$MOUNT VASTSKY_ADDRESS=${ADDRESS%/*}" \
-        ${ADDRESS:+"NetworkNamespacePath=/run/netns/$NAMESPACE"}
+        ${IN_NAMESPACE:+"NetworkNamespacePath=/run/netns/$NAMESPACE"}
     # Runs once per mount, not whenever vastskyd starts the units that are not active.
     [[ $(systemctl show --value --property=Type "$1") != oneshot ]] || echo RemainAfterExit=yes
 }
@@ -584,9 +585,10 @@ wait_for_own_mounts() {
 
 # At shutdown, the iSCSI target outlives the address, and could no longer close its connections.
 # An S3 client that waits for a response sends nothing, so the next head could not reset it.
+# A user's service could still answer over IPv6, whose sockets outlive their address.
 reset_clients() {
     local ip=${ADDRESS%/*}
-    [[ -n $S3_PORT || $(systemctl is-system-running) == stopping ]] || return 0
+    [[ -n $S3_PORT${HOST_NETWORK_IP:-} || $(systemctl is-system-running) == stopping ]] || return 0
     # Without this route, the address can still send resets, but accepts no new connection.
     ip route delete table local local "$ip" 2>/dev/null || true
     [[ $ip != *:* ]] || ip=[$ip]

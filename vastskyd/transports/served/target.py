@@ -1,7 +1,7 @@
 """Runs the steps of this head's served volumes as systemd units. Implements ports.volume_target.
 
-The address of an iSCSI target or an object store is in the host's network namespace, so that the
-host's firewall and routes apply to it. Other services get a namespace of their own.
+The address of an iSCSI target, an object store or a service with `host_network` is in the host's
+network namespace, where its firewall and routes apply. Other services get a namespace of their own.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -161,7 +161,7 @@ class ServedVolumes:
                 own = self.interfaces()
                 if problem := host_state.address_problem(volume, own, self.proc):
                     return problem
-                for unit in plan.tickler(volume):
+                for unit in plan.in_namespace(volume):
                     if (state := states.get(unit)) and state.pid:
                         return host_state.namespace_problem(volume, own, self.proc / str(state.pid))
         return ""
@@ -193,7 +193,7 @@ class ServedVolumes:
 
     def _has_lost_link(self, volume: ServedVolume, states: Mapping[str, UnitState]) -> bool:
         """Returns whether a link was deleted with its parent or peer, as when a bond restarts."""
-        for unit in plan.tickler(volume):
+        for unit in plan.in_namespace(volume):
             with suppress(OSError):  # the process does not run
                 links = (
                     self.proc / str(states.get(unit, UnitState()).pid) / "net/dev"
@@ -207,7 +207,8 @@ class ServedVolumes:
             return await self.iscsi.initiators(volume)
         # vastskyd may not enter the namespace, but can read the sockets of a process in it.
         states = await self.systemd.states(plan.tickler(applied.volume))
-        return next((clients.of_process(each.pid) for each in states.values() if each.pid), ())
+        ip, pids = plan.host_network_ip(applied.volume), (each.pid for each in states.values())
+        return next((clients.of_process(pid, self.proc, ip) for pid in pids if pid), ())
 
     async def sessions(self, volume: VolumeId) -> list[tuple[int, ShareSession]]:
         return await smb_sessions.sessions(self.systemd, volume)
@@ -260,14 +261,20 @@ class ServedVolumes:
                     raise
                 raise CommonFaultError(error.message) from error
 
+    def _needs_remount(self, old: ServedVolume, new: ServedVolume) -> bool:
+        """The steps of releases before 0.9.0 put all units with an address into a namespace."""
+        joins_host = new.serving.host_network and not old.serving.host_network
+        lacks_steps = joins_host and not self._directory(old.volume).has_current_steps()
+        return lacks_steps or plan.needs_remount(old, new)
+
     async def _stop_outdated(self, old: Applied | None, new: ServedVolume) -> Applied | None:
         """Returns the settings of the units that still run."""
-        if old is not None and plan.needs_remount(old.volume, new):
+        if old is not None and self._needs_remount(old.volume, new):
             await self.stop(old.volume)
             old = None
         if old is not None:
             outdated = plan.outdated_units(old.volume, new)
-            states = await self.systemd.states(plan.tickler(old.volume))
+            states = await self.systemd.states(plan.in_namespace(old.volume))
             if self._has_lost_link(old.volume, states):
                 outdated = plan.units(old.volume)[1:]
             elif self._address_problem(old.volume, states):  # only its unit respects fencing
@@ -322,8 +329,11 @@ class ServedVolumes:
             await self.systemd.reset_failed(plan.units(volume))
         elif volume.serving.address and "index" in objects.steps(volume.objects):
             await self._start_before_index(volume)
+        if volume.serving.units:  # they may bind to the address, or need the network to start
+            await self._add_address(volume)
         failures += await self._start_servers(volume)
-        await self._start_address(volume)
+        if not volume.serving.units:
+            await self._start_address(volume)
         await self._restore_leases(volume)
         # Last, so that clients do not wait for growth and for the mounts of snapshots.
         directory.mark_started(started=True)

@@ -5,7 +5,7 @@ with the head. Each head therefore records its TCP connections on the volume. Th
 each client an invalid ACK, a *tickle*. The client answers with its sequence numbers (RFC 9293,
 3.10.7.4), to which the kernel replies with a valid reset.
 
-One process runs in the network namespace of each served volume, so this module imports little.
+One process runs for each served volume, so this module imports little.
 """
 
 import errno
@@ -143,6 +143,15 @@ def usable_addresses() -> frozenset[bytes]:
     return frozenset(found)
 
 
+def host_addresses(ip: str) -> frozenset[bytes]:
+    """Returns the address while the host has it. bind(2) cannot tell with `ip_nonlocal_bind`."""
+    from vastskyd.kernel.networks import interfaces  # noqa: PLC0415 - shares do not need it
+
+    with suppress(OSError):
+        return frozenset(each.ip.packed for each in interfaces() if str(each.ip) == ip)
+    return frozenset()
+
+
 def tickle(connection: Connection) -> None:
     """Sends an ACK whose sequence numbers are zero. It does not harm a live connection."""
     local, local_port, remote, remote_port = connection
@@ -159,9 +168,11 @@ def tickle(connection: Connection) -> None:
 
 
 class Tickler:
-    """Tickles the recorded connections whenever the link comes up, and keeps the record current."""
+    """Tickles the recorded connections whenever the link comes up, and keeps the record current.
+    `host_ip` is a floating address in the host's namespace, which vastskyd announces."""
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: str, host_ip: str = "") -> None:
+        self._host_ip = host_ip
         self._directory = directory
         self._recorded = load(directory)
         self._former = set(self._recorded)
@@ -176,7 +187,7 @@ class Tickler:
         # In this order: connections that were closed after the link went down must stay recorded,
         # because their clients were not notified.
         live = established()
-        addresses = usable_addresses()
+        addresses = host_addresses(self._host_ip) if self._host_ip else usable_addresses()
         if was_down or addresses != self._addresses:
             self._addresses = addresses
             self._former = _bounded(self._live, self._former)
@@ -191,7 +202,7 @@ class Tickler:
 
     def _send_round(self) -> None:
         del self._rounds[0]
-        for address in self._addresses:
+        for address in () if self._host_ip else self._addresses:
             try:
                 announce(LINK, address)
             except OSError as error:
@@ -250,7 +261,7 @@ def run(directory: str) -> NoReturn:
         name.write("vastsky-tickle")
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as events:
         events.bind((0, _RTMGRP_LINK_AND_ADDRESSES))
-        tickler = Tickler(record_directory(directory))
+        tickler = Tickler(record_directory(directory), os.environ.get("HOST_NETWORK_IP", ""))
         while True:
             was_down = _link_went_down(events)
             select.select([events], [], [], tickler.step(time.monotonic(), was_down=was_down))

@@ -34,6 +34,7 @@ _PAUSE_S = 0.25
 @option("--unit", "units", field=requests.ServeMount.units, multiple=True, metavar="UNIT",
         shell_complete=unit_names)  # fmt: skip
 @option("--no-units", field=requests.ServeMount.no_units, is_flag=True)
+@option("--host-network/--no-host-network", field=requests.ServeMount.host_network, default=None)
 @option("--gateway", field=requests.ServeMount.gateway, metavar="ADDRESS")
 @option("--no-wait", is_flag=True, help="With --mount, do not wait until the services run.")
 @option("--stop", is_flag=True, help="Stop serving the volume, disconnecting any clients.")
@@ -54,8 +55,8 @@ def serve(
     credentials. For a volume that is already served, only the given settings change, so the
     command without options just shows the secret.
 
-    With --mount, the head instead mounts the volume at /srv/vastsky/NAME, starts the units, and
-    then adds the address. All of these follow the volume to its next head.
+    With --mount, the head instead mounts the volume at /srv/vastsky/NAME, adds the address, and
+    starts the units. All of these follow the volume to its next head.
 
     \b
     Examples:
@@ -63,7 +64,7 @@ def serve(
       vastskyctl volume serve data --initiator IQN --address 192.0.2.10/24
       vastskyctl volume serve data
       vastskyctl volume serve db --mount --mkfs --owner db --unit my-db.service
-      vastskyctl volume serve db --mount --address 192.0.2.11/24
+      vastskyctl volume serve db --mount --address 192.0.2.11/24 --host-network
       vastskyctl volume serve data --stop
 
     With --json: ServedAt; ServiceView with --mount; Done with --stop.
@@ -96,6 +97,8 @@ def _check_mount_options(mount: bool, initiators: tuple[str, ...], values: dict[
         raise click.UsageError("use either --mount or --initiator")
     if values["units"] and values["no_units"]:
         raise click.UsageError("use either --unit or --no-units")
+    if values["host_network"] is False and not mount:
+        raise click.UsageError("--no-host-network requires --mount")
     for parameter in () if mount else serve.params:
         if values.get(parameter.name or "") not in (None, False, ()):
             raise click.UsageError(f"{parameter.opts[0]} requires --mount")

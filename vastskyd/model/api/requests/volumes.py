@@ -395,6 +395,8 @@ class ServeVolume(ChangeRequest):
 class ServeMount(ChangeRequest):
     """Mounts a volume on its head and runs services there, or changes these settings."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"host_network": 7}
+
     volume: str
     units: tuple[str, ...] = ()
     """A systemd service to run while the volume is mounted. Each head must list it in
@@ -402,8 +404,9 @@ class ServeMount(ChangeRequest):
     no_units: bool = False
     """Remove all units, so that the volume is only mounted."""
     address: str = ""
-    """A floating IP address with its prefix length. The units then run in a network namespace that
-    has only this address. API: Empty keeps the current address, if any."""
+    """A floating IP address with its prefix length. Unless they use the host's network, the units
+    then run in a network namespace that has only this address. API: Empty keeps the current
+    address, if any."""
     no_address: bool = False
     """Remove the floating address and the gateway, so that the units use the head's network."""
     gateway: str | None = None
@@ -414,6 +417,10 @@ class ServeMount(ChangeRequest):
     Omit it to keep the current one."""
     mkfs: bool = False
     """Create an ext4 file system before the next mount, unless the volume has a signature."""
+    host_network: bool | None = None
+    """Add the floating address to the head's own interface instead of a network namespace. The
+    head's firewall, routes and resolver then apply, and containers can publish ports there. A
+    change restarts the units. API: Omit it to keep the current setting."""
 
 
 class StopServing(ChangeRequest):

@@ -164,6 +164,8 @@ class SnapshotList(Record):
 class ServiceView(Record):
     """The services that follow a volume from head to head."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"host_network": 7}
+
     kind: ServiceKind
     """How the volume is served."""
     state: ServiceState
@@ -184,6 +186,8 @@ class ServiceView(Record):
     address."""
     problem: str
     """Which step has failed, and why."""
+    host_network: bool = False
+    """Whether a mount's units use the head's network even with a floating address."""
 
 
 class UserView(Record):
