@@ -293,3 +293,18 @@ def test_the_hosts_network_is_refused_beside_an_older_host(monkeypatch: pytest.M
 
     run_older(monkeypatch, {"n2"}, "0.8.0")
     simulate(body, hosts)
+
+
+@pytest.mark.long
+@simulated(hosts)
+async def test_a_service_without_a_program_is_only_reported(cluster: SimCluster) -> None:
+    await mounted(cluster)
+    for head in cluster.heads:
+        kernel_of(cluster, head).idle_units.add(OTHER_UNIT)
+    await serve(cluster, units=(OTHER_UNIT,))
+    await until_state(cluster, "failed", within_s=1)
+    await cluster.do(requests.MoveVolume(volume="v", head=N1))
+    await asyncio.sleep(200)
+    assert (cluster.attached_on("v"), steps_on(cluster, "n1").starts) == ("n1", 1)
+    assert not cluster.state_of("v").attachment.history.attempts
+    assert (await service(cluster)).problem == "no program runs"

@@ -20,6 +20,14 @@ MUTANTS = (
         "tests/transports/served/test_address.py::test_a_fenced_head_stops_announcing",
     ),
     mutant(
+        "fenced-head-keeps-its-containers",
+        "a fenced head kills the command that stops a service's containers",
+        "vastskyd/transports/served/target.py",
+        (" if each not in spared]", "]"),
+        "tests/transports/served/test_idle_units.py"
+        "::test_a_fenced_head_lets_a_killed_unit_stop_its_containers",
+    ),
+    mutant(
         "store-deletes-an-undrained-set",
         "a set is deleted while the index still has its files",
         _REMOVAL,

@@ -127,7 +127,8 @@ class VolumeServices:
     def problem(self) -> str:
         failure = self._poll_problem if self._error is None else self._error.message
         ends = "its units end right after their start" if self._starts.failing_s else ""
-        return (failure or self._status.problem or self._goal.refusal or ends)[:TEXT_LENGTH_MAX]
+        failure = failure or self._status.problem or self._goal.refusal or ends
+        return (failure or self._status.idle)[:TEXT_LENGTH_MAX]
 
     @property
     def stops_with_clients(self) -> bool:
@@ -171,6 +172,7 @@ class VolumeServices:
             old_acls=self._status.old_acls,
             starting=self._status.starting or (is_trying and bool(self.problem)),
             failing_s=self._starts.failing_s,
+            idle=bool(self.problem) and self.problem == self._status.idle[:TEXT_LENGTH_MAX],
         )
 
     def set_goal(self, goal: ServiceGoal) -> None:
@@ -185,8 +187,8 @@ class VolumeServices:
             self.is_mount = goal.served.serving.mount is not None
         is_rerouted = bool(goal.objects and old.objects) and goal.objects != old.objects
         if is_rerouted or goal.settings != old.settings:  # the problems were of other settings
-            self._error, self._status = None, msgspec.structs.replace(self._status, problem="")
-            self._starts = _FailedStarts()
+            self._status = msgspec.structs.replace(self._status, problem="", idle="")
+            self._error, self._starts = None, _FailedStarts()
         self._failures, self._retry_s = 0, 0.0
         self._wakeup.set()
         ends = old.served is not None and goal.served is None
@@ -287,7 +289,7 @@ class VolumeServices:
         self._is_known, self._applied = False, None
         self._versions |= _version_devices(wanted)
         self.claims |= claims(wanted)
-        await self._start(wanted)
+        idle = await self._start(wanted)
         self._present = self._applied = wanted
         self._versions, self.claims = _version_devices(wanted), claims(wanted)
         self._is_known = True
@@ -296,16 +298,16 @@ class VolumeServices:
         else:
             # systemd calls a unit of Type=simple active before its program can fail.
             mounted, starting = wanted.serving.mount is not None, bool(wanted.serving.units)
-            self._status = ServiceStatus(mounted=mounted, ready=True, starting=starting)
+            self._status = ServiceStatus(mounted=mounted, ready=True, starting=starting, idle=idle)
         if is_restart:  # a service that keeps failing after its start
             self._back_off()
 
-    async def _start(self, wanted: ServedVolume) -> None:
+    async def _start(self, wanted: ServedVolume) -> str:
         self._starts.begin()
         self._is_starting = True
         self._publish()
         try:
-            await self._target.serve(wanted)
+            return await self._target.serve(wanted)
         except Exception as error:
             self._versions = _version_devices(wanted)  # the others are removed by force
             self._status = msgspec.structs.replace(self._status, starting=False)

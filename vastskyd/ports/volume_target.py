@@ -72,6 +72,9 @@ class ServiceStatus(msgspec.Struct, frozen=True):
     """Whether a step has failed or ended, for a reason other than the volume's contents."""
     restarts: int = 0
     """How often systemd itself has restarted the running steps."""
+    idle: str = ""
+    """Why a user's units serve nobody although they have started. It is only reported, because
+    neither a restart nor another head would help."""
 
 
 class CommonFaultError(DeviceError):
@@ -118,8 +121,8 @@ class VolumeTarget(Protocol):
         """Returns the units, users, programs and kernel modules that this host is known to lack.
         This starts no unit, and accesses no volume."""
 
-    async def serve(self, volume: ServedVolume) -> None:
-        """Starts the steps that are not running, and returns when the volume is ready.
+    async def serve(self, volume: ServedVolume) -> str:
+        """Starts the steps that are not running, and then returns `ServiceStatus.idle`.
 
         A running iSCSI target may differ only in its initiators and `discards`. The settings of a
         mounted volume may differ from the present ones, except for `device`: only the affected

@@ -351,6 +351,7 @@ class ServiceReport(SparseRecord):
         "old_acls": 6,
         "starting": 7,
         "failing_s": 7,
+        "idle": 7,
     }
 
     mounted: bool = False
@@ -386,6 +387,8 @@ class ServiceReport(SparseRecord):
     failing_s: Duration | None = None
     """Set if the last start has failed for a reason that another head may not have: for how long
     the starts have failed, or 0 before the third."""
+    idle: bool = False
+    """Whether `problem` is that of `ServiceStatus.idle`, which does not affect moves."""
 
     @property
     def is_nearly_full(self) -> bool:

@@ -255,6 +255,7 @@ class KernelState:
         self.unservable: set[VolumeId] = set()
         self.needs_fsck: set[VolumeId] = set()
         self.service_start_s = 0.0  # a file system check or a database's recovery
+        self.idle_units: set[str] = set()
         self.broken_units: set[str] = set()
         self.not_installed: set[str] = set()  # units, users, programs and kernel modules
         self.missing_packages: dict[str, str] = {}

@@ -59,6 +59,7 @@ class FakeVolumeTarget:
                 disconnected=steps.cut,
                 space=(steps.used_bytes, size_bytes - steps.used_bytes),
                 old_acls=steps.old_acls,
+                idle=self._idle(served) if steps.running else "",
                 gateway=self._gateways.report(served.objects, served.size_bytes)
                 if served.objects is not None and steps.may_answer
                 else None,
@@ -101,7 +102,7 @@ class FakeVolumeTarget:
         self._door.check()
         return [Unmet(need=each) for each in needs if each.name in self._kernel.not_installed]
 
-    async def serve(self, volume: ServedVolume) -> None:
+    async def serve(self, volume: ServedVolume) -> str:
         """Like a job of systemd, the start continues if the caller is cancelled or killed."""
         async with self._door.step("volumes.serve"):
             kernel = self._kernel
@@ -119,6 +120,11 @@ class FakeVolumeTarget:
             await kernel.call("start the steps", self._start(volume, steps, job), JOB_TIMEOUT_S)
             if volume.objects is not None:
                 await self._gateways.wait_for_index(volume.objects)
+            return self._idle(volume)
+
+    def _idle(self, volume: ServedVolume) -> str:
+        units = volume.serving.units
+        return "no program runs" if units and self._kernel.idle_units.issuperset(units) else ""
 
     def _check_change(self, old: ServedVolume, new: ServedVolume) -> None:
         if self._kernel.steps[old.volume].cut:

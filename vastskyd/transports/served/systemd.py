@@ -14,7 +14,7 @@ _JOB_TIMEOUT_S = 900.0
 _QUERY_TIMEOUT_S = 60.0
 _INSIDE_S = 15
 _INSIDE_MAX_BYTES = 32 << 20  # smbstatus prints more than 1 kB for each open file
-_PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID,NRestarts"
+_PROPERTIES = "LoadState,ActiveState,SubState,Result,MainPID,NRestarts,ControlGroup,TasksCurrent"
 
 
 class UnitState(msgspec.Struct, frozen=True):
@@ -25,6 +25,10 @@ class UnitState(msgspec.Struct, frozen=True):
     pid: int = 0
     starting: bool = False
     restarts: int = 0
+    exited: bool = False
+    """Whether it counts as running without having a process."""
+    cleaning_up: bool = False
+    """Whether its `ExecStopPost=` runs."""
 
 
 class Systemd:
@@ -94,11 +98,14 @@ def unit_state(shown: str) -> UnitState:
     state, result = values.get("ActiveState"), values.get("Result")
     if state in ("active", "reloading"):
         pid, restarts = (int(values.get(each, 0)) for each in ("MainPID", "NRestarts"))
-        return UnitState(running=True, pid=pid, restarts=restarts)
+        is_empty = values.get("ControlGroup") == "" or values.get("TasksCurrent") == "0"
+        exited = is_empty and values.get("SubState") == "exited"
+        return UnitState(running=True, pid=pid, restarts=restarts, exited=exited)
     if (load := values.get("LoadState")) != "loaded":
         return UnitState(failure="does not exist" if load == "not-found" else f"is {load}")
     if state == "failed":
         return UnitState(failure=f"has failed ({result})")
     if values.get("SubState", "").startswith("auto-restart"):
         return UnitState(failure=f"is restarting ({result})")
-    return UnitState(starting=state in ("activating", "deactivating"))
+    cleaning_up = values.get("SubState") == "stop-post"
+    return UnitState(starting=state in ("activating", "deactivating"), cleaning_up=cleaning_up)

@@ -24,6 +24,7 @@ from vastskyd.transports.served import (
     clients,
     file_system,
     host_state,
+    idle_units,
     neighbours,
     objects,
     plan,
@@ -120,6 +121,7 @@ class ServedVolumes:
             problem=(directory.problem() or failed[0]) if failed else unreachable or logins or "",
             space=file_system.space(applied.volume, self.proc) if has_space else (0, 0),
             old_acls=has_acls and not directory.has("acls-inherited"),
+            idle=await idle_units.problem(applied.volume, states, self.systemd, self.proc),
         )
         service = applied.volume.objects
         return await self._with_gateway(volume, service, status) if service else status
@@ -228,7 +230,7 @@ class ServedVolumes:
     async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
         return await unmet(needs, self.systemd)
 
-    async def serve(self, volume: ServedVolume) -> None:
+    async def serve(self, volume: ServedVolume) -> str:
         directory = self._directory(volume.volume)
         if directory.has("fenced"):
             raise DeviceError("this head was fenced while it served the volume")
@@ -260,6 +262,8 @@ class ServedVolumes:
                 if (await self.status(volume.volume)).stopped:
                     raise
                 raise CommonFaultError(error.message) from error
+        states = await self.systemd.states(plan.units(volume) if volume.serving.units else ())
+        return await idle_units.problem(volume, states, self.systemd, self.proc)
 
     def _needs_remount(self, old: ServedVolume, new: ServedVolume) -> bool:
         """The steps of releases before 0.9.0 put all units with an address into a namespace."""
@@ -386,7 +390,7 @@ class ServedVolumes:
 
     async def disconnect(self, volume: VolumeId) -> None:
         directory = self._directory(volume)
-        applied = directory.applied()
+        applied, is_repeated = directory.applied(), directory.has("fenced")
         if applied is not None:
             directory.mark_fenced()
         try:
@@ -399,7 +403,10 @@ class ServedVolumes:
         if applied is not None:
             # Without an address, nothing else keeps them from answering.
             units = (*plan.object_servers(applied.volume), *applied.volume.serving.units)
-            await self.systemd.kill(units)
+            # Only a unit's `ExecStopPost=` can still stop the containers that it has started.
+            states = await self.systemd.states(applied.volume.serving.units if is_repeated else ())
+            spared = {name for name, state in states.items() if state.cleaning_up}
+            await self.systemd.kill([each for each in units if each not in spared])
 
     async def stop(self, volume: ServedVolume) -> None:
         directory = self._directory(volume.volume)

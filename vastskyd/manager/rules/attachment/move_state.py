@@ -76,7 +76,8 @@ def has_arrived(context: PlanningContext, volume: Volume) -> bool:
     report = service_report(context, volume)
     if report is None or report.starting or has_client_link(context, volume, on.head) is False:
         return False
-    return service_state(context, volume) is ServiceState.SERVING
+    expected = ServiceState.FAILED if report.idle and report.ready else ServiceState.SERVING
+    return service_state(context, volume) is expected
 
 
 def failed_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:

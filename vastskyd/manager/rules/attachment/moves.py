@@ -166,7 +166,7 @@ def _needs_watching(context: PlanningContext, volume: Volume, on: Attachment) ->
     if on.state is not AttachmentState.ATTACHED:
         return on.origin is not None
     report = service_report(context, volume)
-    return lacks_device(context, volume, on) or bool(report and report.problem)
+    return lacks_device(context, volume, on) or bool(report and report.problem and not report.idle)
 
 
 def _is_held(context: PlanningContext, on: Attachment) -> bool:

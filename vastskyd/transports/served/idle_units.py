@@ -1,0 +1,45 @@
+"""Detects a service whose units are active although none of its programs runs.
+
+A unit without a process is not enough: it may have started a container or a guest through a daemon.
+"""
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from vastskyd.ports.volume_target import ServedVolume
+from vastskyd.transports.served import plan
+from vastskyd.transports.served.systemd import Systemd, UnitState
+from vastskyd.transports.served.tcp_table import LISTEN, sockets
+
+_PROPERTIES = "ExecStartPre,ExecStart,ExecStartPost,ConsistsOf,BoundBy,Wants,Requires,Upholds"
+_PROGRAM = re.compile(r"^ExecStart\w*=\{ path=(?:\S*/)?(\S+) ;", re.MULTILINE)
+_SERVICE = re.compile(r"[= ](?!vastsky-|systemd-)(\w[\w:.@\\-]*\.service)\b")
+
+
+async def problem(
+    volume: ServedVolume, states: Mapping[str, UnitState], systemd: Systemd, proc: Path
+) -> str:
+    units = volume.serving.units
+    if not units or not all(states[each].exited for each in units):
+        return ""
+    pids = [states[each].pid for each in plan.in_namespace(volume)]
+    if any(any(sockets(f"{proc}/{pid}", (LISTEN,))) for pid in pids):
+        return ""
+    for name, shown in (await systemd.show(units, _PROPERTIES)).items():
+        if set(_PROGRAM.findall(shown)) != {"true"}:
+            continue
+        # With an address, a running member proves nothing: it is outside the namespace, or it may
+        # be the host's own instance.
+        members = [] if volume.serving.address else sorted(set(_SERVICE.findall(shown)))
+        if not any(each.running for each in (await systemd.states(members)).values()):
+            return (
+                f"{name} only groups other units, and runs no program; use --unit with the"
+                " server's own unit, which is usually an instance of a template"
+            )
+    if pids:
+        return (
+            f"nothing answers at {volume.serving.ip}, because no process of {', '.join(units)}"
+            " runs; if a daemon such as Docker runs the service, use --host-network"
+        )
+    return ""
