@@ -62,7 +62,8 @@ AREAS = {
         "share served/ serving.py volume_serv vastsky-smb@ tickle@ vastsky-nfs@"
         " vastsky-mount@ vastsky-net@ vastsky-address@ vastsky-leases vastsky-trim@"
         " needs.py readiness.py checklists.py standby_checks.py standby_heads.py",
-        "/test_share_ /test_shares_ /test_serve_ /test_standby_heads_",
+        "/test_share_ /test_shares_ /test_serve_ /test_standby_heads_ /test_recipe_compose_"
+        " /test_recipe_postgresql_",
     ),
     "shared": Area(
         "uses.py use_ hand_over.py",
@@ -71,7 +72,7 @@ AREAS = {
     "objects": Area("object store_ stores.py vastsky-gateway@ vastsky-index@", "/test_objects_"),
     "backups": Area("backup", "/test_backups_ /test_standby_"),
     "csi": Area("vastskyd/drivers/ packaging/csi/", "/test_csi_"),
-    "libvirt": Area("vastskyd/drivers/ libvirt", "/test_libvirt_"),
+    "libvirt": Area("vastskyd/drivers/ libvirt", "/test_libvirt_ /test_recipe_libvirt_"),
     "disks": Area(
         "vastskyd/storage/ vastskyd/udev/ rules.d/ guest_disks.py /disk zeroing.py direct_io.py",
         "kernel[disks] /test_matrix_disk_ /test_4kn_ /test_single_ /test_neighbours_"

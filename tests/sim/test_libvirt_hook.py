@@ -339,3 +339,25 @@ def test_random_life_of_a_guest(run: Run, seed: int) -> None:
         await verify(cluster, guest)
 
     run(body, seed=seed, thin=bool(seed % 2))
+
+
+@pytest.mark.long
+@SHARING
+def test_guest_starts_where_its_disk_appears(run: Run, shared: bool) -> None:
+    async def body(cluster: SimCluster, guest: Guest) -> None:
+        await guest.start("h2" if shared else "h1")
+        await cluster.ask(requests.SetStandby(volume="v", heads=(NodeId("h1"), NodeId("h2"))))
+        if shared:
+            await guest.migrate("h1")
+        await settles_on(cluster, "h1")
+        await guest.is_writing()
+        cluster.world.power_cut("h1")
+        await cluster.until("the disk appears", 30, lambda: "h2" in hosts_with(cluster))
+        await asyncio.wait_for(guest.start("h2"), 5)
+        cluster.power_on("h1")
+        await verify(cluster, guest)
+        await guest.kill("h2", "shutdown")
+        await asyncio.sleep(60)
+        assert not hosts_with(cluster)
+
+    run(body, shared=shared)

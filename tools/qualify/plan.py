@@ -34,7 +34,16 @@ UML_CORES, QEMU_CORES, HOST_CORES = 0.7, 1.3, 0.7
 HEAVY_UML_CORES, HEAVY_QEMU_CORES = 1.3, 2.0
 """On two cores, a heavy job does not run beside QEMU, and runs alone if it uses QEMU itself."""
 HEAVY_ON_UML = ("alignment", "mixed-kernels", "site")
-ALONE = (FAULT_MATRIX, "full-head", "readme-clients", "stock", "debian-testing", "arm64")
+ALONE = (
+    FAULT_MATRIX,
+    "arm64",
+    "debian-testing",
+    "full-head",
+    "readme-clients",
+    "recipe-compose",
+    "recipe-postgresql",
+    "stock",
+)
 """These measure reaction times, or need two cores."""
 HEAVY_ON_QEMU = ("contract-thin",)  # three busy guests; the other contracts have two
 

@@ -51,6 +51,9 @@ PROCEDURES = [
     "apart/test_readme_reinstallation_lab.py",
     "apart/test_readme_reversions_lab.py",
     "apart/test_readme_shutdowns_lab.py",
+    "apart/test_recipe_compose_lab.py",
+    "apart/test_recipe_libvirt_lab.py",
+    "apart/test_recipe_postgresql_lab.py",
 ]
 """The guide's procedures on the README's cluster."""
 

@@ -1,0 +1,127 @@
+"""The guide's automatic restart, with a guest that verifies its disk. All tests need the first."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.cluster.apart.block_writer_fixtures import boot_sector
+from tests.cluster.apart.libvirt_fixtures import (
+    CONFIGURE,
+    DOMAIN,
+    LOG,
+    acknowledged,
+    keeps_writing,
+    settles_on,
+    virsh,
+    with_hook,
+)
+from tests.cluster.apart.recipe_fixtures import (
+    BOTH,
+    FIRST,
+    LIMIT_S,
+    SECOND,
+    Recipe,
+    hosts_for,
+    journals,
+)
+from tools.cluster.cluster import Cluster, eventually
+from tools.lab.guest import Guest
+
+pytestmark = pytest.mark.lab
+
+RECIPE = Recipe("virtual-machines.md", "Automatic restart", {"vm1": "vm", "+ssh": "+tcp"})
+
+
+@pytest.fixture(scope="module")
+def cluster(debs: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with hosts_for("libvirt", with_hook(debs), generous=True) as made:
+        made.ctl(f"volume create vm 32M --for-guest --shared --attach {FIRST}", LIMIT_S)
+        made[FIRST].put("/root/image", boot_sector(tmp_path_factory.mktemp("writer")))
+        made[FIRST].run("dd if=/root/image of=/dev/vastsky/vm conv=fsync,nocreat", LIMIT_S)
+        for name in BOTH:
+            made[name].put("/root/vm.xml", DOMAIN.encode())
+        made.lab.each(lambda guest: guest.run(CONFIGURE, LIMIT_S), BOTH)
+        virsh(made[SECOND], "undefine vm")
+        virsh(made[FIRST], "start vm")
+        yield made
+
+
+@pytest.fixture(autouse=True)
+def logs(cluster: Cluster) -> Iterator[None]:
+    with journals(cluster, "guest@vm", "libvirtd"):
+        yield
+
+
+def is_off(host: Guest) -> bool:
+    return virsh(host, "domstate vm").stdout.strip() == "shut off"
+
+
+def head_and_standby(cluster: Cluster) -> tuple[Guest, Guest]:
+    cluster.await_managers()
+    cluster.healthy("vm")
+    head = cluster.volume("vm").head
+    (standby,) = set(BOTH) - {head}
+    cluster[standby].run(f"rm -f {LOG}")
+    return cluster[head], cluster[standby]
+
+
+def first_write(host: Guest) -> int:
+    """A restarted guest continues at the first sector that it finds unwritten."""
+    eventually(f"the guest starts on {host.name}", lambda: acknowledged(host), 90)
+    return keeps_writing(host)[0]
+
+
+def test_the_recipe_does_not_disturb_the_guest(cluster: Cluster) -> None:
+    RECIPE.follow(cluster, 1, 2)
+    cluster.lab.run("sync", LIMIT_S)
+    assert first_write(cluster[FIRST]) == 1
+    assert is_off(cluster[SECOND])
+
+
+def test_the_guest_still_migrates(cluster: Cluster) -> None:
+    RECIPE.follow(cluster, 3)
+    settles_on(cluster, SECOND)
+    assert first_write(cluster[SECOND]) - acknowledged(cluster[FIRST])[-1] in (1, 2)
+    assert "migrated" in virsh(cluster[SECOND], "domstate vm --reason").stdout
+    assert is_off(cluster[FIRST])
+    cluster[SECOND].run("systemctl is-active guest@vm")
+
+
+def test_an_isolated_guest_does_not_write_beside_its_successor(cluster: Cluster) -> None:
+    head, standby = head_and_standby(cluster)
+    try:
+        for network in "AB":
+            head.cut_silently(network)
+        first = first_write(standby)
+    finally:
+        for network in "AB":
+            head.restore(network)
+    eventually("the isolated guest is killed", lambda: is_off(head), 90)
+    assert acknowledged(head)[-1] < first
+    settles_on(cluster, standby.name)
+    keeps_writing(standby)
+
+
+def test_the_guest_returns_after_a_power_cut(cluster: Cluster) -> None:
+    head, standby = head_and_standby(cluster)
+    last = keeps_writing(head)[-1]
+    head.kill()
+    try:
+        assert first_write(standby) > last, "an acknowledged sector is missing"
+    finally:
+        cluster.power_on(head.name)
+    cluster.online()
+    cluster.healthy("vm")
+    assert is_off(head)
+    keeps_writing(standby)
+
+
+def test_a_stopped_guest_stays_off_until_it_is_started(cluster: Cluster) -> None:
+    head, standby = head_and_standby(cluster)
+    virsh(head, "destroy vm")
+    cluster.detached("vm")
+    virsh(standby, "start vm")
+    assert first_write(standby) > acknowledged(head)[-1]
+    assert is_off(head)
+    standby.run("systemctl is-active guest@vm")
