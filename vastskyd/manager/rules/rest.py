@@ -55,6 +55,7 @@ class RestJudge:
     def __init__(self, context: PlanningContext) -> None:
         self._context = context
         self._has_racks = has_racks(context)
+        self._work_checks = [each.has_work for each in context.extensions if each.has_work]
         self._extents: dict[NodeId, Mapping[ExtentId, ExtentStatus] | None] = {}
         self._awaited: set[NodeId] = set()
 
@@ -86,7 +87,7 @@ class RestJudge:
             or has_clones(volume)
             or is_scrub_due(self._context, volume)
             or is_snapshot_due(self._context, volume)
-            or any(each.has_work(self._context, volume) for each in self._context.extensions)
+            or any(has_work(self._context, volume) for has_work in self._work_checks)
             or (volume.attachment is not None and not self._is_in_use(volume, volume.attachment))
         ):
             return None

@@ -82,7 +82,7 @@ class Extension(msgspec.Struct, Generic[C], frozen=True):
     """A row replaces the block layer's row of the same kind."""
     rules: Mapping[Phase, tuple[Callable[[C], None], ...]] = {}
     """Run after the block layer's rules of the same phase."""
-    has_work: Callable[[C, Volume], bool] = lambda _context, _volume: False
+    has_work: Callable[[C, Volume], bool] | None = None
     """Returns whether a rule may change the volume. Rules do not see volumes at rest."""
 
     check_request: Callable[[C, ChangeRequest], None] = lambda *_: None
