@@ -1,6 +1,7 @@
 """The services of a mounted volume under failures of heads, networks, daemons and units."""
 
 import asyncio
+from functools import partial
 from itertools import pairwise
 
 import pytest
@@ -25,16 +26,18 @@ from tests.sim.served import (
 from tests.sim.shapes import simulate, simulated
 from tests.sim.storm import PLAIN_LAYOUTS
 from tests.tiers import long_except
+from vastskyd.head.observer import Observer
 from vastskyd.head.shutdown import AT_MOST_S, GENTLY_S, HeadShutdown
 from vastskyd.head.volume_services import POLL_S, RETRY_MAX_S
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Layout
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
+from vastskyd.ports.device_changes import DeviceChanges
 from vastskyd.ports.devicemapper import DmDevice
+from vastskyd.ports.host import Clock, Kernel
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import Bio, IoError, Op
-from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
 
 N1, N2 = NodeId("n1"), NodeId("n2")
 
@@ -315,10 +318,15 @@ def test_a_transient_observation_stops_nothing(
     glitch: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A new device is open while udev probes it, and then closed until it has its link."""
-    devices, pending = FakeDm.devices, []
+    init, pending = Observer.__init__, []
 
-    async def observed(dm: FakeDm, uuids: set[str] | None = None) -> tuple[DmDevice, ...]:
-        found = await devices(dm, uuids)
+    def with_glitches(observer: Observer, kernel: Kernel, clock: Clock) -> None:
+        """Only for the head: in the storage role, host_passes.py would report a missed event."""
+        init(observer, kernel, clock)
+        monkeypatch.setattr(observer.changes, "devices", partial(observed, observer.changes))
+
+    async def observed(changes: DeviceChanges, scope: set[str] | None) -> tuple[DmDevice, ...]:
+        found = await DeviceChanges.devices(changes, scope)
         volume = next((each for each in found if each.name == "vastsky-volume-v"), None)
         if volume is None or not pending:
             return found
@@ -335,7 +343,7 @@ def test_a_transient_observation_stops_nothing(
             await until_state(cluster, "serving")
             assert not cluster.world.plan.times("stop")
 
-    monkeypatch.setattr(FakeDm, "devices", observed)
+    monkeypatch.setattr(Observer, "__init__", with_glitches)
     simulate(body, hosts)
 
 
