@@ -137,6 +137,20 @@ MUTANTS = (
         _LOGS + "only_a_marked_sector_can_count_as_overwritten",
     ),
     mutant(
+        "sectors-log-under-bitmap",
+        "a head with large pages overwrites the log",
+        "vastskyd/kernel/md/bad_blocks.py",
+        ("if mmap.PAGESIZE == BLOCK_BYTES:", "if True:"),
+        "tests/kernel/test_md_large_pages.py::test_a_bitmap_write_spares_the_log",
+    ),
+    mutant(
+        "sectors-log-cut-off",
+        "a head with large pages stores only a part of the log",
+        "vastskyd/kernel/md/bad_blocks.py",
+        ("(_PAGE_LOG_AT, mmap.PAGESIZE)", "(_PAGE_LOG_AT, BLOCK_BYTES)"),
+        "tests/kernel/test_md_large_pages.py::test_no_entry_is_cut_off",
+    ),
+    mutant(
         "sectors-refused-unnoticed",
         "a leg stays in sync although it has refused a write",
         "vastskyd/kernel/md/attributes.py",

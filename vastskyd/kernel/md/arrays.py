@@ -135,8 +135,19 @@ class LinuxMd(Repairs):
         if (have := await self._with_uuid(uuid)) is not None:
             return have.device
         with_log = await self._prepare(legs, with_log=_has_log(uuid))
+        if not self.supports_bad_block_logs():
+            legs = await self._fit_to_large_pages(legs)
         how = ["--assemble", f"--uuid={mdadm.uuid(uuid)}", "--readonly", "--run", "--quiet"]
         return await self._make(how, list(legs), with_log=with_log)
+
+    async def _fit_to_large_pages(self, legs: tuple[str, ...]) -> tuple[str, ...]:
+        usable = await self._rewrite(bad_blocks.fit_to_large_pages, legs)
+        if others := ", ".join(leg for leg in legs if leg not in usable):
+            message = f"the superblocks or bad block logs of {others} are damaged or inaccessible"
+            if not usable:
+                raise DeviceError(message)
+            log.warning("%s", message)
+        return usable
 
     async def _prepare(self, legs: tuple[str, ...], *, with_log: bool) -> bool:
         await self._rewrite(portable.clear_block_size, legs)
@@ -516,7 +527,7 @@ class LinuxMd(Repairs):
 
 def _has_log(uuid: str) -> bool:
     """A journal's rebuild must skip no block. With larger pages, md would accept more entries than
-    it stores (MAX_BADBLOCKS)."""
+    other heads can load (MAX_BADBLOCKS)."""
     return mmap.PAGESIZE == direct_io.BLOCK_BYTES and not is_journal(parse_array_uuid(uuid)[1])
 
 

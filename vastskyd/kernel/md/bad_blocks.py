@@ -10,6 +10,7 @@ Ranges are in bytes of the leg. These functions may sleep in the kernel, so run 
 kernel/call_client.py.
 """
 
+import mmap
 import struct
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -21,10 +22,11 @@ from vastskyd.kernel.direct_io import BLOCK_BYTES
 from vastskyd.kernel.md import attributes, scrub, superblock
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.ranges import Range, intersection, merged, without_ranges
-from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down
+from vastskyd.model.units import KIB, MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_down, align_up
 from vastskyd.ports.md import LOST_MARKER, MemberState
 
 _LOG_AT = MD_DATA_OFFSET_BYTES - 2 * BLOCK_BYTES
+_PAGE_LOG_AT = _LOG_AT - 64 * KIB
 MARKED_AT = MD_DATA_OFFSET_BYTES - BLOCK_BYTES
 # super_1_load in drivers/md/md.c, and BB_MAX_LEN
 _ENTRY = struct.Struct("<Q")
@@ -64,16 +66,44 @@ def prepare(legs: tuple[str, ...]) -> bool:
     return done == len(legs)
 
 
+def fit_to_large_pages(legs: tuple[str, ...]) -> tuple[str, ...]:
+    """Adapts the existing logs of a stopped array, and returns the legs that md may use."""
+    usable = []
+    for leg in legs:
+        with suppress(DeviceError, NotFoundError):
+            block = _read(leg, superblock.OFFSET_BYTES)
+            is_valid = superblock.details(block) is not None and superblock.is_intact(block)
+            if is_valid and superblock.log_place(block):
+                if _stored(leg, block).startswith(bytes(_ENTRY.size)):
+                    continue  # the bitmap has overwritten its entries
+                logged = _logged(leg, block)
+                _write_log(leg, _Leg(block, logged, (), ()), logged)
+            usable.append(leg)
+    return tuple(usable)
+
+
+def _log_area(block: bytes, *, has_entries: bool) -> tuple[int, int]:
+    """Returns the offset and the size that a leg's log must have on this host.
+
+    mdadm puts it right after the bitmap, which md may write in whole pages (md-bitmap.c,
+    __write_sb_page). md also accepts a page of entries, and drops those that the log cannot store.
+    An empty log stays small, because a head with smaller pages cannot use a larger one as it is.
+    """
+    if mmap.PAGESIZE == BLOCK_BYTES:
+        return superblock.log_place(block) or _LOG_AT, BLOCK_BYTES
+    return (_PAGE_LOG_AT, mmap.PAGESIZE) if has_entries else (_LOG_AT, BLOCK_BYTES)
+
+
 def _write_log(leg: str, found: _Leg, logged: tuple[Range, ...]) -> None:
     block, _, marked, changed = found
-    at, content = superblock.log_place(block) or _LOG_AT, _encoded(logged)
-    if len(content) > BLOCK_BYTES:
+    at, size = _log_area(block, has_entries=bool(logged))
+    if len(content := _encoded(logged)) > size:
         return
     # Even an empty log is written: md may store the superblock that refers to it first, and does
     # not accept a leg whose log has zeros.
-    if _read_or_empty(leg, at) != (content := content.ljust(BLOCK_BYTES, b"\xff")):
+    if _read_or_empty(leg, at, size) != (content := content.ljust(size, b"\xff")):
         direct_io.write(leg, at, content)
-    if (new := superblock.with_log(block, at, has_entries=bool(logged))) != block:
+    if (new := superblock.with_log(block, at, size, has_entries=bool(logged))) != block:
         direct_io.write(leg, superblock.OFFSET_BYTES, new)
     if (left := without_ranges(intersection(marked, logged), changed)) != marked:
         _write_marked(leg, block, left)
@@ -186,7 +216,17 @@ def _logged(leg: str, block: bytes) -> tuple[Range, ...]:
     found = superblock.details(block)
     if found is None or found.log is None:
         return ()
-    return decoded(_read(leg, superblock.OFFSET_BYTES + found.log.offset_bytes), found.log.shift)
+    return decoded(_stored(leg, block), found.log.shift)
+
+
+def _stored(leg: str, block: bytes) -> bytes:
+    found = superblock.details(block)
+    return _read(leg, *area_of(found.log)) if found and found.log else b""
+
+
+def area_of(log: superblock.BadBlockLog) -> tuple[int, int]:
+    """Returns the offset in the leg, and the size in whole blocks."""
+    return superblock.OFFSET_BYTES + log.offset_bytes, align_up(log.length_bytes or 1, BLOCK_BYTES)
 
 
 def decoded(content: bytes, shift: int = 0) -> tuple[Range, ...]:
@@ -203,12 +243,12 @@ def _encoded(ranges: Iterable[Range]) -> bytes:
     )
 
 
-def _read_or_empty(leg: str, offset_bytes: int) -> bytes:
+def _read_or_empty(leg: str, offset_bytes: int, size: int = BLOCK_BYTES) -> bytes:
     try:
-        return _read(leg, offset_bytes)
+        return _read(leg, offset_bytes, size)
     except DeviceError:
         return b""
 
 
-def _read(leg: str, offset_bytes: int) -> bytes:
-    return direct_io.read(leg, offset_bytes, BLOCK_BYTES, settled=True)
+def _read(leg: str, offset_bytes: int, size: int = BLOCK_BYTES) -> bytes:
+    return direct_io.read(leg, offset_bytes, size, settled=True)

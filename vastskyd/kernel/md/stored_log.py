@@ -2,15 +2,15 @@
 
 from vastskyd.kernel import direct_io
 from vastskyd.kernel.md import superblock
-from vastskyd.kernel.md.bad_blocks import MARKED_AT, decoded
+from vastskyd.kernel.md.bad_blocks import MARKED_AT, area_of, decoded
 from vastskyd.model.protocol.peer_requests import StoredLog
 from vastskyd.ports.md import LOST_MARKER
 
 
 def read(disk: str, leg_offset_bytes: int) -> StoredLog:
-    def block_at(offset_bytes: int) -> bytes:
+    def block_at(offset_bytes: int, size: int = direct_io.BLOCK_BYTES) -> bytes:
         at = leg_offset_bytes + offset_bytes
-        return direct_io.try_read(disk, at, direct_io.BLOCK_BYTES) or b""
+        return direct_io.try_read(disk, at, size) or b""
 
     # The list's header remains when the list is empty. Its UUID does not matter, because a later
     # full resync changes the leg's, but leaves the logged blocks as they are.
@@ -21,5 +21,5 @@ def read(disk: str, leg_offset_bytes: int) -> StoredLog:
         return StoredLog(ranges=None, marked=marked)
     if found.log is None:
         return StoredLog(ranges=(), marked=marked)
-    content = block_at(superblock.OFFSET_BYTES + found.log.offset_bytes)
+    content = block_at(*area_of(found.log))
     return StoredLog(ranges=decoded(content, found.log.shift) if content else None, marked=marked)

@@ -227,12 +227,12 @@ def log_place(block: bytes) -> int:
     return sectors and OFFSET_BYTES + sectors * SECTOR_BYTES
 
 
-def with_log(old: bytes, place_bytes: int, *, has_entries: bool) -> bytes:
+def with_log(old: bytes, place_bytes: int, size: int = READ_BYTES, *, has_entries: bool) -> bytes:
     """Also resets the count of corrected read errors, which a new leg would inherit."""
     block = bytearray(old)
     block[_CORRECTED_SECTORS] = bytes(4)
     sectors = (place_bytes - OFFSET_BYTES) // SECTOR_BYTES
-    _LOG.pack_into(block, _LOG_AT, 0, READ_BYTES // SECTOR_BYTES, sectors)
+    _LOG.pack_into(block, _LOG_AT, 0, size // SECTOR_BYTES, sectors)
     features = _HEAD.unpack_from(old)[2] & ~_FEATURE_BAD_BLOCKS
     _MAX_DEV.pack_into(block, _FEATURES_AT, features | _FEATURE_BAD_BLOCKS * has_entries)
     return _sealed(block)
