@@ -169,6 +169,12 @@ def test_foreign_snapshot_is_ignored(change):
     assert (len(listing.complete), listing.incomplete) == (1, [])
 
 
+@pytest.mark.parametrize("text", ["", "%1B[2J", "%ff", "a=1%20a=2", "a=" + 600 * "b"], ids=len)
+def test_backup_with_invalid_labels_is_listed_without_them(text):
+    found = snapshots("snapshots", lambda each: each["tags"].append(f"labels={text}"))
+    assert [each.labels for each in list_backups(found, VOLUME_ID).complete] == [(), ()]
+
+
 def test_later_format_is_refused():
     with pytest.raises(DamagedError, match="format '2'"):
         list_backups(snapshots("snapshots", set_tag("vastsky=2")), VOLUME_ID)

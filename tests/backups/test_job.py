@@ -84,6 +84,13 @@ def test_backup_retention_verification_and_restore(volume: Volume) -> None:
     assert run(volume, Operation.VERIFY, selector="other").error_code == "NotFound"
 
 
+def test_labels_are_listed_but_not_restored(volume: Volume) -> None:
+    labels = ("claim=data", 'odd="a",number=9%20+', "plain")
+    back_up(volume, 1, b"x", volume=msgspec.structs.replace(described(volume), labels=labels))
+    status = run(volume, Operation.FIND, selector="data")
+    assert (status.backups[0].labels, status.volume) == (labels, described(volume))
+
+
 def test_comparison_finds_data_that_changed_without_a_write(volume: Volume) -> None:
     back_up(volume, 1, b"corrupt")
     back_up(volume, 2, b"correct", base=1)

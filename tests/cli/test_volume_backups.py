@@ -293,3 +293,15 @@ def test_dry_run_names_the_effects_of_a_new_id(run: Run, cluster: FakeCluster, c
         cluster.volumes = (replace(VOLUMES[0], head="", initiators=initiators),)
         said = " ".join(run("volume", *command, "--dry-run").stderr.split())
         assert ("by-id/" in said, "new target name" in said) == (True, bool(initiators))
+
+
+def test_backups_are_selected_by_their_labels(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    labelled = replace(SECOND, labels=("claim=data", "namespace=shop"))
+    found = views.VolumeBackupList(backups=(FIRST, labelled))
+    monkeypatch.setattr("vastskyd.cli.commands.backup.group._ask_backups", lambda *_: found)
+    command = ("backup", "list", "--from=nas", "--label=namespace")
+    header, row = run(*command, "--label=claim=data").stdout.splitlines()
+    assert row.startswith(SECOND.name)
+    assert row[header.index("LABELS") :] == "claim=data namespace=shop"
+    assert len(run(*command, "--label=claim=other").stdout.splitlines()) == 1
+    assert "is not a label" in run(*command, "--label=a b").stderr

@@ -263,3 +263,23 @@ def test_claim_follows_its_replacement_by_a_restore(run: Run) -> None:
         assert cluster.state().volumes[restored].user_attachment().head == "h1"
 
     run(body)
+
+
+def test_lost_claim_is_found_among_the_backups_and_restored(run: Run) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        await first.create("v", MOUNT, parameters={"csi.storage.k8s.io/pvc/name": "data"})
+        await first.stage("v", MOUNT)
+        await cluster.world.hosts["h1"].write("v", 1, 7)
+        await backups.add_target(cluster)
+        await cluster.do(backups.BACK_UP)
+        await first.unstage()
+        await first("DeleteVolume", volume_id="v")
+        (backup,) = (await cluster.ask(requests.ListBackups())).backups
+        assert {"claim=data", "csi=ext4"} < set(backup.labels)
+        await cluster.do(requests.RestoreBackup(backup=backup.name, name="new"))
+        assert not (await cluster.volume("new")).labels
+        await cluster.do(requests.SetVolume(volume="new", add_labels=("csi=ext4",)))
+        await second.publish("new", MOUNT)
+        assert await cluster.world.hosts["h2"].read("new", 1) == 7
+
+    run(body, TWO_HOSTS)

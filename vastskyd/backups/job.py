@@ -194,6 +194,7 @@ class BackupJob:
             changed=self._given.changed,
             base_content=f"{volume.id}.{work.base}" if work.base else "",
             scheduled=work.keep is not None,
+            labels=volume.labels,
         )
         self._report(message=f"copying to {work.target}")
         backup = self._target.back_up(source, self._progress)

@@ -2,12 +2,14 @@
 
 from dataclasses import dataclass, field
 from datetime import datetime
+from urllib.parse import quote, unquote
 
 import msgspec
 
 from vastskyd.backups.pieces import check_format
 from vastskyd.backups.values import FORMAT, Backup, Name, Number, Source, VolumeIdText
-from vastskyd.model.errors import DECODE_ERRORS, DamagedError
+from vastskyd.model.cluster.labels import changed_labels
+from vastskyd.model.errors import DECODE_ERRORS, DamagedError, InvalidError
 from vastskyd.model.record import Record
 
 
@@ -63,6 +65,7 @@ def backup_tags(
         data_bytes=data_bytes,
         total_bytes=total_bytes,
         scheduled=int(source.scheduled),
+        labels=quote(" ".join(source.labels), safe="=/"),  # restic splits tags at commas
     )
 
 
@@ -82,7 +85,7 @@ def list_backups(snapshots: list[Snapshot], volume_id: str) -> Listing:
     listing = Listing()
     for snapshot in snapshots:
         tags = _members(snapshot)
-        known = {"id": snapshot.id, "volume_id": snapshot.hostname}
+        known = {"id": snapshot.id, "volume_id": snapshot.hostname, "labels": _labels(tags)}
         added = {"added_bytes": snapshot.summary.data_added_packed}
         try:
             backup = msgspec.convert(tags | known | added, Backup, strict=False)
@@ -93,6 +96,14 @@ def list_backups(snapshots: list[Snapshot], volume_id: str) -> Listing:
             (listing.complete if complete else listing.incomplete).append(backup)
     listing.complete.sort(key=lambda each: (each.number, each.made_s))
     return listing
+
+
+def _labels(tags: dict[str, str]) -> tuple[str, ...]:
+    """Invalid labels must not hide a backup."""
+    try:
+        return changed_labels((), tuple(unquote(tags.get("labels", "")).split()))
+    except InvalidError:
+        return ()
 
 
 def list_catalog(snapshots: list[Snapshot]) -> list[CatalogEntry]:

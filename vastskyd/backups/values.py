@@ -56,6 +56,8 @@ class Source:
     """Everything outside these ranges equals the snapshot `base_content`."""
     base_content: str = ""
     scheduled: bool = False
+    labels: tuple[str, ...] = ()
+    """The volume's labels."""
 
 
 class Backup(Record):
@@ -77,6 +79,8 @@ class Backup(Record):
     made_s: Time
     content: Name
     scheduled: bool = False
+    labels: tuple[str, ...] = ()
+    """The volume's labels at the time."""
 
     @property
     def name(self) -> str:

@@ -300,6 +300,7 @@ class FakeRun:
             added_bytes=read * GRAIN_BYTES,
             made_s=work.made_s,
             scheduled=work.keep is not None,
+            labels=volume.labels,
         )
         return StoredBackup(found, volume, (work.volume.id, work.device), number, grains, read)
 

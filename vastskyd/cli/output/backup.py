@@ -38,15 +38,18 @@ def _volumes(target: views.BackupTargetView) -> str:
 
 
 def print_backups(found: views.VolumeBackupList) -> None:
-    """Adds the volume's id if several volumes on a target have had the same name."""
+    """Adds the volume's id if several volumes on a target have had the same name, and the labels
+    if there are any."""
     ids = defaultdict(set)
     for each in found.backups:
         ids[each.target, each.volume].add(each.volume_id)
-    if all(len(each) == 1 for each in ids.values()):
-        print_table(_BACKUP_COLUMNS, [_backup_row(each) for each in found.backups])
-    else:
-        rows = [(*_backup_row(each), each.volume_id) for each in found.backups]
-        print_table((*_BACKUP_COLUMNS, Column("VOLUME-ID")), rows)
+    added = {}
+    if any(len(each) > 1 for each in ids.values()):
+        added[Column("VOLUME-ID")] = [each.volume_id for each in found.backups]
+    if any(each.labels for each in found.backups):
+        added[Column("LABELS", spare=1, least=24)] = [" ".join(b.labels) for b in found.backups]
+    rows = zip(found.backups, *added.values(), strict=True)
+    print_table((*_BACKUP_COLUMNS, *added), [(*_backup_row(row[0]), *row[1:]) for row in rows])
 
 
 def report_unreadable(found: views.VolumeBackupList) -> None:

@@ -215,6 +215,8 @@ class Operation(StrEnum):
 class BackedUpVolume(SparseRecord):
     """What a backup records of its volume. Values that are read from a target are not trusted."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"labels": 7}
+
     id: VolumeId
     name: str
     size_bytes: int
@@ -225,6 +227,8 @@ class BackedUpVolume(SparseRecord):
     for_guest: bool = False
     key_id: str = ""
     """Set if the backup holds the ciphertext of an encrypted volume, after its LUKS header."""
+    labels: tuple[str, ...] = ()
+    """They are only listed. On a restored volume, drivers would take it for the original."""
 
 
 class UnreadableVolume(Record):

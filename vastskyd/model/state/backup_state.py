@@ -41,6 +41,8 @@ class RunInput(SparseRecord):
 class FoundBackup(SparseRecord):
     """A complete backup on a target."""
 
+    ADDED: ClassVar[Mapping[str, int]] = {"labels": 7}
+
     id: str
     volume_id: str
     volume: str
@@ -50,6 +52,7 @@ class FoundBackup(SparseRecord):
     added_bytes: int
     made_s: PointInTime
     scheduled: bool
+    labels: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:

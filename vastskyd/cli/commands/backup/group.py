@@ -5,6 +5,7 @@ from functools import cache, partial, reduce
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from vastskyd.cli.aliases import group
 from vastskyd.cli.batch import Batch
@@ -43,6 +44,7 @@ from vastskyd.cli.validation import Changes, validate_names
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import joined
 from vastskyd.model.cluster.jobs import Job
+from vastskyd.model.cluster.labels import check_labels, selectors
 from vastskyd.model.cluster.records import COPIES_MAX
 from vastskyd.model.errors import NotFoundError
 
@@ -109,8 +111,10 @@ def create(
 @backup.command("list")
 @volume_argument(required=False)
 @target_option("--from", "all targets")
+@option("--label", "labels", metavar="LABEL", multiple=True,
+        help="List only the backups with this label. If repeated, they must have all.")  # fmt: skip
 @json_option
-def list_(volume: str | None, target: str | None) -> None:
+def list_(volume: str | None, target: str | None, labels: tuple[str, ...]) -> None:
     """List the backups of a volume, or of all volumes.
 
     The list is read from the targets, so it includes the backups of deleted volumes and of other
@@ -121,15 +125,18 @@ def list_(volume: str | None, target: str | None) -> None:
     Examples:
       vastskyctl backup list
       vastskyctl backup list data --from nas
+      vastskyctl backup list --label namespace=shop --label claim=data
 
     With --json: VolumeBackupList.
     """
+    check_labels(labels)
     with connect() as client:
         names = (target,) if target else tuple(each.name for each in ask_targets(client).targets)
         batch = Batch(names)
         pages = batch.each(names, partial(_ask_backups, client, volume or ""))
     found = reduce(joined, pages.values(), views.VolumeBackupList(backups=()))
-    print_answer(lambda: found, print_backups)
+    matching = tuple(each for each in found.backups if selectors(each.labels).issuperset(labels))
+    print_answer(lambda: replace(found, backups=matching), print_backups)
     if not (names or wants_json()):
         say("there is no backup target: `vastskyctl backup target add NAME URL`", err=True)
     report_unreadable(found)

@@ -61,6 +61,7 @@ def start_backup(
             copies=volume.copies,
             layout=volume.layout.value,
             thin=is_thin(volume),
+            labels=volume.labels,
             **values_of(volume, BACKED_UP),
         ),
         identity=volume.identity,

@@ -3,8 +3,6 @@
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from msgspec.structs import fields
-
 from vastskyd.model.cluster.backups import UnreadableVolume
 from vastskyd.model.record import Duration, PointInTime, Record
 
@@ -61,7 +59,7 @@ class BackupTargetList(Record):
 class VolumeBackup(Record):
     """A complete backup on a target."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"suspect": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {"suspect": 4, "labels": 7}
 
     name: str
     """The backup's name, VOLUME@TIME."""
@@ -85,11 +83,13 @@ class VolumeBackup(Record):
     """When this cluster last verified all of its data; 0 if never."""
     suspect: bool = False
     """Whether it may have wrong data, because a scrub or comparison has found differences since."""
+    labels: tuple[str, ...] = ()
+    """The volume's labels at the time; empty if its head or manager was older than 0.9.0."""
 
     @classmethod
     def of(cls, backup: Record, target: str, **more: Any) -> "VolumeBackup":
         """Returns the view of a backup that has the other required members."""
-        names = (each.name for each in fields(cls) if each.required and each.name != "target")
+        names = (name for name in cls.__struct_fields__ if hasattr(backup, name))
         return cls(target=target, **{name: getattr(backup, name) for name in names}, **more)
 
 
