@@ -14,6 +14,8 @@ storageClass:
   reclaimPolicy: Delete
   # See vastsky-csi(8).
   parameters: {}
+  # Thin volumes need [discard] to return the space of deleted files.
+  mountOptions: []
 
 images:
   provisioner: registry.k8s.io/sig-storage/csi-provisioner:v6.3.0

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from textwrap import dedent
 
 import pytest
 
@@ -29,9 +30,9 @@ read -r _
 
 def example(containing: str) -> str:
     """Returns the guide's only code block that contains the text."""
-    blocks = re.findall(r"^```\w*\n(.*?)^```", GUIDE, re.MULTILINE | re.DOTALL)
+    blocks = re.findall(r"^ *```\w*\n(.*?)^ *```", GUIDE, re.MULTILINE | re.DOTALL)
     (found,) = (block for block in blocks if containing in block)
-    return str(found)
+    return dedent(found)
 
 
 def command(beginning: str) -> str:

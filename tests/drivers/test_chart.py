@@ -75,12 +75,18 @@ def controller_may(cluster: Sandbox, action: str) -> bool:
 
 
 def test_driver_accepts_the_class_of_the_example(cluster: Sandbox) -> None:
-    values = "storageClass: {parameters: {thin: true, write-bandwidth: 100000000}}"
+    values = "storageClass: {parameters: {thin: true, write-bandwidth: 100000000},"
+    values += " mountOptions: [discard]}"
     cluster.run(f"{command('helm install')} {command('--set storageClass')} -f -", values)
     cluster.run(command("kubectl create secret"))
     cluster.run(APPLY, example("kind: Deployment"))
     found = get(cluster, f"storageclass {get(cluster, 'pvc data')['spec']['storageClassName']}")
     assert found["parameters"] == {"copies": "3", "thin": "true", "write-bandwidth": "100000000"}
+    assert found["mountOptions"] == ["discard"]
+    cluster.run("kubectl create namespace shop")
+    cluster.run(APPLY, example("volumeHandle"))
+    restored = get(cluster, f"pv {get(cluster, '-n shop pvc data')['spec']['volumeName']}")
+    assert restored["spec"]["csi"]["driver"] == found["provisioner"]
     with running_driver() as driver:
         assert found["provisioner"] == driver("GetPluginInfo").name
         driver("CreateVolume", **new_volume("data", parameters=found["parameters"]))

@@ -19,6 +19,7 @@ provisioner: csi.vastsky.org
 reclaimPolicy: {{ .reclaimPolicy }}
 allowVolumeExpansion: true
 volumeBindingMode: WaitForFirstConsumer
+mountOptions: {{ toJson .mountOptions }}
 parameters:
   {{- range $name, $value := .parameters }}
   {{- /* toJson keeps large numbers out of exponent notation. */}}
