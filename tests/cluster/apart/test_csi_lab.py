@@ -1,68 +1,39 @@
 """The packaged CSI driver on three hosts. The tests act as kubelet, and build on each other."""
 
-import json
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.drivers import csi_client
-from tests.drivers.csi_client import MOUNT, SHARED, new_volume
-from tools.cluster.cluster import Cluster, eventually, unite
-from tools.cluster.hosts import MANAGER, MIB, Hosts
-from tools.lab.guest import Disk, Guest
+from tests.cluster.apart.csi_fixtures import (
+    FIRST,
+    PACKAGES,
+    SECOND,
+    csi,
+    size_mib,
+    start,
+    start_nodes,
+    stop,
+)
+from tests.drivers.csi_client import SHARED, new_volume
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.hosts import MIB
 from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
 
-Call = tuple[str, dict[str, Any]]
-PACKAGES = ("python3-grpcio", "python3-protobuf")
-FIRST, SECOND = "head2", "head3"
 POD = "0f3c2a9e-1111-2222-3333-444455556666"
 STATS = ("NodeGetVolumeStats", {"volume_id": "v", "volume_path": "/mnt/v"})
 
 
-def csi(guest: Guest, *calls: Call, refusal: str = "") -> Any:
-    """Returns the last answer."""
-    guest.put("/run/csi_client.py", Path(csi_client.__file__).read_bytes())
-    done = guest.run(["python3", "/run/csi_client.py", json.dumps(calls)], 300, check=not refusal)
-    assert refusal in done.stderr
-    return None if refusal else json.loads(done.stdout)
-
-
-def start(name: str = "v", capability: Any = MOUNT, **more: Any) -> list[Call]:
-    staged = stop(name)[1][1] | {"volume_capability": capability}
-    published = staged | {"target_path": f"/mnt/{name}", **more}
-    return [("NodeStageVolume", staged), ("NodePublishVolume", published)]
-
-
-def stop(name: str = "v") -> list[Call]:
-    return [
-        ("NodeUnpublishVolume", {"volume_id": name, "target_path": f"/mnt/{name}"}),
-        ("NodeUnstageVolume", {"volume_id": name, "staging_target_path": f"/mnt/staged-{name}"}),
-    ]
-
-
-def size_mib(guest: Guest, path: str) -> int:
-    return int(guest.run(f"df -m --output=size {path}").stdout.split()[1])
-
-
 @pytest.fixture(scope="module")
 def site(debs: tuple[Path, ...]) -> Iterator[Cluster]:
-    names = (MANAGER, FIRST, SECOND)
-    client_deb = next(deb for deb in debs if deb.name.startswith("vastsky-client_"))
-    csi_deb = client_deb.with_name(client_deb.name.replace("client", "csi"))
     with Lab(memory_mib=512, packages=PACKAGES) as lab:
-        hosts = Hosts(lab, heads=names, stores=())
-        plan = {name: [Disk("nvme0", 1024 * MIB)] for name in names}
-        lab.up(plan, (*debs, csi_deb), hosts.prepare_with_defaults)
-        unite(hosts, "nvme0")
-        hosts.each(lambda guest: guest.run("systemctl start vastsky-csi && sync", 120))
+        cluster = start_nodes(lab, debs)
         csi(lab[FIRST], ("CreateVolume", new_volume("v", mib=32)), *start())
         lab[FIRST].run("echo first >/mnt/v/file && sync -f /mnt/v")
-        yield Cluster(lab, hosts)
+        yield cluster
 
 
 def test_file_system_grows_online_and_in_a_larger_clone(site: Cluster) -> None:
