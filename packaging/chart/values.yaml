@@ -17,6 +17,18 @@ storageClass:
   # Thin volumes need [discard] to return the space of deleted files.
   mountOptions: []
 
+# A second StorageClass, whose claims are NFS shares. It is created if `addresses` is set.
+shareClass:
+  name: vastsky-shared
+  # Unused addresses in the nodes' network, one for each claim: 192.0.2.100-192.0.2.150/24
+  addresses: ""
+  # The nodes' addresses in that network, or networks that contain them.
+  clients: []
+  default: false
+  reclaimPolicy: Delete
+  parameters: {}
+  mountOptions: []
+
 images:
   provisioner: registry.k8s.io/sig-storage/csi-provisioner:v6.3.0
   resizer: registry.k8s.io/sig-storage/csi-resizer:v2.2.1

@@ -13,6 +13,7 @@ from vastskyd.drivers.csi.service import service_of
 MOUNT = {"mount": {}, "access_mode": {"mode": 1}}
 BLOCK = {"block": {}, "access_mode": {"mode": 1}}
 SHARED = {"block": {}, "access_mode": {"mode": 5}}
+FILES = {"mount": {"fs_type": "nfs"}, "access_mode": {"mode": 5}}
 
 
 class CallError(Exception):

@@ -6,7 +6,7 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -81,6 +81,8 @@ class LoopHost(ThreadedHost):
         return found
 
     def _follow(self, request: Any, volume: views.VolumeView) -> None:
+        if volume.service:
+            return
         link, image = self._folder / "dev" / volume.name, self._folder / f"{volume.name}.img"
         image.touch()
         os.truncate(image, getattr(request, "size_bytes", volume.size_bytes))
@@ -98,6 +100,13 @@ class LoopHost(ThreadedHost):
         return volume in self._open
 
 
+class LocalDevices(Devices):
+    """A simulated share has no server, so an empty tmpfs stands for it."""
+
+    async def mount_share(self, source: str, path: Path, flags: Sequence[str]) -> None:
+        await self._mount(source, path, "tmpfs", ("X-mount.mkdir", *flags))
+
+
 def _losetup(*arguments: str | Path) -> str:
     command = (require_program("losetup", "mount"), *arguments)
     return subprocess.check_output(command, text=True).strip()
@@ -106,4 +115,4 @@ def _losetup(*arguments: str | Path) -> str:
 if __name__ == "__main__":
     top = Path(sys.argv[1])
     (top / "dev").mkdir()
-    asyncio.run(serve(top / "csi.sock", LoopHost(top), Devices(top / "dev", top / "cgroup")))
+    asyncio.run(serve(top / "csi.sock", LoopHost(top), LocalDevices(top / "dev", top / "cgroup")))

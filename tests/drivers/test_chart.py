@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.drivers.csi_client import new_volume
+from tests.drivers.csi_client import FILES, new_volume
 from tests.drivers.csi_fixtures import running_driver
 from tests.drivers.orchestrator_fixtures import Sandbox, command, example, sandbox
 from tests.requirements import require_program
@@ -98,6 +98,20 @@ def test_driver_accepts_the_class_of_the_example(cluster: Sandbox) -> None:
     assert not controller_may(cluster, "get secrets -n kube-system")
     cluster.run(command("helm uninstall"))
     assert not controller_may(cluster, "create persistentvolumes")
+
+
+def test_driver_accepts_the_class_for_shares(cluster: Sandbox) -> None:
+    cluster.run(command("helm install"))
+    assert len(get(cluster, "storageclasses")["items"]) == 1
+    upgrade = f"{command('helm upgrade')} -f -"
+    assert "shareClass.clients" in cluster.run(upgrade, "shareClass: {addresses: a}", status=1)
+    cluster.run(upgrade, example("shareClass:"))
+    cluster.run(APPLY, example("storageClassName: vastsky-shared"))
+    name = get(cluster, "pvc uploads")["spec"]["storageClassName"]
+    parameters = get(cluster, f"storageclass {name}")["parameters"]
+    capability = FILES | {"mount": {"fs_type": parameters["csi.storage.k8s.io/fstype"]}}
+    with running_driver() as driver:
+        driver("CreateVolume", **new_volume("uploads", capability, parameters=parameters))
 
 
 def test_upgrade_adds_the_snapshotter_once_its_crds_exist(cluster: Sandbox) -> None:

@@ -199,7 +199,9 @@ async def test_unreadable_volume_is_not_formatted(tmp_path: Path) -> None:
 
 def test_man_page_lists_the_parameters() -> None:
     page = (Path(__file__).parents[2] / "docs/man/vastsky-csi.8.md").read_text()
-    assert all(f"**{name}**" in page for name in (*arguments.OPTIONS, *arguments.LIMITS))
+    assert all(
+        f"**{name}**" in page for name in (*arguments.OPTIONS, *arguments.LIMITS, *arguments.SHARE)
+    )
 
 
 def test_missing_dependency_names_the_extra() -> None:

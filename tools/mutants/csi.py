@@ -5,8 +5,23 @@ from tools.mutants.mutant import mutant
 _FAILURES = "tests/sim/test_csi_failures.py"
 _HEADS = "vastskyd/manager/rules/attachment/dead_heads.py"
 _PROGRAM = "tests/drivers/test_csi_program.py"
+_SHARES = "tests/sim/test_csi_shares.py"
 
 MUTANTS = (
+    mutant(
+        "csi-deletes-a-mounted-share",
+        "the mounts of a deleted claim hang, and then reach the next claim with its address",
+        "vastskyd/drivers/csi/shares.py",
+        ("volume)).clients:", "volume)).smb:"),
+        f"{_SHARES}::test_claim_is_mounted_twice_and_deleted_only_without_clients[False]",
+    ),
+    mutant(
+        "csi-deletes-a-used-clone",
+        "a repeated creation deletes a claim's data because it cannot be shared again",
+        "vastskyd/drivers/csi/shares.py",
+        ("if is_new:  #", "if True:  #"),
+        f"{_SHARES}::test_refusal_leaves_no_new_volume_but_keeps_a_used_one",
+    ),
     mutant(
         "csi-formats-a-damaged-volume",
         "a volume that has lost its superblock is formatted again",

@@ -112,6 +112,25 @@ async def detach(host: Host, volume: str) -> None:
         await asyncio.sleep(_JOB_WAIT_S)
 
 
+async def stop_service(host: Host, volume: str) -> None:
+    """Detaches a served volume. A detach waits for a dead head and prevents its failover, so that
+    head is first fenced by attaching the volume on a standby head."""
+
+    async def attempt(deadline_s: float) -> None:
+        if (view := await _view(host, volume)).attachment is None:
+            return
+        head = view.head
+        if not holders_of(view) or await _is_dead(host, head, FOR_CONTAINERS):
+            online = [n for n in view.standby if (await node_view(host, n)).state == "online"]
+            head = online[0] if online else await _name(host)
+            job = await _start(host, requests.AttachVolume(volume=view.id, head=head))
+            await finish(host, job, deadline_s, needs=head)
+        job = await _start(host, requests.DetachVolume(volume=view.id))
+        await finish(host, job, deadline_s, needs=head)
+
+    await _retry(attempt, _deadline(CLAIM_TIMEOUT_S), f"volume {volume} was not detached")
+
+
 async def complete(host: Host, request: requests.JobRequest, failure: str) -> None:
     """Sends a request that can be repeated, and waits for its job."""
 

@@ -6,7 +6,11 @@ spec:
   podInfoOnMount: true  # I/O limits need the pod's UID
   fsGroupPolicy: File
   storageCapacity: {{ .Values.storageCapacity }}
-{{- with .Values.storageClass }}
+{{- $classes := list .Values.storageClass }}
+{{- if (.Values.shareClass).addresses }}
+{{- $classes = append $classes .Values.shareClass }}
+{{- end }}
+{{- range $classes }}
 {{- if .name }}
 ---
 apiVersion: storage.k8s.io/v1
@@ -21,6 +25,11 @@ allowVolumeExpansion: true
 volumeBindingMode: WaitForFirstConsumer
 mountOptions: {{ toJson .mountOptions }}
 parameters:
+  {{- if .addresses }}
+  csi.storage.k8s.io/fstype: nfs
+  share-addresses: {{ quote .addresses }}
+  share-clients: {{ join "," .clients | required "shareClass.clients must list the nodes" | quote }}
+  {{- end }}
   {{- range $name, $value := .parameters }}
   {{- /* toJson keeps large numbers out of exponent notation. */}}
   {{ $name }}: {{ toJson $value | trimAll "\"" | quote }}

@@ -6,10 +6,20 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.apart.csi_fixtures import FIRST, PACKAGES, SECOND, start_nodes
+from tests.cluster.apart.csi_fixtures import (
+    FIRST,
+    PACKAGES,
+    SECOND,
+    csi,
+    size_mib,
+    start,
+    start_nodes,
+    stop,
+)
+from tests.drivers.csi_client import FILES, new_volume
 from tests.drivers.orchestrator_fixtures import example
 from tools.cluster.cluster import Cluster, Writer, eventually
-from tools.cluster.hosts import MANAGER
+from tools.cluster.hosts import MANAGER, MIB
 from tools.cluster.shares import NETWORK, SLOTS, keep_neighbours, keep_writing, mount_nfs
 from tools.cluster.writer import BLOCK_BYTES
 from tools.lab.guest import Guest
@@ -20,6 +30,7 @@ pytestmark = pytest.mark.lab
 
 AS_POD = "setpriv --reuid 1000 --regid 1000 --groups 2000"
 MANY = 16
+CLASS = {"share-addresses": "10.77.0.110-10.77.0.119/24", "share-clients": NETWORK}
 
 
 @pytest.fixture(scope="module")
@@ -33,6 +44,7 @@ def site(nodes: Cluster) -> Cluster:
     for name in nodes.all:
         if not nodes[name].is_running:
             nodes.power_on(name)
+            nodes[name].run("systemctl start vastsky-csi", 180)
     nodes.await_managers()
     nodes.hosts.each(keep_neighbours)
     return nodes
@@ -86,6 +98,43 @@ def test_directory_of_one_share_survives_a_power_cut(site: Cluster) -> None:
     for guest in (first, second):
         guest.run("umount /mnt/pod", 120)
     site.ctl("share delete claims --yes", 240)
+
+
+def test_claim_is_grown_cloned_and_deleted(site: Cluster) -> None:
+    first, second = site[FIRST], site[SECOND]
+    csi(first, ("CreateVolume", new_volume("v", FILES, 32, parameters=CLASS)), *start("v", FILES))
+    csi(second, *start("v", FILES), *start("v", FILES))
+    check_fs_group(first, second, "/mnt/v")
+    size = {"volume_id": "v", "capacity_range": {"required_bytes": 64 * MIB}}
+    csi(first, ("ControllerExpandVolume", size))
+    eventually("the file system has grown", lambda: size_mib(second, "/mnt/v") > 48, 60)
+    stats = csi(second, ("NodeGetVolumeStats", {"volume_id": "v", "volume_path": "/mnt/v"}))
+    assert int(stats["usage"][0]["available"]) > 16 * MIB
+    source = {"volume": {"volume_id": "v"}}
+    clone = new_volume("c", FILES, 96, parameters=CLASS, volume_content_source=source)
+    csi(second, ("CreateVolume", clone), *start("c", FILES, readonly=True))
+    first.run("echo three >>/mnt/v/file", 120)
+    assert second.run("cat /mnt/c/file", 180).stdout == "one\ntwo\n"
+    assert "Read-only" in second.run("touch /mnt/c/new", check=False).stderr
+    eventually("the clone has its own size", lambda: size_mib(second, "/mnt/c") > 80, 60)
+    csi(second, *stop("c"), *stop(), ("DeleteVolume", {"volume_id": "c"}))
+    csi(second, ("DeleteVolume", {"volume_id": "v"}), refusal="still mounted")
+    csi(first, *stop(), ("DeleteVolume", {"volume_id": "v"}))
+
+
+def test_two_nodes_write_to_a_claim_while_its_head_loses_power(site: Cluster) -> None:
+    """The head has a pod too, whose absence delays the others' opens."""
+    csi(site[FIRST], ("CreateVolume", new_volume("w", FILES, 64, parameters=CLASS)))
+    for name in site.all:
+        csi(site[name], *start("w", FILES))
+    head = site.volume("w").head
+    site[head].run("echo head >/mnt/w/file", 120)
+    site.healthy("w")
+    write_through_a_power_cut(site, head, "/mnt/w")
+    first, second = (site[name] for name in site.all if name != head)
+    assert first.run("cat /mnt/w/file", 120).stdout == "head\n"
+    csi(first, *stop("w"))
+    csi(second, *stop("w"), ("DeleteVolume", {"volume_id": "w"}))
 
 
 def test_many_shares_fail_over_together(site: Cluster) -> None:

@@ -4,18 +4,21 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from enum import IntEnum
 from functools import partial
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from typing import Any, Final, NamedTuple
 
 from vastskyd.drivers.csi.messages import Message
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout
+from vastskyd.model.cluster.shares import nfs_network
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import class_name
 from vastskyd.model.units import GIB, MIB, align_down, align_up, format_size, parse_size
 
 KUBERNETES_PREFIX: Final = "csi.storage.k8s.io/"
 BLOCK: Final = "block"
-MINIMUM_BYTES: Final = {BLOCK: 8 * MIB, "ext4": 8 * MIB, "xfs": 300 * MIB}
+NFS: Final = "nfs"
+MINIMUM_BYTES: Final = {BLOCK: 8 * MIB, "ext4": 8 * MIB, "xfs": 300 * MIB, NFS: 8 * MIB}
 """The kinds of volume, each with its smallest size."""
 
 
@@ -47,17 +50,39 @@ def access_of(capabilities: Sequence[Message]) -> Access:
         if is_block == each.HasField("mount") or mode not in list(Mode):
             raise InvalidError("a volume capability needs an access type and an access mode")
         if each.mount.fs_type not in {"", *MINIMUM_BYTES} - {BLOCK}:
-            raise InvalidError(f"{each.mount.fs_type!r} is not supported", hint="use ext4 or xfs")
+            hint = "use ext4 or xfs, or nfs for a share"
+            raise InvalidError(f"{each.mount.fs_type!r} is not supported", hint=hint)
         kinds.add(BLOCK if is_block else each.mount.fs_type)
         shared |= Mode(mode).name.startswith("MULTI_NODE")
     if len(kinds) > 1:
         raise InvalidError("all capabilities of a volume need the same access type and file system")
-    if shared and kinds != {BLOCK}:
-        raise InvalidError(
-            "a file system cannot be mounted on several nodes",
-            hint="use ReadWriteOnce, `volumeMode: Block`, or an NFS share",
-        )
     return Access(kinds.pop(), shared)
+
+
+def check_sharing(access: Access, kind: str) -> None:
+    if access.shared and kind not in (BLOCK, NFS):
+        raise InvalidError(
+            "ext4 and XFS cannot be mounted on several nodes",
+            hint="use ReadWriteOnce, `volumeMode: Block`, or a storage class with share-addresses",
+        )
+
+
+def new_access(capabilities: Sequence[Message], parameters: Mapping[str, str]) -> Access:
+    """Returns the kind of a new volume, and whether several nodes attach it. A class for shares
+    creates one for any access mode, so that all copies of a claim show the same directory."""
+    access = access_of(capabilities)
+    if access.kind != NFS and SHARE.keys().isdisjoint(parameters):
+        check_sharing(access, access.kind)
+        return access
+    if access.kind not in ("", NFS):
+        hint = f"use `volumeMode: Filesystem`, and `{KUBERNETES_PREFIX}fstype: nfs` in the class"
+        raise InvalidError(f"a class for shares cannot provide {access.kind} volumes", hint=hint)
+    if missing := [name for name in SHARE if name not in parameters]:
+        raise InvalidError(f"a class for shares needs {' and '.join(missing)}")
+    for name in ("cache", "local-copy", *LIMITS):
+        if name in parameters:
+            raise InvalidError(f"parameter {name} does not apply to shares", hint="remove it")
+    return Access(NFS, shared=False)
 
 
 def size_in(wanted: Message, minimum_bytes: int, default_bytes: int = GIB) -> int:
@@ -95,6 +120,31 @@ def _labels(text: str) -> tuple[str, ...]:
     return labels
 
 
+class Addresses(NamedTuple):
+    first: IPv4Address | IPv6Address
+    size: int
+    prefix_length: int
+
+
+def _addresses(text: str) -> Addresses:
+    hint = "write FIRST-LAST/PREFIX, as in 192.0.2.100-192.0.2.150/24"
+    error = InvalidError(f"{text[:90]!r} is not a range of host addresses in a network", hint=hint)
+    start, _, end = text.partition("-")
+    try:
+        first, last = ip_address(start), ip_interface(end)
+    except ValueError:
+        raise error from None
+    network = last.network
+    low, high = int(network.network_address), int(network.broadcast_address)
+    if "%" in text or first not in network or not low < int(first) <= int(last) < high:
+        raise error
+    return Addresses(first, int(last) - int(first) + 1, network.prefixlen)
+
+
+def _clients(text: str) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(map(nfs_network, text.replace(",", " ").split() or [text])))
+
+
 Table = Mapping[str, tuple[str, Callable[[str], object]]]
 _flag = partial(_choice, {"true": True, "false": False})
 OPTIONS: Final[Table] = {
@@ -115,7 +165,12 @@ LIMITS: Final[Table] = {
     "write-bandwidth": ("wbps", _bandwidth),
 }
 """The parameters that set a key of io.max."""
-_ALL: Final = {**OPTIONS, **LIMITS}
+SHARE: Final[Table] = {
+    "share-addresses": ("addresses", _addresses),
+    "share-clients": ("clients", _clients),
+}
+"""The parameters that make each volume an NFS share."""
+_ALL: Final = {**OPTIONS, **LIMITS, **SHARE}
 
 
 def parse(parameters: Mapping[str, str], table: Table) -> dict[str, Any]:

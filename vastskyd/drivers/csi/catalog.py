@@ -8,7 +8,7 @@ import hashlib
 from typing import Any, Final
 
 from vastskyd.drivers.claims import Host
-from vastskyd.drivers.csi.arguments import BLOCK, MINIMUM_BYTES, Access
+from vastskyd.drivers.csi.arguments import BLOCK, MINIMUM_BYTES, Access, check_sharing
 from vastskyd.model.api import requests, views
 from vastskyd.model.errors import InvalidError, NotFoundError
 from vastskyd.model.ids import is_volume_id, volume_name
@@ -54,7 +54,8 @@ def check_access(volume: views.VolumeView, access: Access) -> None:
     if access.kind != kind and (access.kind or kind == BLOCK):
         wanted = access.kind or "a file system"
         raise InvalidError(f"volume {volume.name} has type {kind}, and cannot be used as {wanted}")
-    if access.shared and not volume.shared:
+    check_sharing(access, kind)
+    if access.shared and kind == BLOCK and not volume.shared:
         raise InvalidError(f"volume {volume.name} was not created for use on several nodes")
 
 
@@ -64,6 +65,8 @@ def condition(state: str, normal: str, details: str) -> dict[str, Any]:
 
 
 def volume_condition(volume: views.VolumeView) -> dict[str, Any]:
+    if volume.service and volume.service.state != "serving":
+        return condition(volume.service.state, "serving", volume.service.problem or volume.message)
     state = "faulty" if volume.errors and volume.health == "redundant" else volume.health
     return condition(state, "redundant", volume.message)
 

@@ -5,8 +5,8 @@ import math
 from contextlib import suppress
 
 from vastskyd.drivers import claims
-from vastskyd.drivers.csi import arguments, catalog
-from vastskyd.drivers.csi.arguments import BLOCK, LIMITS, OPTIONS, Access
+from vastskyd.drivers.csi import arguments, catalog, shares
+from vastskyd.drivers.csi.arguments import BLOCK, LIMITS, NFS, OPTIONS, Access
 from vastskyd.drivers.csi.catalog import CLUSTER_KEY, KIND_LABEL, NODE_KEY, UNFORMATTED_LABEL
 from vastskyd.drivers.csi.messages import Fields, Message
 from vastskyd.model.api import requests, views
@@ -37,27 +37,36 @@ class Controller:
 
     async def create_volume(self, request: Message) -> Fields:
         arguments.check_parameters(request.parameters)
-        access = arguments.access_of(request.volume_capabilities)
+        access = arguments.new_access(request.volume_capabilities, request.parameters)
+        share = shares.NewShare(self._host, request) if access.kind == NFS else None
         name, wanted = catalog.name_for(request.name), request.capacity_range
         started = None
         # The lookup comes first, because a repeated call must succeed without its source.
         if await self._catalog.find(name) is None:
             with suppress(ExistsError):
-                started = await self._start(await self._creation(request, access))
+                started = await self._start(await self._creation(request, access), share)
         volume = await self._created(name, started)
         size_bytes = volume.size_bytes
         fits = wanted.required_bytes <= size_bytes <= (wanted.limit_bytes or size_bytes)
         if not fits or _request_label(request, access) not in volume.labels:
             raise ExistsError(f"volume {name} exists with another size, source or parameters")
+        if share:
+            await share.serve(volume)
         fields = await self._volume_fields(volume)
         fields["volume_context"] = {k: v for k, v in request.parameters.items() if k in LIMITS}
         if request.HasField("volume_content_source"):
             fields["content_source"] = request.volume_content_source
         return {"volume": fields}
 
-    async def _start(self, creation: _Creation) -> requests.JobStarted:
+    async def _start(
+        self, creation: _Creation, share: shares.NewShare | None
+    ) -> requests.JobStarted:
         """The manager reports both impossible settings and temporary obstacles as conflicts, which
         Kubernetes would take for a creation in progress."""
+        if share and isinstance(creation, requests.CreateVolume):
+            return await share.create(creation)
+        if share:
+            await share.check_address()
         try:
             return await self._host.ask(creation, requests.JobStarted)
         except ConflictError:
@@ -95,9 +104,10 @@ class Controller:
         if request.HasField("volume_content_source"):
             return await self._cloning(request, access, options)
         kind = access.kind or "ext4"
+        blank = kind not in (BLOCK, NFS)
         return requests.CreateVolume(
             size_bytes=arguments.size_in(request.capacity_range, arguments.MINIMUM_BYTES[kind]),
-            labels=options.pop("labels", ()) + _labels(request, access, kind, blank=kind != BLOCK),
+            labels=options.pop("labels", ()) + _labels(request, access, kind, blank=blank),
             for_guest=kind == BLOCK,
             **options,
         )
@@ -113,6 +123,9 @@ class Controller:
         else:
             source = await self._catalog.volume(content.volume.volume_id)
             size_bytes, unformatted = source.size_bytes, UNFORMATTED_LABEL in source.labels
+        if catalog.kind_of(source) == NFS != access.kind:
+            hint = "use a storage class with share-addresses"
+            raise InvalidError("the copy of a share must be a share too", hint=hint)
         catalog.check_access(source, access._replace(shared=False))
         inherited = {"thin": source.thin, "encrypt": bool(source.key_id), "layout": source.layout}
         if options["copies"] == 1:  # always linear
@@ -162,7 +175,9 @@ class Controller:
             volume = await self._catalog.volume(request.volume_id)
             if volume.protected:  # before it loses its scheduled snapshots
                 raise protection_error(volume.name, BusyError)
-            if volume.attachment is not None:
+            if catalog.kind_of(volume) == NFS and volume.service:
+                await shares.stop(self._host, volume.name)
+            elif volume.attachment is not None:
                 await self._detach_if_abandoned(volume)
             for each in await self._catalog.select(volume=volume.id):
                 await self._prepare_deletion(each)
@@ -216,8 +231,8 @@ class Controller:
         size_bytes = arguments.size_in(request.capacity_range, volume.size_bytes, 0)
         growth = requests.GrowVolume(volume=volume.id, size_bytes=size_bytes)
         await claims.complete(self._host, growth, f"volume {volume.name} did not grow")
-        has_file_system = catalog.kind_of(volume) != BLOCK
-        return {"capacity_bytes": size_bytes, "node_expansion_required": has_file_system}
+        is_on_node = catalog.kind_of(volume) not in (BLOCK, NFS)
+        return {"capacity_bytes": size_bytes, "node_expansion_required": is_on_node}
 
     async def capacity(self, request: Message) -> Fields:
         arguments.check_parameters(request.parameters)
@@ -293,7 +308,8 @@ class Controller:
 
 
 def _request_label(request: Message, access: Access) -> str:
-    """Returns the label by which a repeated CreateVolume is told from a conflicting one."""
+    """Returns the label by which a repeated CreateVolume is told from a conflicting one. A
+    share's range may be enlarged between the calls."""
     source = request.volume_content_source
     parameters = sorted(item for item in request.parameters.items() if item[0] in OPTIONS)
     wanted = (*access, source.snapshot.snapshot_id, source.volume.volume_id, parameters)
@@ -305,6 +321,8 @@ def _labels(request: Message, access: Access, kind: str, *, blank: bool) -> tupl
     for label, key in (("namespace", "pvc/namespace"), ("claim", "pvc/name")):
         if value := request.parameters.get(arguments.KUBERNETES_PREFIX + key):
             labels.append(f"{label}={value}")
+    if kind == NFS and request.HasField("volume_content_source"):
+        labels.append(shares.UNSERVED_LABEL)
     return (*labels, UNFORMATTED_LABEL) if blank else tuple(labels)
 
 

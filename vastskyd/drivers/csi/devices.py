@@ -12,13 +12,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from vastskyd.kernel.mounts import Mount, read_mounts
+from vastskyd.kernel.mounts import Mount, read_mounts, unescape
 from vastskyd.kernel.subprocesses import run
 from vastskyd.model.device_names import is_abandoned
 from vastskyd.model.errors import DeviceError, InvalidError
 
 _READ_TIMEOUT_S = 30.0
 _MOUNT_TIMEOUT_S = 600.0
+_SHARE_TIMEOUT_S = 100.0  # less than kubelet's
 _TOOL_TIMEOUT_S = 3600.0
 _MKFS = {
     "ext4": ("mkfs.ext4", "-qF", "-T", "default", "-m", "0", "-e", "remount-ro", "-E", "nodiscard"),
@@ -78,6 +79,12 @@ class Devices:
             return []
         number, node = self._number(volume), os.path.realpath(device).removeprefix("/dev")
         return [each for each in _mounts() if each.number == number or each.root == node]
+
+    def share_mounts(self) -> dict[str, str]:
+        """Returns the source of each NFS mount, by mount point."""
+        lines = os.fsdecode(Path("/proc/self/mounts").read_bytes()).split("\n")
+        rows = (line.split(" ") for line in lines)
+        return {unescape(row[1]): row[0] for row in rows if row[0].endswith(":/")}
 
     def is_fenced(self, path: Path) -> bool:
         """Returns whether vastskyd has replaced the mounted device with an error target."""
@@ -144,13 +151,27 @@ class Devices:
         await self._mount(str(source or self._device(volume)), path, "none", flags)
         self.hold_published()
 
+    async def mount_share(self, source: str, path: Path, flags: Sequence[str]) -> None:
+        """Omits mount.nfs, because the driver's unit has no IP sockets. NFSv4 needs only the
+        kernel's, which a worker creates (xs_tcp_setup_socket in net/sunrpc/xprtsock.c)."""
+        os.makedirs(path, 0o750, exist_ok=True)
+        ip = source.removesuffix(":/").strip("[]")
+        options = ",".join(("_netdev", "vers=4.2", "hard", *flags, f"addr={ip}"))
+        command = ("mount", "--internal-only", "-t", "nfs4", "-o", options, source, str(path))
+        try:
+            await run(command, _SHARE_TIMEOUT_S)
+        except DeviceError as error:
+            hint = "check that this node is among the NFS clients in `vastskyctl share show`"
+            raise DeviceError(error.message, hint=hint) from error
+
     async def _mount(self, source: str, path: Path, kind: str, flags: Sequence[str]) -> None:
         options = ",".join(("_netdev", *flags))  # systemd unmounts it before the network stops
         await run(("mount", "-t", kind, "-o", options, source, str(path)), _MOUNT_TIMEOUT_S)
 
     async def unmount(self, path: Path) -> None:
         if mount := self.mount_at(path):
-            await run(("umount", "--no-canonicalize", mount.point), _MOUNT_TIMEOUT_S)
+            command = ("umount", "--internal-only", "--no-canonicalize", mount.point)
+            await run(command, _MOUNT_TIMEOUT_S)
         self.hold_published()
 
     async def unmount_everywhere(self, path: Path) -> None:

@@ -1,5 +1,5 @@
 """Implements CSI's Node service. Staging attaches the volume, so the manager's fencing keeps a file
-system on one node."""
+system on one node. A share needs no staging: each target is an NFS mount."""
 
 import asyncio
 import os
@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from vastskyd.drivers import claims
-from vastskyd.drivers.csi import arguments, catalog
-from vastskyd.drivers.csi.arguments import BLOCK, Mode
+from vastskyd.drivers.csi import arguments, catalog, shares
+from vastskyd.drivers.csi.arguments import BLOCK, NFS, Mode
 from vastskyd.drivers.csi.catalog import UNFORMATTED_LABEL
 from vastskyd.drivers.csi.devices import Devices
 from vastskyd.drivers.csi.messages import Fields, Message
@@ -63,10 +63,12 @@ class Node:
         try:
             volume = await self._catalog.volume(name)
         except UnreachableError:  # a restarted kubelet stages the volumes of running pods again
-            if access.kind != BLOCK and await self._is_mounted(name, path):
+            if access.kind == NFS or (access.kind != BLOCK and await self._is_mounted(name, path)):
                 return
             raise
         catalog.check_access(volume, access)
+        if catalog.kind_of(volume) == NFS:
+            return
         await self.release_after_boot()
         self._record(name, path)
         if not await self._is_mounted(name, path):
@@ -134,8 +136,13 @@ class Node:
 
     async def publish(self, request: Message) -> None:
         name, capability = request.volume_id, request.volume_capability
-        is_block = arguments.access_of([capability]).kind == BLOCK
+        access = arguments.access_of([capability])
         staging, target = _path(request.staging_target_path), _path(request.target_path)
+        if await self._is_share(name, access, staging):
+            await self._publish_share(request, target)
+            return
+        arguments.check_sharing(access, access.kind)
+        is_block = access.kind == BLOCK
         # kubelet does not stage again after fencing while any pod on this node wants the volume.
         # A new pod of a shared volume may replace one on a dead node, which staging fences.
         if is_block or not await self._is_mounted(name, staging):
@@ -158,6 +165,48 @@ class Node:
         if not present:
             await self._devices.bind(name, None if is_block else staging, target, readonly=readonly)
 
+    async def _is_share(self, name: str, access: arguments.Access, staging: Path) -> bool:
+        """Asks the manager only if the caller names no file system, and nothing is staged."""
+        if access.kind or self._devices.mount_at(staging):
+            return access.kind == NFS
+        return catalog.kind_of(await self._catalog.volume(name)) == NFS
+
+    async def _publish_share(self, request: Message, target: Path) -> None:
+        name, capability = request.volume_id, request.volume_capability
+        mode, flags = Mode(capability.access_mode.mode), capability.mount.mount_flags
+        readonly = request.readonly or "READER" in mode.name or "ro" in ",".join(flags).split(",")
+        if (present := self._devices.mount_at(target)) and present.readonly != readonly:
+            raise ExistsError(f"{target} is mounted with another access mode")
+        try:
+            await self.stage(request)
+            share = await shares.view(self._host, name)
+        except UnreachableError:
+            if self._share_at(target):  # kubelet has restarted
+                return
+            raise
+        if present:
+            if self._share_at(target) != share.nfs_source:
+                raise ExistsError(f"another device is mounted on {target}")
+            return
+        if share.state == "stopped" or not share.nfs_source:
+            hint = f"see `vastskyctl share show {name}`"
+            raise BusyError(f"share {name} is not served over NFS", hint=hint)
+        is_mounted = share.nfs_source in self._devices.share_mounts().values()
+        if mode is Mode.SINGLE_NODE_SINGLE_WRITER and is_mounted:
+            raise BusyError(f"volume {name} allows one writer, and is published on this node")
+        flags = (*flags, "ro" if readonly else "rw")
+        await self._devices.mount_share(share.nfs_source, target, flags)
+
+    def _share_at(self, path: Path) -> str | None:
+        mount = self._devices.mount_at(path)
+        return self._devices.share_mounts().get(mount.point) if mount else None
+
+    async def _mounted_share(self, request: Message) -> views.ShareView | None:
+        if source := self._share_at(Path(request.volume_path)):
+            share = await shares.view(self._host, request.volume_id)
+            return share if share.nfs_source == source else None
+        return None
+
     async def unpublish(self, request: Message) -> None:
         target = _path(request.target_path)
         await self._devices.unbind(target)
@@ -167,6 +216,10 @@ class Node:
             target.unlink()
 
     async def stats(self, request: Message) -> Fields:
+        if share := await self._mounted_share(request):  # statvfs would hang during a failover
+            space = {"unit": _BYTES, "used": share.used_bytes, "available": share.free_bytes}
+            space["total"] = share.used_bytes + share.free_bytes or share.size_bytes
+            return {"usage": [space], **catalog.condition(share.state, "serving", share.message)}
         if self._is_lost(Path(request.volume_path)):
             return _FAILED
         name, path = request.volume_id, self._mounted(request)
@@ -192,6 +245,8 @@ class Node:
         ]
 
     async def expand(self, request: Message) -> Fields:
+        if share := await self._mounted_share(request):  # its head grows the file system
+            return {"capacity_bytes": share.size_bytes}
         self._mounted(request)
         size_bytes = self._devices.size_bytes(request.volume_id)
         if size_bytes < request.capacity_range.required_bytes:

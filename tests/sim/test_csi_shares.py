@@ -1,0 +1,213 @@
+"""Tests claims that the CSI driver provides as NFS shares."""
+
+import asyncio
+import itertools
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.drivers.csi_client import FILES, MOUNT, SHARED, new_volume, request_for
+from tests.sim.cluster import SimCluster
+from tests.sim.fixtures.csi import Driver, restoring, run_drivers
+from tests.sim.shares import served, share_view
+from tests.sim.sharing import TWO_HOSTS
+from vastskyd.drivers.csi import arguments
+from vastskyd.drivers.csi.service import status_of
+from vastskyd.model import errors
+from vastskyd.model.api import requests, views
+from vastskyd.model.units import MIB
+
+Run = Callable[..., None]
+CLASS = {"share-addresses": "192.0.2.100-192.0.2.102/24", "share-clients": "192.0.2.0/28"}
+CLONING = {"volume_content_source": {"volume": {"volume_id": "v"}}}
+long = partial(pytest.param, marks=pytest.mark.long)
+
+
+@pytest.fixture
+def run(tmp_path: Path) -> Run:
+    return partial(run_drivers, tmp_path)
+
+
+def at(addresses: str) -> dict[str, str]:
+    return CLASS | {"share-addresses": addresses}
+
+
+def names(cluster: SimCluster) -> list[str]:
+    return sorted(each.name for each in cluster.state().volumes.values())
+
+
+@pytest.mark.parametrize(
+    ("capability", "parameters", "reason"),
+    [
+        (FILES, {}, "needs share-addresses and share-clients"),
+        (MOUNT, {"share-clients": "192.0.2.1"}, "needs share-addresses"),
+        (FILES | {"mount": {"fs_type": "ext4"}}, {}, "several nodes"),
+        (FILES | {"mount": {"fs_type": "ext4"}}, CLASS, "cannot provide ext4"),
+        (SHARED, CLASS, "cannot provide block"),
+        (FILES, CLASS | {"read-iops": "9"}, "read-iops does not apply"),
+        (FILES, CLASS | {"share-clients": ""}, "not an IP network"),
+        (FILES, CLASS | {"share-clients": "192.0.2.1,node2"}, "'node2' is not"),
+        (FILES, at("192.0.2.0/24"), "not a range"),
+        (FILES, at("192.0.2.9-192.0.2.9"), "not a range"),
+        (FILES, at("192.0.2.9-192.0.2.8/24"), "not a range"),
+        (FILES, at("192.0.1.9-192.0.2.9/24"), "not a range"),
+        (FILES, at("192.0.2.9-192.0.2.255/24"), "not a range"),
+        (FILES, at("192.0.2.9-2001:db8::9/64"), "not a range"),
+    ],
+)
+def test_wrong_class_is_refused(capability: Any, parameters: Any, reason: str) -> None:
+    def check() -> None:
+        request = request_for("CreateVolume", new_volume("v", capability, parameters=parameters))
+        arguments.check_parameters(request.parameters)
+        arguments.new_access(request.volume_capabilities, request.parameters)
+
+    with pytest.raises(errors.InvalidError, match=reason):
+        check()
+
+
+@pytest.mark.parametrize("crashed", [False, long(True)])
+def test_claim_is_mounted_twice_and_deleted_only_without_clients(run: Run, crashed: bool) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        await first.create("v", FILES, parameters=CLASS | {"copies": "1"})
+        share = await share_view(cluster, "v")
+        assert served(cluster, share.head, "v")
+        assert share.nfs == (views.NfsAccess(network="192.0.2.0/28", root_squash=False),)
+        assert (len(share.standby), (await cluster.volume("v")).copies) == (1, 1)
+        reader = {"mount": {"mount_flags": ["noatime"]}, "access_mode": {"mode": 3}}
+        for driver, capability in 2 * [(first, FILES), (second, reader)]:
+            await driver.stage("v", capability)
+            await driver.publish("v", capability)
+        assert [*first.devices.shares.values()] == [(share.nfs_source, ("rw",))]
+        assert [*second.devices.shares.values()] == [(share.nfs_source, ("noatime", "ro"))]
+        with pytest.raises(errors.ExistsError, match="another access mode"):
+            await second.publish("v", FILES)
+        with pytest.raises(errors.BusyError, match="one writer"):
+            await first.publish("v", FILES | {"access_mode": {"mode": 6}}, "other")
+        stats = await second.stats()
+        assert stats["usage"][0]["total"] == 16 * MIB
+        assert not stats["volume_condition"]["abnormal"]
+        for driver in (first, second):
+            await driver.node.release_after_boot()
+            await driver.unpublish()
+            await driver.unstage()
+            assert not driver.devices.shares
+        clients = cluster.world.hosts[share.head].kernel.initiators
+        clients[share.id] = ("192.0.2.1",)
+        await asyncio.sleep(6)
+        with pytest.raises(errors.BusyError, match="still mounted"):
+            await first("DeleteVolume", volume_id="v")
+        assert served(cluster, share.head, "v")
+        if crashed:
+            await cluster.do(requests.DetachVolume(volume="v"))
+        else:
+            clients.clear()
+        await first("DeleteVolume", volume_id="v")
+        assert not names(cluster)
+
+    run(body, TWO_HOSTS)
+
+
+@pytest.mark.parametrize("source", [{}, long(CLONING)], ids=["new", "clones"])
+def test_concurrent_claims_get_the_free_addresses_or_no_volume(run: Run, source: Any) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        await driver.create("v", FILES, parameters=CLASS)
+        calls = (driver.create(name, FILES, parameters=CLASS, **source) for name in "abcd")
+        answers = await asyncio.gather(*calls, return_exceptions=True)
+        refusals = [each for each in answers if isinstance(each, Exception)]
+        assert [type(each) for each in refusals] == 2 * [errors.NoSpaceError]
+        assert "192.0.2.100 to 192.0.2.102 are in use" in str(refusals[0])
+        found = sorted(each.serving.ip for each in cluster.state().volumes.values())
+        assert found == [f"192.0.2.{n}" for n in (100, 101, 102)]
+
+    run(body, TWO_HOSTS)
+
+
+def test_refusal_leaves_no_new_volume_but_keeps_a_used_one(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        for host in cluster.world.hosts.values():
+            host.kernel.networks = ("192.0.2.0/24",)
+        await asyncio.sleep(15)
+        await driver.create("v", FILES, parameters=CLASS)
+        await driver.create("used", FILES, parameters=CLASS, **CLONING)
+        await cluster.ask(requests.UnshareVolume(volume="used"))
+        await cluster.do(requests.DetachVolume(volume="used"))
+        elsewhere = at("198.51.100.1-198.51.100.9/24")
+        for name, source in (("new", {}), ("clone", CLONING), ("used", CLONING)):
+            with pytest.raises(errors.InvalidError, match="has no interface in"):
+                await driver.create(name, FILES, parameters=elsewhere, **source)
+        with pytest.raises(errors.InvalidError, match="must be a share too"):
+            await driver.create("plain", MOUNT, **CLONING)
+        assert names(cluster) == ["used", "v"]
+
+    run(body, TWO_HOSTS)
+
+
+@pytest.mark.long
+def test_interrupted_and_repeated_calls_leak_nothing(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        async def call(method: str, **fields: Any) -> Any:
+            driver.fails_at = driver.asked + point
+            try:
+                await driver(method, **fields)
+            except errors.FailedError as error:
+                codes.add(status_of(method, error).name)
+            driver.fails_at = 0
+            return await driver(method, **fields)
+
+        for point in itertools.count(1):  # noqa: B007
+            codes: set[str] = set()
+            await call("CreateVolume", **new_volume("v", FILES, parameters=CLASS))
+            await cluster.world.hosts[(await cluster.volume("v")).head].write("v", 1, 7)
+            snapshot = await call("CreateSnapshot", name="s", source_volume_id="v")
+            size = {"required_bytes": 24 * MIB}
+            grown = await call("ControllerExpandVolume", volume_id="v", capacity_range=size)
+            assert grown == {"capacity_bytes": 24 * MIB, "node_expansion_required": False}
+            await call("DeleteVolume", volume_id="v")
+            await call("CreateVolume", **new_volume("c", parameters=CLASS, **restoring(snapshot)))
+            assert served(cluster, head := (await cluster.volume("c")).head, "c")
+            assert await cluster.world.hosts[head].read("c", 1) == 7
+            await call("DeleteSnapshot", snapshot_id=snapshot["snapshot"]["snapshot_id"])
+            await call("DeleteVolume", volume_id="c")
+            await cluster.until("no volume is left", 120, lambda: not names(cluster))
+            if not codes:
+                break
+            assert codes == {"UNAVAILABLE"}
+
+    run(body, TWO_HOSTS)
+
+
+@pytest.mark.parametrize("after_s", [0, long(7), long(30)])
+def test_claim_is_deleted_after_its_head_has_died(run: Run, after_s: int) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        await first.create("v", FILES, parameters=CLASS)
+        cluster.world.power_cut(head := (await cluster.volume("v")).head)
+        await asyncio.sleep(after_s)
+        async with asyncio.timeout(60):
+            await (second if head == "h1" else first)("DeleteVolume", volume_id="v")
+        assert not names(cluster)
+
+    run(body)
+
+
+@pytest.mark.long
+def test_mounted_claim_needs_no_manager_and_a_stopped_one_is_reported(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        ipv6 = at("2001:db8::1-2001:db8::ffff:0:0/64") | {"share-clients": "2001:db8::/64"}
+        await driver.create("v", FILES, parameters=ipv6)
+        await driver.publish("v", FILES)
+        await cluster.do(requests.DetachVolume(volume="v"))
+        assert (await driver.stats())["volume_condition"]["abnormal"]
+        status = (await driver("ControllerGetVolume", volume_id="v"))["status"]
+        assert status["volume_condition"]["abnormal"]
+        with pytest.raises(errors.BusyError, match="not served"):
+            await driver.publish("v", FILES, "other")
+        cluster.world.power_cut("h2")
+        await driver.stage("v", FILES)
+        await driver.publish("v", FILES)
+        with pytest.raises(errors.UnreachableError):
+            await driver.publish("v", FILES, "other")
+
+    run(body, TWO_HOSTS)

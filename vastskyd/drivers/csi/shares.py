@@ -1,0 +1,104 @@
+"""Provides a claim as an NFS share, which pods on several nodes can mount."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+
+from vastskyd.drivers import claims
+from vastskyd.drivers.csi import arguments, catalog
+from vastskyd.drivers.csi.messages import Message
+from vastskyd.model.api import requests, views
+from vastskyd.model.errors import BusyError, ConflictError, ExistsError, InvalidError, NoSpaceError
+
+UNSERVED_LABEL = "csi-unserved"
+"""Marks a clone that no pod can have used, and that may therefore be deleted."""
+_COLLISIONS_MAX = 64
+_UNMOUNT_PAUSES_S = (1.0,) * 30
+
+
+class NewShare:
+    """The share that a CreateVolume call asks for."""
+
+    def __init__(self, host: claims.Host, request: Message) -> None:
+        self._host = host
+        values = arguments.parse(request.parameters, arguments.SHARE)
+        self._addresses: arguments.Addresses = values["addresses"]
+        # kubelet applies a pod's fsGroup as root.
+        self._nfs = tuple(views.NfsAccess(network=n, root_squash=False) for n in values["clients"])
+        # Concurrent calls rarely collide, and a freed address is rarely reused at once.
+        self._position = int(catalog.digest(request.name), 16)
+
+    async def create(self, volume: requests.CreateVolume) -> requests.JobStarted:
+        own = {*requests.CreateShare.__struct_fields__} - {*requests.NewShare.__struct_fields__}
+        options = {name: getattr(volume, name) for name in own}
+        return await self._start(partial(requests.CreateShare, **options))
+
+    async def check_address(self) -> None:
+        self._free_address(await self._taken())
+
+    async def serve(self, volume: views.VolumeView) -> None:
+        """Shares a clone, and waits until the share is served."""
+        host, is_new = self._host, UNSERVED_LABEL in volume.labels
+        try:
+            if volume.service is None:
+                with suppress(ExistsError):
+                    await self._start(partial(requests.ShareVolume, volume=volume.id))
+        except (InvalidError, NoSpaceError):
+            if is_new:  # Kubernetes takes these errors to mean that no volume exists
+                await host.ask(requests.DeleteVolume(volume=volume.id), requests.JobStarted)
+            raise
+        if is_new:
+            change = requests.SetLabels(volume=volume.id, add=(), remove=(UNSERVED_LABEL,))
+            await host.ask(change, requests.Done)
+        unchanged = requests.SetShare(volume=volume.id)
+        await claims.complete(host, unchanged, f"share {volume.name} did not start")
+
+    async def _start(self, new: Callable[..., requests.NewShare]) -> requests.JobStarted:
+        """The manager refuses an address that another call has taken meanwhile. Kubernetes would
+        take its other conflicts, such as a missing NFS server, for a creation in progress."""
+        taken = await self._taken()
+        for _ in range(_COLLISIONS_MAX):
+            ip = self._free_address(taken)
+            request = new(address=f"{ip}/{self._addresses.prefix_length}", nfs=self._nfs)
+            try:
+                return await self._host.ask(request, requests.JobStarted)
+            except ConflictError as error:
+                if ip not in (taken := await self._taken()):
+                    raise InvalidError(error.message, hint=error.hint) from error
+        raise ConflictError("other claims keep taking the free addresses")
+
+    async def _taken(self) -> set[str]:
+        found = await self._host.ask(requests.ListVolumes(brief=True), views.VolumeList)
+        nodes = await self._host.ask(requests.ListNodes(), views.NodeList)
+        served = {each.service.address.partition("/")[0] for each in found.volumes if each.service}
+        return served.union(*(each.addresses for each in nodes.nodes))
+
+    def _free_address(self, taken: set[str]) -> str:
+        first, size, _ = self._addresses
+        for step in range(size):
+            if (ip := str(first + (self._position + step) % size)) not in taken:
+                return ip
+        raise NoSpaceError(
+            f"parameter share-addresses: all from {first} to {first + (size - 1)} are in use",
+            hint="delete a claim, or create the storage class again with a larger range",
+        )
+
+
+async def view(host: claims.Host, volume: str) -> views.ShareView:
+    request = requests.ListShares(share=catalog.name_for(volume))
+    return (await host.ask(request, views.ShareList)).shares[0]
+
+
+async def stop(host: claims.Host, volume: str) -> None:
+    """Detaches a share that has no clients. Their mounts would hang, and later lead to the next
+    claim with that address. The head reports an unmount with a delay."""
+    for pause_s in _UNMOUNT_PAUSES_S:
+        if not (share := await view(host, volume)).clients:
+            return await claims.stop_service(host, share.id)
+        await asyncio.sleep(pause_s)
+    hint = (
+        f"stop its pods; if `findmnt -S {share.nfs_source}` shows no mount on any node, as after a"
+        f" crash, run `vastskyctl volume detach {share.name}`"
+    )
+    raise BusyError(f"share {share.name} is still mounted", hint=hint)
