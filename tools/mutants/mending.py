@@ -106,6 +106,13 @@ MUTANTS = (
         "tests/sim/test_unreadable_sources.py::test_the_rebuild_waits_for_the_administrator[True]",
     ),
     mutant(
+        "unfiltered-after-a-probe-error",
+        "an affected head maps volumes without alignment filters if its probe times out",
+        "vastskyd/kernel/devicemapper/device_mapper.py",
+        ("self.uses_filters = True", "pass"),
+        "tests/kernel/test_alignment_probe.py",
+    ),
+    mutant(
         "copying-without-alignment-check",
         "a layout change continues under programs that can crash dm-mirror",
         "vastskyd/manager/rules/legs/layout_changes.py",

@@ -31,10 +31,12 @@ BY_SYSTEMD = (
 # reused, so the unit pins its directory and compares the start time (proc_pid_stat(5)).
 _START_TIME = "set -efu; f() { t=${20}; }; read -r s <stat; f ${s##*) }"
 _ANNOUNCE = f'cd /proc/$$; {_START_TIME}; cd /; exec "$0" --setenv=CALLER=$$ --setenv=SINCE=$t "$@"'
-# 208 is systemd's EXIT_STDIN. The shell's own statuses have other meanings for the callers.
+# This is systemd's EXIT_STDIN. The shell's own statuses have other meanings for the callers.
+NOT_CONNECTED_STATUS = 208
+NOT_CONNECTED = "its unit cannot open vastskyd's pipes; see `journalctl -u 'run-*'`"
 _CONNECT = (
-    f'trap "exit 208" EXIT; cd /proc/$CALLER || exit; {_START_TIME}; [ "$t" = "$SINCE" ];'
-    ' exec <fd/0 >fd/1 2>fd/2; cd /; trap - EXIT; exec "$@"'
+    f'trap "exit {NOT_CONNECTED_STATUS}" EXIT; cd /proc/$CALLER || exit; {_START_TIME};'
+    ' [ "$t" = "$SINCE" ]; exec <fd/0 >fd/1 2>fd/2; cd /; trap - EXIT; exec "$@"'
 )
 
 # A killed process may sleep in the kernel until its I/O returns.
@@ -50,8 +52,9 @@ class Outcome(msgspec.Struct, frozen=True):
     errors: str
 
     def failure(self) -> DeviceError:
-        lines = [line for line in self.errors.splitlines() if line.strip()] or ["no message"]
-        message = "; ".join(lines[-ERROR_LINES:])
+        lines = [line for line in self.errors.splitlines() if line.strip()]
+        silence = NOT_CONNECTED if self.status == NOT_CONNECTED_STATUS else "no message"
+        message = "; ".join(lines[-ERROR_LINES:]) or silence
         return DeviceError(f"`{_line(self.argv)}` failed with status {self.status}: {message}")
 
 

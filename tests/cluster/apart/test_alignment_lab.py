@@ -3,6 +3,7 @@
 The tests of the cluster build on each other.
 """
 
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -24,7 +25,7 @@ HEAD, OTHER, THIRD = "head2", MANAGER, "head3"
 DISK = "d1"
 JOB_S = 400
 VOLUMES = {
-    "single": "--copies 1",
+    "single": f"--copies 1 --near {HEAD}",
     "mirror": "--layout mirror",
     "shared": "--shared --thin",
     "secret": "--shared --encrypt",
@@ -68,6 +69,19 @@ def devices(*names):
 def check_refusals(cluster, *names):
     said = cluster[HEAD].run(["python3", "-c", MISALIGNED_READS, *names], 60).stdout
     assert said.split() == ["EINVAL"] * len(names)
+
+
+def is_copying(cluster):
+    return "vastsky-change" in cluster[HEAD].run("dmsetup table --target mirror").stdout
+
+
+@contextmanager
+def slow_copies(cluster):
+    cluster.put_settings("[rebuild]\nrate_min_kib_s = 0\nrate_max_kib_s = 64\n")
+    try:
+        yield
+    finally:
+        cluster.put_settings("")
 
 
 def has_filters(guest):
@@ -119,9 +133,11 @@ def test_a_mounted_volume_is_frozen_for_its_first_snapshot_and_grows(cluster, na
 
 def test_an_unfinished_clone_of_a_mirror_is_usable(cluster):
     head = cluster[HEAD]
-    cluster.ctl("volume clone mirror@one clone", JOB_S)
-    cluster.ctl(f"volume attach clone {HEAD}", JOB_S)
-    check_refusals(cluster, "clone")
+    with slow_copies(cluster):
+        cluster.ctl(f"volume clone mirror@one clone --attach {HEAD}", JOB_S)
+        eventually("the copy begins", lambda: is_copying(cluster), JOB_S)
+        check_refusals(cluster, "clone")
+        assert is_copying(cluster)
     assert head.run(f"debugfs -R 'cat file' {devices('clone')}").stdout == "unsynced\n"
     cluster.healthy("clone", limit_s=JOB_S)
     head.run(f"e2fsck -fn {devices('clone')}", JOB_S)
@@ -131,8 +147,11 @@ def test_an_unfinished_clone_of_a_mirror_is_usable(cluster):
 def test_a_volume_gets_a_second_copy_during_writes(cluster):
     writer = Writer(cluster[HEAD], devices("single"), "single", slots=32).begin()
     writer.goes_on(3)
-    cluster.ctl("volume set single --copies 2", JOB_S)
-    check_refusals(cluster, "single")
+    with slow_copies(cluster):
+        cluster.ctl("volume set single --copies 2 --no-wait", JOB_S)
+        eventually("the copy begins", lambda: is_copying(cluster), JOB_S)
+        check_refusals(cluster, "single")
+        assert is_copying(cluster)
     cluster.healthy("single", limit_s=JOB_S)
     writer.end()
     writer.verify()

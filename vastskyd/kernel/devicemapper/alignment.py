@@ -49,7 +49,7 @@ def filter_checks() -> bool:
     try:
         return _refuses_misaligned_read(ensure_entry(_ensure_probe()))
     except OSError as error:
-        if error.errno not in (errno.EINVAL, errno.ENOENT):  # these mean a missing module
+        if error.errno == errno.EBUSY:  # udev has the remains of an earlier probe open
             raise
         return False
 

@@ -40,7 +40,7 @@ from vastskyd.model.device_names import (
     UseName,
     name_when_abandoned,
 )
-from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
+from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import SECTOR_BYTES
@@ -169,14 +169,21 @@ class LinuxDeviceMapper:
         await self.ask("throttle mirrors", partial(copies.throttle, percent))
 
     async def protect_alignment(self) -> bool:
+        probe = partial(self.change, alignment.PROBE, "read")
         try:
-            if await self.change(alignment.PROBE, "read", alignment.kernel_checks):
-                return True
-            self.uses_filters = True  # also if the second probe has to be repeated
-            self.uses_filters = await self.change(alignment.PROBE, "read", alignment.filter_checks)
-            return self.uses_filters and await self.ask("list filters", alignment.is_complete)
-        finally:
+            is_safe = await probe(alignment.kernel_checks)
+            self.uses_filters = not is_safe and await probe(alignment.filter_checks)
+        except VastskyError:
+            self.uses_filters = True  # until the next probe; they are harmless on any kernel
+            raise
+        if self.uses_filters:
+            is_safe = await self.ask("list filters", alignment.is_complete)
+        try:
             await self.remove(alignment.PROBE)
+        except VastskyError:
+            if is_safe:  # a fault must be reported without waiting for a repetition
+                raise
+        return is_safe
 
     async def replace_with_error(self, name: str) -> None:
         await self.change(name, "replace with an error table", partial(_swap_for_error, name))

@@ -74,6 +74,8 @@ async def freeze(place: Place) -> Frozen | None:
         raise
     await thaw(owner)
     reason = line.decode(errors="replace").strip()
+    if owner.returncode == subprocesses.NOT_CONNECTED_STATUS:
+        reason = subprocesses.NOT_CONNECTED
     log.warning("cannot freeze %r for a snapshot: %s", place.mount.point, reason)
     return None
 
