@@ -28,6 +28,14 @@ MUTANTS = (
         "::test_a_fenced_head_lets_a_killed_unit_stop_its_containers",
     ),
     mutant(
+        "fenced-container-answers",
+        "a fenced head's container still answers its clients through NAT",
+        "vastskyd/transports/served/plan.py",
+        ('_IP": host_network_ip(volume)', '_IP": ""'),
+        "tests/transports/served/test_address.py"
+        "::test_a_container_cannot_answer_from_a_withdrawn_address",
+    ),
+    mutant(
         "store-deletes-an-undrained-set",
         "a set is deleted while the index still has its files",
         _REMOVAL,

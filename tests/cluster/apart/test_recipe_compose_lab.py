@@ -103,6 +103,7 @@ def test_a_fenced_head_stops_its_container(cluster: Cluster) -> None:
         (other,) = set(BOTH) - {head.name}
         cluster.ctl(f"volume failover web {other} --yes", LIMIT_S)
         eventually("its container is gone", lambda: not containers(head), 60)
+    assert "cannot end" not in head.run("journalctl -u 'vastsky-address@*'", LIMIT_S).stdout
 
 
 def test_the_container_returns_after_a_power_cut(cluster: Cluster) -> None:

@@ -1,6 +1,6 @@
 """A head that runs the real steps of an address, with stand-ins for systemd and the servers.
 
-Arguments: its directory, `iscsi` or `objects`, and the address. It reads `serve` or `withdraw`.
+Arguments: its directory, a key of VOLUMES, and the address. It reads `serve` or `withdraw`.
 """
 
 import asyncio
@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 
 from msgspec.structs import replace
 
-from tests.transports.serving_fixtures import ID, ISCSI, SERVING, Host
+from tests.transports.serving_fixtures import ID, ISCSI, ON_HOST, SERVING, Host
 from vastskyd.model.cluster.object_services import ObjectService, TlsIdentity
 from vastskyd.transports.served import objects, plan
 from vastskyd.transports.served.target import ServedVolumes
@@ -20,6 +20,7 @@ PORT = 9000
 IDENTITY = TlsIdentity(certificate="", key="")
 STORE = ObjectService(set_id=0, port=19200, authority="", identity=IDENTITY, s3_port=PORT)
 VOLUMES = {"iscsi": ISCSI, "objects": replace(ISCSI, name="a", serving=SERVING, objects=STORE)}
+VOLUMES["service"] = ON_HOST
 
 
 class StepHost(Host):

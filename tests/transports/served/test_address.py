@@ -9,6 +9,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from tests.objects.program.process import PROGRAM, key_of
+from tests.requirements import require_program
 from tests.transports.served.address_head import PORT
 from tests.transports.served.namespace import namespace
 from tests.transports.serving_fixtures import ID, ISCSI, SHARE, Host
@@ -36,6 +37,21 @@ while True:
             server.recv(1)
         except ConnectionResetError:
             print("reset")
+"""
+LATE_SERVER = f"""
+import socket
+listener = socket.create_server(("", {PORT}), family=socket.AF_INET6, dualstack_ipv6=True)
+print("listening")
+clients = [listener.accept()[0] for _ in range(2)]
+print("connected")
+input()
+for client in clients:
+    client.send(b"written")
+"""
+CLIENT_OF_TWO = f"""
+import select, socket, sys
+first, second = (socket.create_connection((ip, {PORT})) for ip in sys.argv[1:])
+print(second.recv(7).decode(), len(select.select([first], [], [], 0.3)[0]))
 """
 S3_CLIENT = """
 import sys, boto3, botocore.config
@@ -250,3 +266,30 @@ def test_the_kernel_accepts_a_long_link_address():
     """
     with namespace() as host:
         host.run(sys.executable, "-c", code)
+
+
+@pytest.mark.long
+def test_a_container_cannot_answer_from_a_withdrawn_address(lan):
+    """A port that is published at the head's own address keeps its connections."""
+    nft, head = require_program("nft", "nftables"), Head(lan, 2, "service")
+    family, net, bits = ("ip6", "fd00::", "64 nodad") if ":" in lan.ip else ("ip", "10.0.0.", "24")
+    rule = f"tcp dport {PORT} dnat to {net}2"
+    chain = f"type nat hook prerouting priority dstnat; {rule};"
+    lan.host.sh(f"""
+        ip netns add box
+        ip -netns head2 link add name box up type veth peer name out netns box
+        ip -netns head2 address add {net}1/{bits} dev box
+        ip -netns box address add {net}2/{bits} dev out
+        ip -netns box link set out up
+        ip -netns box route add default via {net}1
+        echo 1 | ip netns exec head2 tee /proc/sys/net/ipv?/conf/all/forwarding
+        ip netns exec head2 {nft} 'table {family} nat {{ chain ports {{ {chain} }}; }}'
+    """)
+    server = lan.host.start("ip", "netns", "exec", "box", sys.executable, "-uc", LATE_SERVER)
+    assert next_line(server) == "listening"
+    head.do("serve")
+    client = lan.client(CLIENT_OF_TWO, lan.ip, lan.own(2).partition("/")[0])
+    assert next_line(server) == "connected"
+    head.do("withdraw")
+    server.stdin.write("\n")
+    assert next_line(client) == "written 0"

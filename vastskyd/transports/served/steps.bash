@@ -555,6 +555,7 @@ address_stop() {
         while read -r _ interface _; do
             must "remove the address" ip address delete "$ADDRESS" dev "$interface"
         done < <(ip -oneline address show to "${ADDRESS%/*}")
+        end_forwarding || echo "cannot end the forwarded connections of $ADDRESS"
     elif [[ -e /run/netns/$NAMESPACE ]]; then
         wait_for_own_mounts
         # The ipvlan link is deleted with its parent, for example when a bond is restarted.
@@ -593,6 +594,40 @@ reset_clients() {
     ip route delete table local local "$ip" 2>/dev/null || true
     [[ $ip != *:* ]] || ip=[$ip]
     ss --tcp --numeric --kill state connected exclude time-wait src "$ip" >/dev/null || true
+}
+
+# NAT outlives the address, so a fenced head's container could still acknowledge a lost write. This
+# is `conntrack --delete --orig-dst`, which few hosts have (linux/netfilter/nfnetlink_conntrack.h).
+end_forwarding() {
+    local count=/proc/sys/net/netfilter/nf_conntrack_count
+    [[ -n ${HOST_NETWORK_IP:-} && -e $count && $(<"$count") != 0 ]] || return 0
+    timeout 20 python3 -ISc 'import errno, os, socket, struct, sys
+GET, DELETE, DUMP, ACK, ERROR, DONE = 0x101, 0x102, 0x301, 5, 2, 3
+TUPLE_ORIG, TUPLE_IP, ZONE = 0x8001, 0x8001, 18
+family, DESTINATION = (socket.AF_INET6, 4) if ":" in sys.argv[1] else (socket.AF_INET, 2)
+ip = socket.inet_pton(family, sys.argv[1])
+link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 12)  # NETLINK_NETFILTER
+
+def items(data, at=4, header="HH"):
+    while at < len(data):
+        length, kind = struct.unpack_from(header, data, at)
+        yield kind, data[at : (at := at + (length + 3 & ~3))]
+
+def ask(verb, flags, body=b""):
+    link.send(struct.pack("IHH8xB3x", 20 + len(body), verb, flags, family) + body)
+    found = []
+    while True:
+        for kind, message in items(link.recv(65536), 0, "IH"):
+            if kind in (ERROR, DONE):
+                code = -struct.unpack_from("i", message, 16)[0]
+                return found if code in (0, errno.ENOENT) else sys.exit(os.strerror(code))
+            if ip in message:
+                found.append(dict(items(message, 20)))
+
+for entry in ask(GET, DUMP):
+    addresses = dict(items(entry[TUPLE_ORIG]))[TUPLE_IP]
+    if dict(items(addresses))[DESTINATION][4:] == ip:
+        ask(DELETE, ACK, entry[TUPLE_ORIG] + entry.get(ZONE, b""))' "$HOST_NETWORK_IP"
 }
 
 links_are_down() {
