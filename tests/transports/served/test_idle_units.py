@@ -10,6 +10,7 @@ PLAIN = replace(SERVICE, serving=replace(SERVICE.serving, address=""))
 EXITED = "ActiveState=active\nSubState=exited\nControlGroup=\nTasksCurrent=[not set]\n"
 GROUP = f"{EXITED}ExecStart={{ path=/bin/true ; argv[]=/bin/true }}\nWants=db@main.service\n"
 COMPOSE = f"{EXITED}ExecStart={{ path=docker ; argv[]=docker compose up -d }}\n"
+STOP_HOOK = f"{GROUP}ExecStop={{ path=/opt/drain ; argv[]=/opt/drain }}\n"
 FORKED = f"{COMPOSE}ControlGroup=/system.slice/db.service\nTasksCurrent=2\n"
 
 
@@ -36,6 +37,7 @@ class HostWithUnit(Host):
         (ON_HOST, COMPOSE, ""),
         (PLAIN, COMPOSE, ""),
         (SERVICE, FORKED, ""),
+        (PLAIN, STOP_HOOK, ""),
     ],
 )
 def test_only_units_that_can_serve_nobody_are_reported(tmp_path, volume, shown, advice):
@@ -46,16 +48,26 @@ def test_only_units_that_can_serve_nobody_are_reported(tmp_path, volume, shown, 
     assert (status.idle, status.ready, status.stopped) == (idle, True, False)
 
 
-def test_a_running_member_excuses_a_group_only_without_an_address(tmp_path):
-    host = HostWithUnit(tmp_path, GROUP)
-    host.running.add("db@main")
+@pytest.mark.parametrize(
+    ("shown", "member"),
+    [
+        ("db@main.service", "db@main"),
+        (r'"db@a\\x2db.service"', r"db@a\x2db"),
+        ("db.socket", "db.socket"),
+        ("dump.timer", "dump.timer"),
+    ],
+)
+def test_a_running_member_excuses_a_group_only_without_an_address(tmp_path, shown, member):
+    host = HostWithUnit(tmp_path, GROUP.replace("db@main.service", shown))
+    host.running.add(member)
     assert not host.do("serve", PLAIN)
     assert host.do("serve", ON_HOST)
 
 
-def test_another_program_may_listen_in_the_namespace(tmp_path):
+@pytest.mark.parametrize(("table", "state"), [("tcp", "0A"), ("udp", "07")])
+def test_another_program_or_the_kernel_may_listen_in_the_namespace(tmp_path, table, state):
     (tmp_path / "proc/1/net").mkdir(parents=True)
-    (tmp_path / "proc/1/net/tcp").write_text("0: 00000000:1538 00000000:0000 0A\n")
+    (tmp_path / "proc/1/net" / table).write_text(f"0: 00000000:1538 00000000:0000 {state}\n")
     assert not HostWithUnit(tmp_path, COMPOSE).do("serve", SERVICE)
 
 

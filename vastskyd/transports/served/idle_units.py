@@ -4,17 +4,19 @@ A unit without a process is not enough: it may have started a container or a gue
 """
 
 import re
+import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import plan
 from vastskyd.transports.served.systemd import Systemd, UnitState
-from vastskyd.transports.served.tcp_table import LISTEN, sockets
+from vastskyd.transports.served.tcp_table import has_listener
 
-_PROPERTIES = "ExecStartPre,ExecStart,ExecStartPost,ConsistsOf,BoundBy,Wants,Requires,Upholds"
-_PROGRAM = re.compile(r"^ExecStart\w*=\{ path=(?:\S*/)?(\S+) ;", re.MULTILINE)
-_SERVICE = re.compile(r"[= ](?!vastsky-|systemd-)(\w[\w:.@\\-]*\.service)\b")
+_RELATIONS = ("ConsistsOf", "BoundBy", "Wants", "Requires", "Upholds")
+_PROPERTIES = ",".join(("ExecStartPre,ExecStart,ExecStartPost,ExecStop,ExecStopPost", *_RELATIONS))
+_PROGRAM = re.compile(r"^Exec\w+=\{ path=(?:\S*/)?(\S+) ;", re.MULTILINE)
+_MEMBER = re.compile(r"(?!vastsky-|systemd-).+\.(service|socket|timer|path)")
 
 
 async def problem(
@@ -24,14 +26,14 @@ async def problem(
     if not units or not all(states[each].exited for each in units):
         return ""
     pids = [states[each].pid for each in plan.in_namespace(volume)]
-    if any(any(sockets(f"{proc}/{pid}", (LISTEN,))) for pid in pids):
+    if any(has_listener(f"{proc}/{pid}") for pid in pids):
         return ""
     for name, shown in (await systemd.show(units, _PROPERTIES)).items():
         if set(_PROGRAM.findall(shown)) != {"true"}:
             continue
         # With an address, a running member proves nothing: it is outside the namespace, or it may
         # be the host's own instance.
-        members = [] if volume.serving.address else sorted(set(_SERVICE.findall(shown)))
+        members = [] if volume.serving.address else _members(shown)
         if not any(each.running for each in (await systemd.states(members)).values()):
             return (
                 f"{name} only groups other units, and runs no program; use --unit with the"
@@ -43,3 +45,10 @@ async def problem(
             " runs; if a daemon such as Docker runs the service, use --host-network"
         )
     return ""
+
+
+def _members(shown: str) -> list[str]:
+    """systemctl quotes a name that contains a backslash."""
+    values = dict(line.partition("=")[::2] for line in shown.splitlines())
+    names = {name for each in _RELATIONS for name in shlex.split(values.get(each, ""))}
+    return sorted(filter(_MEMBER.fullmatch, names))

@@ -1,4 +1,4 @@
-"""Reads the TCP sockets of a network namespace from /proc (proc_net_tcp.rst)."""
+"""Reads the sockets of a network namespace from /proc (proc_net_tcp.rst)."""
 
 import socket
 import sys
@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 ESTABLISHED: Final = "01"
 LISTEN: Final = "0A"
+_UNCONNECTED: Final = "07"
 _IPV4_MAPPED: Final = bytes(10) + b"\xff\xff"
 
 
@@ -29,16 +30,23 @@ def address_text(address: bytes) -> str:
 
 
 def sockets(
-    process: str, states: Container[str], table_max_bytes: int = -1
+    process: str, states: Container[str], table_max_bytes: int = -1, protocol: str = "tcp"
 ) -> Iterator[tuple[str, Connection]]:
     """Yields the sockets that have one of the states, in the namespace of `process`, a directory
     such as /proc/self. There are none if the process has ended."""
-    for table in ("tcp", "tcp6"):
+    for table in (protocol, f"{protocol}6"):
         with suppress(OSError), open(f"{process}/net/{table}", encoding="ascii") as file:
             for line in file.readlines(table_max_bytes):
                 _, local, remote, state, *_ = line.split(maxsplit=4)
                 if state in states:
                     yield state, Connection(*_endpoint(local), *_endpoint(remote))
+
+
+def has_listener(process: str) -> bool:
+    """Includes the kernel's own sockets, such as WireGuard's."""
+    return any(sockets(process, (LISTEN,))) or any(
+        sockets(process, (_UNCONNECTED,), protocol="udp")
+    )
 
 
 def _endpoint(field: str) -> tuple[bytes, int]:
