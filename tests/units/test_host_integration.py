@@ -42,3 +42,10 @@ def test_both_firewalls_open_the_ports_in_use() -> None:
         *range(network.EXPORT_PORT_FIRST, network.EXPORT_PORT_FIRST + 1000),
         *range(creation._PORT_FIRST, creation._PORT_FIRST + 4000),
     }
+
+
+def test_no_unit_of_a_served_volume_starts_with_a_shell() -> None:
+    """Fedora's SELinux policy runs env(1) as unconfined_service_t, but not a shell."""
+    served = [path for path in UNITS.glob("*@.service") if "/served/" in path.read_text()]
+    for path in (*served, UNITS / "vastsky-leases.service"):
+        assert not re.search(r"^Exec\w+=\S*\b(ba)?sh ", path.read_text(), re.M), path.name

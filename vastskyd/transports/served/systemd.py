@@ -61,8 +61,8 @@ class Systemd:
             await subprocesses.run(command, _QUERY_TIMEOUT_S, ok=(0, 1))  # 1: not loaded
 
     async def run(self, command: Sequence[str]) -> None:
-        """Runs a command outside vastskyd's sandbox."""
-        await subprocesses.run((*subprocesses.BY_SYSTEMD, "--", *command), _QUERY_TIMEOUT_S)
+        """Runs a command outside vastskyd's sandbox. env(1) selects the units' SELinux domain."""
+        await subprocesses.run((*subprocesses.BY_SYSTEMD, "--", "env", *command), _QUERY_TIMEOUT_S)
 
     async def run_in(self, unit: str, command: Sequence[str]) -> str:
         """Returns the output of a command that sees the unit's files and network. It has almost no
