@@ -125,3 +125,12 @@ def test_a_stopped_guest_stays_off_until_it_is_started(cluster: Cluster) -> None
     assert first_write(standby) > acknowledged(head)[-1]
     assert is_off(head)
     standby.run("systemctl is-active guest@vm")
+
+
+def test_saved_memory_is_not_restored_automatically(cluster: Cluster) -> None:
+    head, _ = head_and_standby(cluster)
+    virsh(head, "managedsave vm")
+    cluster.detached("vm")
+    head.run("vastskyctl volume attach vm", LIMIT_S)
+    eventually("the guest runs", lambda: "running" in virsh(head, "domstate vm").stdout, 90)
+    assert "booted" in virsh(head, "domstate vm --reason").stdout
