@@ -185,9 +185,35 @@ def test_claim_is_deleted_after_its_head_has_died(run: Run, after_s: int) -> Non
         await first.create("v", FILES, parameters=CLASS)
         cluster.world.power_cut(head := (await cluster.volume("v")).head)
         await asyncio.sleep(after_s)
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(90):
             await (second if head == "h1" else first)("DeleteVolume", volume_id="v")
         assert not names(cluster)
+
+    run(body)
+
+
+@pytest.mark.parametrize(("crashed", "after_s"), [(True, 6), long(True, 0), long(False, 0)])
+def test_mounted_claim_is_kept_while_its_head_changes(
+    run: Run, crashed: bool, after_s: int
+) -> None:
+    async def body(cluster: SimCluster, first: Driver, second: Driver) -> None:
+        await first.create("v", FILES, parameters=CLASS)
+        share, hosts = await share_view(cluster, "v"), cluster.world.hosts
+        hosts[share.head].kernel.initiators[share.id] = ("192.0.2.1",)
+        await asyncio.sleep(6)
+        if crashed:
+            cluster.world.power_cut(share.head)
+        await asyncio.sleep(after_s)
+        driver = second if share.head == "h1" else first
+        deletion = asyncio.create_task(driver("DeleteVolume", volume_id="v"))
+        await asyncio.sleep(0.1)
+        if not crashed:
+            await cluster.do(requests.MaintainNode(node=share.head))
+        await asyncio.sleep(30)  # an idle client reconnects late
+        assert names(cluster) == ["v"]
+        hosts[(await cluster.volume("v")).head].kernel.initiators[share.id] = ("192.0.2.1",)
+        with pytest.raises(errors.BusyError, match="still mounted"):
+            await deletion
 
     run(body)
 

@@ -12,8 +12,15 @@ MUTANTS = (
         "csi-deletes-a-mounted-share",
         "the mounts of a deleted claim hang, and then reach the next claim with its address",
         "vastskyd/drivers/csi/shares.py",
-        ("volume)).clients:", "volume)).smb:"),
+        ("or not share.clients:", "or True:"),
         f"{_SHARES}::test_claim_is_mounted_twice_and_deleted_only_without_clients[False]",
+    ),
+    mutant(
+        "csi-deletes-a-moving-share",
+        "a mounted claim is deleted before its clients have reached the next head",
+        "vastskyd/drivers/csi/shares.py",
+        ("is_interrupted |=", "is_interrupted &="),
+        f"{_SHARES}::test_mounted_claim_is_kept_while_its_head_changes[True-6]",
     ),
     mutant(
         "csi-deletes-a-used-clone",

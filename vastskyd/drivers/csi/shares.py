@@ -14,7 +14,8 @@ from vastskyd.model.errors import BusyError, ConflictError, ExistsError, Invalid
 UNSERVED_LABEL = "csi-unserved"
 """Marks a clone that no pod can have used, and that may therefore be deleted."""
 _COLLISIONS_MAX = 64
-_UNMOUNT_PAUSES_S = (1.0,) * 30
+_UNMOUNT_S = 30.0
+_RECONNECT_S = 60.0  # a failover, a client's lease time, and the head's report
 
 
 class NewShare:
@@ -92,11 +93,20 @@ async def view(host: claims.Host, volume: str) -> views.ShareView:
 
 async def stop(host: claims.Host, volume: str) -> None:
     """Detaches a share that has no clients. Their mounts would hang, and later lead to the next
-    claim with that address. The head reports an unmount with a delay."""
-    for pause_s in _UNMOUNT_PAUSES_S:
-        if not (share := await view(host, volume)).clients:
-            return await claims.stop_service(host, share.id)
-        await asyncio.sleep(pause_s)
+    claim with that address. The head reports an unmount with a delay, and its successor knows of
+    a client only when that has reconnected."""
+    now_s = asyncio.get_running_loop().time
+    began_s, share = now_s(), await view(host, volume)
+    head, is_interrupted = share.head, False
+    while share.state != "stopped":
+        is_interrupted |= (share.head, share.state) != (head, "serving")
+        wait_s = _RECONNECT_S if is_interrupted else _UNMOUNT_S if share.clients else 0
+        if now_s() >= began_s + wait_s:
+            break
+        await asyncio.sleep(1)
+        share = await view(host, volume)
+    if share.state == "stopped" or not share.clients:
+        return await claims.stop_service(host, share.id)
     hint = (
         f"stop its pods; if `findmnt -S {share.nfs_source}` shows no mount on any node, as after a"
         f" crash, run `vastskyctl volume detach {share.name}`"
