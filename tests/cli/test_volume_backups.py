@@ -305,3 +305,17 @@ def test_backups_are_selected_by_their_labels(run: Run, monkeypatch: pytest.Monk
     assert row[header.index("LABELS") :] == "claim=data namespace=shop"
     assert len(run(*command, "--label=claim=other").stdout.splitlines()) == 1
     assert "is not a label" in run(*command, "--label=a b").stderr
+
+
+def test_terminal_shows_the_labels_of_a_claim(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    volume, labels = f"pvc-{36 * '0'}", ("claim=data", "csi=ext4", "namespace=shop")
+    names = [f"{volume}@2026122{day}-020000" for day in (4, 5)]
+    backups = (replace(FIRST, name=name, volume=volume, labels=labels) for name in names)
+    found = views.VolumeBackupList(backups=(*backups, SECOND))
+    monkeypatch.setattr("vastskyd.cli.commands.backup.group._ask_backups", lambda *_: found)
+    monkeypatch.setenv("COLUMNS", "80")
+    for module in ("table", "backup"):
+        monkeypatch.setattr(f"vastskyd.cli.output.{module}.has_screen", lambda: True)
+    words = run("backup", "list", "--from=nas").stdout.split()
+    assert set(names) < set(words)
+    assert words[words.index("LABELS") + 1 :] == [volume, *labels]

@@ -2,9 +2,11 @@
 
 from collections import defaultdict
 
+import click
+
 from vastskyd.cli.exit_codes import print_error
 from vastskyd.cli.output.table import Column, print_table
-from vastskyd.cli.output.text import format_time, paint, print_list
+from vastskyd.cli.output.text import format_time, has_screen, paint, print_list
 from vastskyd.model.api import views
 from vastskyd.model.cluster.backups import KEEP_MEMBERS
 from vastskyd.model.errors import from_code
@@ -39,17 +41,21 @@ def _volumes(target: views.BackupTargetView) -> str:
 
 def print_backups(found: views.VolumeBackupList) -> None:
     """Adds the volume's id if several volumes on a target have had the same name, and the labels
-    if there are any."""
+    if there are any. On a screen, these would not fit beside the long name of a claim."""
     ids = defaultdict(set)
     for each in found.backups:
         ids[each.target, each.volume].add(each.volume_id)
     added = {}
     if any(len(each) > 1 for each in ids.values()):
         added[Column("VOLUME-ID")] = [each.volume_id for each in found.backups]
-    if any(each.labels for each in found.backups):
-        added[Column("LABELS", spare=1, least=24)] = [" ".join(b.labels) for b in found.backups]
+    labelled = dict.fromkeys((b.volume, " ".join(b.labels)) for b in found.backups if b.labels)
+    if labelled and not has_screen():
+        added[Column("LABELS")] = [" ".join(each.labels) for each in found.backups]
     rows = zip(found.backups, *added.values(), strict=True)
     print_table((*_BACKUP_COLUMNS, *added), [(*_backup_row(row[0]), *row[1:]) for row in rows])
+    if labelled and has_screen():
+        click.echo()
+        print_table((Column("VOLUME"), Column("LABELS", least=24)), list(labelled))
 
 
 def report_unreadable(found: views.VolumeBackupList) -> None:
