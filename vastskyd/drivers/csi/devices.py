@@ -161,7 +161,7 @@ class Devices:
         try:
             await run(command, _SHARE_TIMEOUT_S)
         except DeviceError as error:
-            hint = "check that this node is among the NFS clients in `vastskyctl share show`"
+            hint = "check that this node is among the NFS clients in `vastskyctl share show NAME`"
             raise DeviceError(error.message, hint=hint) from error
 
     async def _mount(self, source: str, path: Path, kind: str, flags: Sequence[str]) -> None:
