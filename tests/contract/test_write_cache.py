@@ -1,17 +1,20 @@
 """Disabling and flushing write caches, on the kernel's scsi_debug, and md after a lost cache."""
 
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 
 import pytest_asyncio
 
 from tests.contract.lab_world import LabWorld, aside
 from tests.contract.md_fixtures import BLOCK, OTHER, UUID, Stack
+from tests.contract.pool_fixtures import CIPHER, NAME, SIZE, make_cipher, make_pooled, unlocked
 from vastskyd.kernel.md import superblock
 from vastskyd.model.device_names import extent_dm_name, extent_dm_uuid
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.ports.devicemapper import LinearTarget
+from vastskyd.ports.thin_pools import PoolTable
 
 EXTENT = ExtentId("1" * 16)
 DISKS = "/sys/bus/pseudo/drivers/scsi_debug/adapter*/host*/target*/*/block"
@@ -103,3 +106,25 @@ async def test_region_that_is_dirty_on_any_leg_is_resynced(world: LabWorld) -> N
     await md.make_writable(stack.array)
     await stack.whole()
     assert len(set(await stack.data_of_legs())) == 1
+
+
+async def test_crypt_device_passes_flushes_to_new_legs(world: LabWorld, disk: str) -> None:
+    await set_cache(disk, "write through")
+    legs, table = await make_cipher(world)
+    move = partial(world.kernel.dm.ensure_linear, CIPHER.dm_name(), CIPHER.dm_uuid(), public=False)
+    await move((LinearTarget(disk, 0, SIZE),))
+    device = await unlocked(world, table)
+    await move((LinearTarget(legs.legs[0], 0, SIZE),))
+    assert not await gets_flushes(device)
+    await unlocked(world, table)
+    assert await gets_flushes(device)
+
+
+async def test_pool_passes_flushes_to_new_legs(world: LabWorld, disk: str) -> None:
+    await set_cache(disk, "write through")
+    legs, passes = await make_pooled(world), []
+    for below in (disk, legs.legs[0]):
+        table = PoolTable(legs.table().metadata, (LinearTarget(below, 0, SIZE),))
+        await legs.pools.ensure_pool(NAME, table, new=True)
+        passes.append(await gets_flushes((await legs.pools.pool_status(NAME)).device))
+    assert passes == [False, True]

@@ -2,6 +2,7 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -491,3 +492,19 @@ async def test_initiators_can_trim_once_the_volume_has_a_pool(cluster: SimCluste
     await cluster.checker.snapshots.make("v", "s")
     await cluster.until("it can be trimmed", 5, lambda: [e.discards for e in exports] == [True])
     assert host._volume("v").table.discards
+
+
+@simulated()
+async def test_crypt_device_is_reloaded_on_the_new_layout(cluster: SimCluster) -> None:
+    """Otherwise it keeps the cache flags of the former legs."""
+    await written(cluster, copies=1)
+    ensure, below = FakeCrypt.ensure, []
+
+    async def recording(self: FakeCrypt, name: str, uuid: str, table: Any) -> None:
+        below[:] = self._kernel.find(table.below).below()
+        await ensure(self, name, uuid, table)
+
+    with patch.object(FakeCrypt, "ensure", recording):
+        await cluster.do(requests.SetCopies(volume="v", copies=2))
+        await asyncio.sleep(5)
+    assert {each.name[:2] for each in below} == {"md"}

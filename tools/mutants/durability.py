@@ -81,6 +81,13 @@ MUTANTS = (
         "tests/udev/test_write_cache.py",
     ),
     mutant(
+        "cache-flags-stay",
+        "dm-crypt and thin pools drop the flushes for the legs of a new layout",
+        "vastskyd/kernel/devicemapper/active_table.py",
+        ('modes == ["write through", "write back"]', "False"),
+        "tests/kernel/test_flush_flags.py",
+    ),
+    mutant(
         "partition-mapped-directly",
         "md ignores the failed flushes of a head's own partition",
         "vastskyd/storage/enrolled_disks.py",

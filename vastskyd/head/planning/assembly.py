@@ -465,5 +465,7 @@ def _map(draft: Draft, parts: tuple[LinearTarget, ...]) -> None:
         or 0 < seen.size_bytes < sum(part.length_bytes for part in parts)
     ):
         draft.actions.append(MoveVolume(name, dm_name, parts))
+        if spec.id in observed.volumes:  # the new legs may be the first that need flushes
+            draft.actions += plan_volume_crypt(spec, observed, reload=True)
     else:
         draft.actions += plan_volume_crypt(spec, observed)

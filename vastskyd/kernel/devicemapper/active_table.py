@@ -5,6 +5,7 @@ A table is replaced by a single ioctl, which suspends and resumes the device wit
 """
 
 import errno
+from pathlib import Path
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import ioctl, tables
@@ -63,6 +64,14 @@ def below_crypt(name: str) -> str:
         return name
     below = sysfs.number_name(table[0].parameters.split()[3])
     return sysfs.attribute(sysfs.BLOCK / below / "dm" / "name") or name
+
+
+def drops_flushes(minor: int, below: str) -> bool:
+    """Returns whether a device drops the flushes and FUA that /dev/dm-N below it needs. It inherits
+    the cache flags only with a new table (drivers/md/dm-table.c, dm_table_set_restrictions)."""
+    names = (f"dm-{minor}", Path(below).name)
+    modes = [sysfs.attribute(sysfs.BLOCK / name / "queue" / "write_cache") for name in names]
+    return modes == ["write through", "write back"]
 
 
 def _table(name: str) -> ioctl.Answer:

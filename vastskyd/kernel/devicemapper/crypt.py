@@ -97,7 +97,7 @@ def _ensure(name: str, uuid: str, table: CryptTable, key: VolumeKey, *, filters:
     wanted = crypt_table(sysfs.device_number(below), table, key)
     answer, udev = active_table.created(name, uuid), ioctl.udev_flags(uuid)
     have = active_table.read(name) if answer.flags & Flag.ACTIVE_PRESENT else ()
-    if not tables.same(wanted, have):
+    if not tables.same(wanted, have) or active_table.drops_flushes(answer.minor, below):
         mode = Flag.NONE if table.writable else Flag.READONLY
         try:
             active_table.swap(name, wanted, udev, mode | Flag.SECURE_DATA)

@@ -427,7 +427,7 @@ def _ensure_pool(name: PoolName, table: PoolTable, *, new: bool, filters: bool) 
     )
     dm_name, uuid = name.dm_name(), name.dm_uuid()
     if _is_active(dm_name, uuid):
-        _extend(name, wanted, _length(table.metadata))
+        _extend(name, wanted, _length(table.metadata), parts["space"])
         return
     _prepare_metadata(name, parts["map"], table, new=new)
     active_table.created(dm_name, uuid)
@@ -438,7 +438,9 @@ def _ensure_pool(name: PoolName, table: PoolTable, *, new: bool, filters: bool) 
     pool_reserve.ensure(name)
 
 
-def _extend(name: PoolName, wanted: tuple[ioctl.Target, ...], metadata_bytes: int) -> None:
+def _extend(
+    name: PoolName, wanted: tuple[ioctl.Target, ...], metadata_bytes: int, space: str
+) -> None:
     ensure = partial(active_table.ensure, name.dm_name(), name.dm_uuid(), wanted, ioctl.INTERNAL)
     _queue_without_space()
     with pool_reserve.protected(name):
@@ -451,7 +453,9 @@ def _extend(name: PoolName, wanted: tuple[ioctl.Target, ...], metadata_bytes: in
             ensure()
         found = pool_steps.state(name)
         damaged = found.condition is PoolCondition.DAMAGED
-        if not damaged and not pool_tables.uses_all_metadata(found, metadata_bytes):
+        minor = active_table.own(name.dm_name(), name.dm_uuid()).minor
+        is_stale = active_table.drops_flushes(minor, space)
+        if not damaged and (is_stale or not pool_tables.uses_all_metadata(found, metadata_bytes)):
             active_table.swap(name.dm_name(), wanted, ioctl.INTERNAL)
 
 
