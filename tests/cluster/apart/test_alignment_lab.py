@@ -30,6 +30,7 @@ VOLUMES = {
     "shared": "--shared --thin",
     "secret": "--shared --encrypt",
 }
+FUA_WRITER = Path(fua_writer.__file__).read_bytes()
 MISALIGNED_READS = """\
 import errno, mmap, os, sys
 for name in sys.argv[1:]:
@@ -48,7 +49,7 @@ def test_filters_on_their_own():
 
 
 @pytest.fixture(scope="module")
-def cluster(lab_template, debs):
+def empty_cluster(lab_template, debs):
     with Lab(kernels={HEAD: WITH_ALIGNMENT_FAULT}) as lab:
         hosts = Hosts(lab, heads=(OTHER, HEAD, THIRD), stores=())
         plan = {name: [Disk(DISK, 640 * MIB, volatile=name == HEAD)] for name in hosts.heads}
@@ -57,9 +58,14 @@ def cluster(lab_template, debs):
         made = Cluster(lab, hosts)
         key = made.ctl("cluster key create").stdout.encode()
         lab.each(lambda guest: guest.run("vastskyctl cluster key load", JOB_S, stdin=key))
-        for name, options in VOLUMES.items():
-            lab[HEAD].run(f"vastskyctl volume create {name} 16M {options} --attach", JOB_S)
         yield made
+
+
+@pytest.fixture(scope="module")
+def cluster(empty_cluster):
+    for name, options in VOLUMES.items():
+        empty_cluster.ctl(f"volume create {name} 16M {options} --attach {HEAD}", JOB_S)
+    return empty_cluster
 
 
 def devices(*names):
@@ -77,7 +83,7 @@ def is_copying(cluster):
 
 @contextmanager
 def slow_copies(cluster):
-    cluster.put_settings("[rebuild]\nrate_min_kib_s = 0\nrate_max_kib_s = 64\n")
+    cluster.put_settings("[rebuild]\nrate_min_kib_s = 0\nrate_max_kib_s = 1024\n")
     try:
         yield
     finally:
@@ -88,6 +94,19 @@ def has_filters(guest):
     return "link-filter" in guest.run("dmsetup ls").stdout
 
 
+def test_only_an_unflushed_write_is_lost_with_the_disks_cache(empty_cluster):
+    """It runs first, because a `raid1` leg disables that cache."""
+    head, device = empty_cluster[HEAD], devices("cached")
+    empty_cluster.ctl(f"volume create cached 16M {VOLUMES['single']} --attach {HEAD}", JOB_S)
+    head.run(f"python3 - write {device}", JOB_S, stdin=FUA_WRITER)
+    head.run(f"dd if=/dev/urandom of={device} bs=4k seek=1 count=1 oflag=direct")
+    head.disk_cache(DISK).drop_cache()
+    head.run(f"python3 - verify {device}", JOB_S, stdin=FUA_WRITER)
+    head.run(f"dd if={device} bs=4k skip=1 count=1 iflag=direct | cmp -n 4096 - /dev/zero")
+    head.run("pkill -f '[p]ython3 - write'")
+    empty_cluster.ctl("volume detach cached", JOB_S)
+
+
 def test_the_head_refuses_requests_instead_of_volumes(cluster):
     check_refusals(cluster, *VOLUMES)
     nodes = cluster.hosts.look(views.NodeList, "ListNodes").nodes
@@ -96,20 +115,16 @@ def test_the_head_refuses_requests_instead_of_volumes(cluster):
 
 
 def test_flushed_and_fua_writes_survive_a_power_cut(cluster):
-    """They depend on the cache of the head's own disk, and on the commits of a pool."""
-    head, program = cluster[HEAD], Path(fua_writer.__file__).read_bytes()
-    assert cluster.stores_of("single") == [HEAD]
-    head.run(f"python3 - write {devices(*VOLUMES)}", JOB_S, stdin=program)
-    unflushed = f"of={devices('single')} bs=4k seek=1 count=1 oflag=direct"
-    head.run(f"dd if=/dev/urandom {unflushed}")
+    """On the thin volume, they depend on the commits of its pool."""
+    head = cluster[HEAD]
+    head.run(f"python3 - write {devices(*VOLUMES)}", JOB_S, stdin=FUA_WRITER)
     head.kill()
     cluster.power_on(HEAD)
     cluster.online(JOB_S)
     for name in VOLUMES:
         cluster.ctl(f"volume attach {name} {HEAD}", JOB_S)
         cluster.attached(name, JOB_S)
-    head.run(f"python3 - verify {devices(*VOLUMES)}", JOB_S, stdin=program)
-    head.run(f"cmp -i 4096:0 -n 4096 {devices('single')} /dev/zero")  # the cache was lost
+    head.run(f"python3 - verify {devices(*VOLUMES)}", JOB_S, stdin=FUA_WRITER)
     check_refusals(cluster, *VOLUMES)
 
 
