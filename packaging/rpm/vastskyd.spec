@@ -381,6 +381,12 @@ done
 - Report standby heads that could not take over; move services with volume move
 - Fix misleading reports and floods of notifications while work is queued
 - Fix a late write after a queued iSCSI or NVMe/TCP login
+- Support shared volumes, clones and all layouts on Linux 6.18 to 7.2.3
+- Load the kernel modules and apply the udev rules at installation
+- Keep the client and the Python modules if a removal is refused
+- Pass no pipes through D-Bus, which the SELinux policy forbids
+- Keep bad block logs on heads with pages over 4 KiB
+- Add volume serve --host-network, ReadWriteMany claims, and labels in backups
 
 * Sat Jan 02 2027 vastskyd maintainers - 0.8.0-1
 - Read "From 0.7.0" in the upgrade guide: some fixes need a manual step
