@@ -16,6 +16,7 @@ FEATURES = {
         "apart/test_alignment_lab.py",
         "apart/test_libvirt_lab.py",
         "apart/test_csi_lab.py",
+        "apart/test_csi_shares_lab.py::test_two_nodes_write_to_a_claim_while_its_head_loses_power",
     ],
     "TLS by default": [
         "../smoke/test_smoke_lab.py",
