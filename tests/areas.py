@@ -105,6 +105,10 @@ AREAS = {
         "/test_units_ /test_mounts_ /test_monitoring_ /test_cluster_",
     ),
     "stock": Area("tools/lab/stock/ needrestart ufw route_check.py host_state.py", "/test_stock_"),
+    "alignment": Area(
+        "vastskyd/kernel/devicemapper/alignment.py vastskyd/kernel/md/filter_arrays.py",
+        "/test_alignment_lab",
+    ),
     "platforms": Area("tools/lab/platforms/", "/test_debian_testing_ /test_arm64_"),
     "packages": Area("packaging/ pyproject.toml vastskyd/install/", "tests/packages/"),
     "upgrade": Area("vastskyd/model/ vastskyd/peers/ tools/releases/", "/test_upgrade_"),

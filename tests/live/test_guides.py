@@ -107,8 +107,9 @@ def pattern_of(line: str) -> str:
 
 
 # These need two clusters, or commands on particular hosts. tests/backups/test_takeover.py,
-# tests/sim/test_recovery_guide.py and tests/node/test_reinstallation.py run them.
-ELSEWHERE = ("second-site", "recovery", "reinstallation")
+# tests/sim/test_recovery_guide.py, tests/node/test_reinstallation.py and the guest tests
+# test_recipe_*_lab.py run them.
+ELSEWHERE = ("second-site", "recovery", "reinstallation", "applications")
 PAGES = [p for p in sorted(DOCS.glob("guide/*.md")) if examples(p) and p.stem not in ELSEWHERE]
 
 

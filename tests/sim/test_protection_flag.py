@@ -111,9 +111,9 @@ def test_an_encrypted_volume_is_checked_below_dm_crypt(monkeypatch: pytest.Monke
 
 
 def test_lifting_the_protection_ends_a_long_check(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def read_for_hours(target, volume) -> None:
+    async def read_for_hours(target, volume) -> str:
         await asyncio.sleep(36000 * volume.serving.mount.if_blank)
-        await serve(target, volume)
+        return await serve(target, volume)
 
     async def body(cluster: SimCluster) -> None:
         await create(cluster, protected=True)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.contract.test_on_real_kernel import check, run_suites, shipment
+from tests.contract.guest_fixtures import check, run_suites, shipment
 from tools.cluster import fua_writer
 from tools.cluster.cluster import Cluster, Writer, eventually, unite
 from tools.cluster.deviations import Deviations
