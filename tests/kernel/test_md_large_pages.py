@@ -8,7 +8,7 @@ import pytest
 from tests.kernel.calls_here import CallsHere
 from tests.kernel.device_fixtures import CAPTURED
 from vastskyd.kernel import direct_io
-from vastskyd.kernel.md import stored_log, superblock
+from vastskyd.kernel.md import bad_blocks, stored_log, superblock
 from vastskyd.kernel.md.arrays import LinuxMd
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import KIB, MIB
@@ -103,3 +103,10 @@ async def test_an_overwritten_log_does_not_count_as_empty(legs: dict[str, Leg]) 
         leg.write(BITMAP_AT, bytes(16 * KIB))
     with pytest.raises(DeviceError, match="bad block logs of a, b"):
         await assemble(16)
+
+
+def test_a_leg_with_an_overwritten_log_needs_a_full_resync(legs: dict[str, Leg]) -> None:
+    """Otherwise it would return with an empty log, and without the blocks that it lacked."""
+    legs["a"].write(BITMAP_AT, bytes(16 * KIB))
+    legs["b"].store(0)
+    assert [bad_blocks.lacks_data(leg) for leg in legs] == [True, False]

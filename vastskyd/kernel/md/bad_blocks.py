@@ -74,8 +74,8 @@ def fit_to_large_pages(legs: tuple[str, ...]) -> tuple[str, ...]:
             block = _read(leg, superblock.OFFSET_BYTES)
             is_valid = superblock.details(block) is not None and superblock.is_intact(block)
             if is_valid and superblock.log_place(block):
-                if _stored(leg, block).startswith(bytes(_ENTRY.size)):
-                    continue  # the bitmap has overwritten its entries
+                if _is_overwritten(leg, block):
+                    continue
                 logged = _logged(leg, block)
                 _write_log(leg, _Leg(block, logged, (), ()), logged)
             usable.append(leg)
@@ -110,8 +110,9 @@ def _write_log(leg: str, found: _Leg, logged: tuple[Range, ...]) -> None:
 
 
 def lacks_data(leg: str) -> bool:
-    """Returns whether the log of a former member has entries."""
-    return bool(_logged(leg, _read(leg, superblock.OFFSET_BYTES)))
+    """Returns whether the log of a former member has entries, or has lost them."""
+    block = _read(leg, superblock.OFFSET_BYTES)
+    return bool(_logged(leg, block)) or _is_overwritten(leg, block)
 
 
 def skip_in_resync(array: str) -> None:
@@ -217,6 +218,11 @@ def _logged(leg: str, block: bytes) -> tuple[Range, ...]:
     if found is None or found.log is None:
         return ()
     return decoded(_stored(leg, block), found.log.shift)
+
+
+def _is_overwritten(leg: str, block: bytes) -> bool:
+    """Returns whether the bitmap has replaced the log's entries with zeros."""
+    return _stored(leg, block).startswith(bytes(_ENTRY.size))
 
 
 def _stored(leg: str, block: bytes) -> bytes:
