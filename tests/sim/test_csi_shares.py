@@ -237,3 +237,17 @@ def test_mounted_claim_needs_no_manager_and_a_stopped_one_is_reported(run: Run) 
             await driver.publish("v", FILES, "other")
 
     run(body, TWO_HOSTS)
+
+
+def test_deletion_fails_while_the_volume_is_served_otherwise(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        await driver.create("v", FILES, parameters=CLASS)
+        await cluster.ask(requests.UnshareVolume(volume="v"))
+        await cluster.ask(requests.ServeMount(volume="v"))
+        with pytest.raises(errors.BusyError, match="attached"):
+            await driver("DeleteVolume", volume_id="v")
+        await cluster.do(requests.DetachVolume(volume="v"))
+        await driver("DeleteVolume", volume_id="v")
+        assert not names(cluster)
+
+    run(body, TWO_HOSTS)

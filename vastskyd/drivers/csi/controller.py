@@ -13,6 +13,7 @@ from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.layouts import LAYOUTS, write_back_obstacle
 from vastskyd.model.cluster.pools import SNAPSHOTS_MAX
 from vastskyd.model.cluster.records import DEFAULT_LAYOUT, CacheMode, VolumeState
+from vastskyd.model.cluster.serving import ServiceKind
 from vastskyd.model.cluster.volume_settings import protection_error
 from vastskyd.model.errors import (
     BusyError,
@@ -175,7 +176,8 @@ class Controller:
             volume = await self._catalog.volume(request.volume_id)
             if volume.protected:  # before it loses its scheduled snapshots
                 raise protection_error(volume.name, BusyError)
-            if catalog.kind_of(volume) == NFS and volume.service:
+            is_share = volume.service and volume.service.kind is ServiceKind.SHARE
+            if catalog.kind_of(volume) == NFS and is_share:
                 await shares.stop(self._host, volume.name)
             elif volume.attachment is not None:
                 await self._detach_if_abandoned(volume)
