@@ -251,3 +251,14 @@ def test_deletion_fails_while_the_volume_is_served_otherwise(run: Run) -> None:
         assert not names(cluster)
 
     run(body, TWO_HOSTS)
+
+
+def test_share_does_not_take_the_address_of_a_listed_client(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        parameters = CLASS | {"share-clients": "192.0.2.100/30,192.0.2.101,192.0.2.102/32"}
+        await driver.create("v", FILES, parameters=parameters)
+        assert (await share_view(cluster, "v")).address == "192.0.2.100/24"
+        with pytest.raises(errors.NoSpaceError, match="are in use"):
+            await driver.create("w", FILES, parameters=parameters)
+
+    run(body, TWO_HOSTS)

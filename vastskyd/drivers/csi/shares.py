@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from ipaddress import ip_network
 
 from vastskyd.drivers import claims
 from vastskyd.drivers.csi import arguments, catalog
@@ -73,7 +74,10 @@ class NewShare:
         found = await self._host.ask(requests.ListVolumes(brief=True), views.VolumeList)
         nodes = await self._host.ask(requests.ListNodes(), views.NodeList)
         served = {each.service.address.partition("/")[0] for each in found.volumes if each.service}
-        return served.union(*(each.addresses for each in nodes.nodes))
+        # The cluster knows only the nodes' addresses in its own networks.
+        clients = (ip_network(each.network) for each in self._nfs)
+        listed = (str(each.network_address) for each in clients if each.num_addresses == 1)
+        return served.union(listed, *(each.addresses for each in nodes.nodes))
 
     def _free_address(self, taken: set[str]) -> str:
         first, size, _ = self._addresses
