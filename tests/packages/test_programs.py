@@ -19,7 +19,7 @@ SPEC = (ROOT / "packaging/rpm/vastskyd.spec").read_text()
 REQUIRED = {
     ("bash", "bash"): "bash",
     ("dash", "bash"): "sh",
-    ("coreutils", "coreutils"): "basename cat chmod chown cut dd id install ln mkdir mv od"
+    ("coreutils", "coreutils"): "basename cat chmod chown cut dd env id install ln mkdir mv od"
     " readlink realpath rm rmdir sleep stat tee timeout touch",
     ("findutils", "findutils"): "find xargs",
     ("grep", "grep"): "grep",
