@@ -18,6 +18,7 @@ from vastskyd.drivers.csi import arguments
 from vastskyd.drivers.csi.service import status_of
 from vastskyd.model import errors
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.policies import VolumePolicy
 from vastskyd.model.units import MIB
 
 Run = Callable[..., None]
@@ -260,5 +261,18 @@ def test_share_does_not_take_the_address_of_a_listed_client(run: Run) -> None:
         assert (await share_view(cluster, "v")).address == "192.0.2.100/24"
         with pytest.raises(errors.NoSpaceError, match="are in use"):
             await driver.create("w", FILES, parameters=parameters)
+
+    run(body, TWO_HOSTS)
+
+
+def test_protected_clone_is_kept_and_reports_why_it_is_not_shared(run: Run) -> None:
+    async def body(cluster: SimCluster, driver: Driver, _: Driver) -> None:
+        await driver.create("v", FILES, parameters=CLASS)
+        await cluster.ask(requests.CreatePolicy(policy=VolumePolicy(name="all", protected=True)))
+        wrong = CLASS | {"share-clients": "2001:db8::1"}
+        with pytest.raises(errors.ConflictError, match="cannot reach the IPv4 address"):
+            await driver.create("c", FILES, parameters=wrong, **CLONING)
+        await driver.create("c", FILES, parameters=CLASS, **CLONING)
+        assert served(cluster, (await cluster.volume("c")).head, "c")
 
     run(body, TWO_HOSTS)

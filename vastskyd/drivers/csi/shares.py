@@ -46,7 +46,10 @@ class NewShare:
             if volume.service is None:
                 with suppress(ExistsError):
                     await self._start(partial(requests.ShareVolume, volume=volume.id))
-        except (InvalidError, NoSpaceError):
+        except (InvalidError, NoSpaceError) as error:
+            if is_new and volume.protected:
+                message = f"{error.message}; the protected volume {volume.name} remains"
+                raise ConflictError(message, hint=error.hint) from error
             if is_new:  # Kubernetes takes these errors to mean that no volume exists
                 await host.ask(requests.DeleteVolume(volume=volume.id), requests.JobStarted)
             raise
