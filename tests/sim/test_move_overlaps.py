@@ -204,3 +204,14 @@ async def test_lack_of_a_ready_successor_is_reported(cluster: SimCluster, kind: 
     assert "standby-unready" not in await problem_kinds(cluster)
     await cluster.do(maintain(SECOND))
     assert f"{FIRST} lacks the program" in (await problem_kinds(cluster))["standby-unready"]
+
+
+@simulated(three_hosts)
+async def test_idle_service_returns_after_a_failed_maintenance(cluster: SimCluster) -> None:
+    """A wrapper such as postgresql.service runs no program, but its service may work."""
+    await start(cluster, "service")
+    kernel_of(cluster, SOURCE).idle_units.add(UNIT)
+    await asyncio.sleep(10)
+    break_services(cluster, FIRST, SECOND)
+    assert "Still attached there: v" in await must(cluster, f"node maintain {SOURCE}")
+    assert runs_on(cluster, SOURCE)

@@ -203,7 +203,8 @@ def begin_move(context: PlanningContext, volume: Volume, head: NodeId) -> None:
     if on is None:
         return
     report, attempt = service_report(context, volume), failed_attempt(on)
-    problem = attempt.error if attempt and on.due_s else report.problem if report else ""
+    problem = report.problem if report and not report.idle else ""
+    problem = attempt.error if attempt and on.due_s else problem
     volume = update_history(context, volume, attempts=())
     volume = with_failure(context, volume, problem) if problem else volume
     leaving = volume.attachment or on
