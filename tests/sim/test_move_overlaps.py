@@ -215,3 +215,16 @@ async def test_idle_service_returns_after_a_failed_maintenance(cluster: SimClust
     break_services(cluster, FIRST, SECOND)
     assert "Still attached there: v" in await must(cluster, f"node maintain {SOURCE}")
     assert runs_on(cluster, SOURCE)
+
+
+@simulated(three_hosts)
+async def test_maintenance_fails_if_a_failed_head_keeps_the_volume(cluster: SimCluster) -> None:
+    await start(cluster, "service")
+    kernel_of(cluster, FIRST).broken_units.add(UNIT)
+    command = cluster.spawn(ctl(cluster, f"node maintain {SOURCE} --require-idle"))
+    await cluster.until("it is mounted", 60, lambda: kernel_of(cluster, FIRST).steps)
+    steps_on(cluster, FIRST).programs.append("bash")
+    result = await command
+    assert result.code == 4, result.output
+    assert f"does not run on {FIRST}" in result.output
+    assert "bash" in result.output

@@ -300,8 +300,13 @@ def refuse_move(context: PlanningContext, volume: Volume, on: Attachment, users:
     if volume.shared or context.running_jobs(JobKind.ATTACH, subject=volume.id):
         message = f"volume {volume.name} stays on {on.head}, where it is in use: {users}"
         fail_move(context, volume, BusyError(message, hint="close it, and repeat the command"))
-    if on.due_s:
-        update_history(context, context.records.volumes[volume.id], refused_s=context.wall_s)
+    if not on.due_s:
+        return
+    update_history(context, context.records.volumes[volume.id], refused_s=context.wall_s)
+    if volume.moved_from and volume.moved_from != on.head and on.history.refused_s is None:
+        message = f"volume {volume.name} does not run on {on.head}, and is in use there: {users}"
+        hint = f"close it, and run `vastskyctl volume move {volume.name} HEAD`"
+        context.fail_jobs(volume.moved_from, BusyError(message, hint=hint), JobKind.MAINTAIN)
 
 
 def fail_move(context: PlanningContext, volume: Volume, error: VastskyError) -> None:
