@@ -228,3 +228,21 @@ async def test_maintenance_fails_if_a_failed_head_keeps_the_volume(cluster: SimC
     assert result.code == 4, result.output
     assert f"does not run on {FIRST}" in result.output
     assert "bash" in result.output
+
+
+@pytest.mark.parametrize("source", ["has-failed", "is-down"])
+@simulated(three_hosts)
+async def test_cancelled_move_never_detaches(cluster: SimCluster, source: str) -> None:
+    await start(cluster, "service")
+    break_services(cluster, SOURCE)
+    await asyncio.sleep(8)
+    cluster.world.plan[FIRST, "md.assemble"] = Fault(FaultKind.DELAY, 40)
+    job = await cluster.start_job(requests.MoveVolume(volume="v", head=FIRST))
+    kernel_of(cluster, SOURCE).unservable.clear()
+    await asyncio.sleep(5)
+    if source == "is-down":
+        cluster.world.power_cut(SOURCE)
+        await asyncio.sleep(15)
+    result = await ctl(cluster, f"job cancel {job.id}")
+    assert (f"cannot return to {SOURCE}" in result.output) == (source == "is-down"), result.output
+    await until_on(cluster, FIRST if source == "is-down" else SOURCE, 120)

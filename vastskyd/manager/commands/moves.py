@@ -1,5 +1,7 @@
 """Starts and cancels the planned move of one volume."""
 
+from msgspec.structs import replace
+
 from vastskyd.manager.commands.uses import not_attached
 from vastskyd.manager.commands.volumes import check_attachable
 from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach, begin_move
@@ -13,6 +15,7 @@ from vastskyd.model.api.requests import MoveVolume
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.records import Attachment, AttachmentState, Node, Severity, Volume
 from vastskyd.model.errors import BusyError, ConflictError, UnreachableError
+from vastskyd.model.move_history import MoveHistory
 
 
 def move_volume(context: PlanningContext, request: MoveVolume) -> Job:
@@ -70,13 +73,19 @@ def _begin(context: PlanningContext, volume: Volume, on: Attachment, head: Node)
 
 
 def undo_move(context: PlanningContext, volume: Volume) -> bool:
-    """Returns an unshared volume to the source of its planned move; False if it cannot return."""
+    """Returns an unshared volume to the source of its planned move, even if it has failed there.
+    Returns False if there is no such move."""
     on, source = volume.attachment, volume.moved_from
-    if on is None or source is None or on.fences:
+    if on is None or source is None:
         return False
     is_leaving = on.head == source and on.then is not None
-    if not is_leaving and destination(context, volume, Vacancy.UNUSABLE) != source:
-        return False
+    untried = replace(volume, attachment=replace(on, history=MoveHistory()))
+    if on.fences or not (is_leaving or destination(context, untried, Vacancy.UNUSABLE) == source):
+        why = "is returning" if on.head == source else "cannot return"
+        raise ConflictError(
+            f"the move cannot be cancelled now: volume {volume.name} {why} to {source}",
+            hint=f"wait for it, or detach it: `vastskyctl volume detach {volume.name}`",
+        )
     keep_on(context, source, volume, "its move was cancelled")
     begin_detach(context, volume, on, then=source)
     return True
