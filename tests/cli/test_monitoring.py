@@ -267,3 +267,16 @@ def test_an_undelivered_problem_is_sent_again(
     assert [len(hook.poll(now_s)) for now_s in (0, 60, 3000)] == [0, 2, 0]
     hook.program.write_text(PROGRAM.replace("exit 1", "exit 0"))
     assert (hook.poll(4000), hook.poll(9000)) == (["fails"], [])
+
+
+def test_a_warning_that_returns_during_an_incident_is_sent_again(
+    cluster: FakeCluster, hook: Hook, problems: Callable[..., None]
+) -> None:
+    cause, late = {"disk-missing": "error"}, {"backup-late": "warning"}
+    problems(**cause, **late)
+    assert [hook.poll(now_s) for now_s in (0, 60)] == [[], ["disk-missing"]]
+    problems(**cause)
+    assert hook.poll(1000) == []
+    problems(**cause, **late)
+    assert [hook.poll(now_s) for now_s in (200_000, 200_060)] == [[], ["disk-missing"]]
+    assert "currently: backup-late" in hook.message()

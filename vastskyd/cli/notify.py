@@ -109,6 +109,8 @@ class Notifier:
         problems = {(each.kind, each.subject): each for each in found if each.severity in levels}
         self._problems = {key: _event(p.severity, *key, p.message) for key, p in problems.items()}
         self._since_s = {key: self._since_s.get(key, now_s) for key in problems}
+        if is_complete:  # a problem that has ended is new when it returns
+            self._mentioned.intersection_update(problems)
         self._send_events(events, now_s)
         self._send_problems(problems.values(), now_s)
         for key, (sent, seen_s) in list(self._open.items()):
