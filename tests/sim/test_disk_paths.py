@@ -3,6 +3,7 @@
 import asyncio
 import re
 from contextlib import suppress
+from unittest.mock import patch
 
 import pytest
 
@@ -11,6 +12,7 @@ from tests.sim.disaster.terminal import vastskyctl
 from tests.sim.parity import fill
 from tests.sim.shapes import converged, simulated
 from tests.tiers import long_except
+from vastskyd.manager.commands import disks
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.errors import ConflictError, DeviceError, ExistsError, InvalidError
@@ -164,3 +166,15 @@ async def test_a_last_copy_without_metadata_is_no_replacement(cluster: SimCluste
     await cluster.detach()
     with pytest.raises(ExistsError, match="may still be disk"):
         await cluster.ask(await swap(cluster, host))
+
+
+@simulated(pair)
+async def test_a_replaced_disk_with_a_last_copy_is_not_called_obsolete(cluster: SimCluster) -> None:
+    await cluster.create("v", 8 * MIB, copies=1)
+    (host,) = (leg.node for leg in (await cluster.volume("v")).segments[0].legs)
+    await cluster.attach("v", "n1")
+    await cluster.detach()
+    with patch.object(disks, "_is_replaced", lambda *_: True):  # as with another serial number
+        await cluster.do(await swap(cluster, host))
+    hint = (await cluster.status()).worst_problems[0].hint
+    assert hint == "do not erase the old disk: it still holds legs of v"

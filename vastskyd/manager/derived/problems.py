@@ -34,7 +34,7 @@ from vastskyd.manager.rules.hosts.managers import has_substitute, managers_of
 from vastskyd.manager.rules.hosts.nodes import STANDBY_HINT
 from vastskyd.manager.rules.legs.bad_sectors import damage_notes
 from vastskyd.manager.rules.legs.hung_disks import hung_s
-from vastskyd.manager.rules.legs.migration import outlook, volumes_without_space
+from vastskyd.manager.rules.legs.migration import legs_on, outlook, volumes_without_space
 from vastskyd.manager.rules.legs.redundancy import rebuild_delay_s
 from vastskyd.manager.state import alignment
 from vastskyd.manager.state.absences import (
@@ -402,7 +402,10 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
         if any(name in names_of(context, each) for each in serving):
             message = f"disk {disk.id} is {disk.state}; its replacement is at its path {name}"
             found, is_gone = msgspec.structs.replace(found, message=message), True
-            hint = f"retire the old disk: `vastskyctl disk retire {disk.id}`"
+            if names := sorted({volume.name for volume, _, _ in legs_on(context, disk)}):
+                hint = f"do not erase the old disk: it still holds legs of {join_names(names)}"
+            elif disk.state is not DiskState.UNSEEN:
+                hint = f"retire the old disk: `vastskyctl disk retire {disk.id}`"
         elif disk.state is not DiskState.UNSEEN and _is_unneeded(context, disk):
             hint, is_gone = f"no volume needs it; retire it: {retire_command(context, disk)}", True
         hint = str(last_copy_note(context, disk)) or (hint if is_gone else "")
