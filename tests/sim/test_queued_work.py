@@ -168,6 +168,24 @@ async def test_an_overdue_scrub_is_reported(cluster: SimCluster) -> None:
 
 
 @pytest.mark.usefixtures("frequent_scans")
+@pytest.mark.parametrize("change", long_except(("copies", "attach"), "copies"))
+@simulated(slow)
+async def test_a_first_scrub_has_time_to_complete(cluster: SimCluster, change: str) -> None:
+    await cluster.create("v", 48 * MIB, 1 if change == "copies" else 2)
+    if change == "copies":
+        await cluster.attach("v", "n1")
+    await skip(cluster, 3 * SLOW.scrub_interval_s)
+    with patch.object(scrub, "AGAIN_S", 30):
+        if change == "copies":
+            await cluster.start_job(requests.SetCopies(volume="v", copies=2))
+        else:
+            await cluster.attach("v", "n1")
+        for is_overdue in (False, True):
+            await asyncio.sleep(20)
+            assert ("scrub-overdue" in await problems(cluster)) == is_overdue
+
+
+@pytest.mark.usefixtures("frequent_scans")
 @pytest.mark.parametrize("skipped", long_except(("111", "101"), "111"))
 def test_a_segment_that_is_always_skipped_is_overdue(
     monkeypatch: pytest.MonkeyPatch, skipped: str

@@ -44,7 +44,8 @@ def stalled_jobs(context: PlanningContext) -> Iterator[Problem]:
 
 
 def unscrubbed_volumes(context: PlanningContext) -> Iterator[Problem]:
-    ids = (each for each, has_lasted in context.history.unscrubbed.items() if has_lasted)
+    unscrubbed = context.history.unscrubbed
+    ids = (each for each, from_s in unscrubbed.items() if context.monotonic_s >= from_s)
     if overdue := overdue_scrubs(context, filter(None, map(context.records.volumes.get, ids))):
         names = sorted(volume.name for volume in overdue)
         yield Problem(

@@ -33,8 +33,8 @@ class WorkHistory:
     `dropouts` holds when a segment's leg on a disk last dropped out. `stuck` holds how far a leg
     that may be stuck has ever been copied, and since when it waits.
 
-    `unscrubbed` holds the volumes whose scrub is overdue, and whether the previous scan found them
-    too. One that was just attached for the first time has had no chance yet.
+    `unscrubbed` holds the volumes whose scrub is overdue, and from when each is reported.
+    `scrub_scan_wall_s` is the wall-clock time of the scan that found them.
 
     `maintained` holds the `until_s` of each node's maintenance, and when it was first seen.
     """
@@ -46,5 +46,6 @@ class WorkHistory:
     dropouts: dict[tuple[VolumeId, int, DiskId], _Times] = field(default_factory=dict)
     stuck: dict[ExtentId, tuple[int, float]] = field(default_factory=dict)
     next_scrub_scan_s: float = 0.0
-    unscrubbed: dict[VolumeId, bool] = field(default_factory=dict)
+    scrub_scan_wall_s: float = 0.0
+    unscrubbed: dict[VolumeId, float] = field(default_factory=dict)
     maintained: dict[NodeId, tuple[float, float]] = field(default_factory=dict)

@@ -156,11 +156,16 @@ def _covered_s(volume: Volume) -> float:
     return volume.scrub_covered_s or _last_scrub_s(volume)
 
 
+def _overdue_after_s(context: PlanningContext) -> float:
+    interval_s = context.policy.scrub_interval_s
+    return interval_s + max(interval_s, AGAIN_S)
+
+
 def overdue_scrubs(context: PlanningContext, volumes: Iterable[Volume]) -> list[Volume]:
     """Returns those of the volumes that have missed two scheduled scrubs."""
-    if not (interval_s := context.policy.scrub_interval_s):
+    if not context.policy.scrub_interval_s:
         return []
-    oldest_s = context.wall_s - interval_s - max(interval_s, AGAIN_S)
+    oldest_s = context.wall_s - _overdue_after_s(context)
     return [
         volume
         for volume in volumes
@@ -174,12 +179,20 @@ def overdue_scrubs(context: PlanningContext, volumes: Iterable[Volume]) -> list[
 
 
 def find_overdue_scrubs(context: PlanningContext) -> None:
-    """Scans all volumes occasionally, because `status` does not examine those at rest."""
+    """Scans all volumes occasionally, because `status` does not examine those at rest.
+
+    A volume that was already too old in the previous scan, but exempt, gets a day for its scrub: it
+    has just got a second copy or its first attachment, or the interval has changed.
+    """
     history = context.history
     if context.monotonic_s >= history.next_scrub_scan_s:
         history.next_scrub_scan_s = context.monotonic_s + _OVERDUE_SCAN_S
-        found = overdue_scrubs(context, context.records.volumes.values())
-        history.unscrubbed = {each.id: each.id in history.unscrubbed for each in found}
+        known, history.unscrubbed = history.unscrubbed, {}
+        oldest_s = history.scrub_scan_wall_s - _overdue_after_s(context)
+        for volume in overdue_scrubs(context, context.records.volumes.values()):
+            wait_s = AGAIN_S if _covered_s(volume) < oldest_s else _OVERDUE_SCAN_S
+            history.unscrubbed[volume.id] = known.get(volume.id, context.monotonic_s + wait_s)
+        history.scrub_scan_wall_s = context.wall_s
 
 
 def _is_start_hour(context: PlanningContext) -> bool:
