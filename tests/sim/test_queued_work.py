@@ -219,6 +219,9 @@ async def test_a_lack_of_space_mentions_the_wipe(cluster: SimCluster) -> None:
     assert "MiB are being wiped" in (await problems(cluster))["cluster-lacks-space"]
     with pytest.raises(NoSpaceError, match="MiB are being wiped"):
         await cluster.create("v", size_bytes)
+    explained = await cluster.ask(requests.ExplainPlacement(size_bytes=size_bytes))
+    assert "MiB are being wiped" in explained.reason
+    assert explained.hint.startswith("wait for the wipe")
 
 
 @pytest.mark.long

@@ -37,6 +37,7 @@ from vastskyd.manager.rules.hosts.disks import flush_notes
 from vastskyd.manager.rules.hosts.maintenance import maintenance_note, maintenance_notes
 from vastskyd.manager.rules.legs.transport_changes import count_transports
 from vastskyd.manager.state import alignment
+from vastskyd.manager.state.absences import with_wipes
 from vastskyd.manager.state.context import (
     PlanningContext,
     disk_named,
@@ -446,10 +447,11 @@ def explain_placement(context: PlanningContext, request: ExplainPlacement) -> Pl
     largest = format_largest_size(found.largest_bytes)
     fits = f"{what} fit; the largest that fits now is {largest}"
     data_legs = LAYOUTS[layout].data_legs(copies)
+    error = None if found.error is None else with_wipes(context, found.error)
     return Placement(
-        fits=found.error is None,
-        reason=fits if found.error is None else found.error.message + class_note(policy.disk_class),
-        hint="" if found.error is None else found.error.hint,
+        fits=error is None,
+        reason=fits if error is None else error.message + class_note(policy.disk_class),
+        hint="" if error is None else error.hint,
         disks=tuple(verdicts),
         largest_bytes=found.largest_bytes,
         data_legs=data_legs if policy.parity_legs else 0,

@@ -153,11 +153,16 @@ def wiping_note(context: PlanningContext) -> str:
     return note if size_bytes else ""
 
 
+def with_wipes(context: PlanningContext, error: NoSpaceError) -> NoSpaceError:
+    if note := wiping_note(context):
+        return NoSpaceError(error.message + note, hint=f"wait for the wipe; or {error.hint}")
+    return error
+
+
 def with_absences(context: PlanningContext, error: NoSpaceError) -> NoSpaceError:
     """Returns the error with the space that was not counted: what is being wiped, and what is on
     absent hosts, or else on missing disks."""
-    if note := wiping_note(context):
-        error = NoSpaceError(error.message + note, hint=f"wait for the wipe; or {error.hint}")
+    error = with_wipes(context, error)
     nodes = absent_nodes(context)
     if not nodes:
         return _with_missing_disk(context, error)
