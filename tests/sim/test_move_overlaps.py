@@ -246,3 +246,16 @@ async def test_cancelled_move_never_detaches(cluster: SimCluster, source: str) -
     result = await ctl(cluster, f"job cancel {job.id}")
     assert (f"cannot return to {SOURCE}" in result.output) == (source == "is-down"), result.output
     await until_on(cluster, FIRST if source == "is-down" else SOURCE, 120)
+
+
+@simulated(lambda: three_hosts(hosts=5))
+async def test_volume_move_is_refused_without_a_recovery_quorum(cluster: SimCluster) -> None:
+    """The leg works without its vastskyd, but cannot get a new epoch."""
+    await must(cluster, "volume create v 8M --copies 1")
+    store = (await cluster.volume("v")).segments[0].legs[0].node
+    head, target = sorted({"n3", "n4", "n5"} - {store})[-2:]
+    await must(cluster, f"volume attach v {head}")
+    cluster.world.kill_daemon(store, 600)
+    await asyncio.sleep(20)
+    assert "too few in-sync legs" in (await ctl(cluster, f"volume move v {target}")).output
+    assert await cluster.checker.write(head, "v", 1)

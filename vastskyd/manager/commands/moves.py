@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from vastskyd.manager.commands.uses import not_attached
 from vastskyd.manager.commands.volumes import check_attachable
 from vastskyd.manager.rules.attachment.attach import attach_on, begin_detach, begin_move
+from vastskyd.manager.rules.attachment.hand_over_checks import quorum_obstacle
 from vastskyd.manager.rules.attachment.head_choice import Vacancy, destination
 from vastskyd.manager.rules.attachment.move_state import failed_attempt, has_arrived, move_of
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
@@ -57,6 +58,11 @@ def _check_movable(context: PlanningContext, volume: Volume, on: Attachment, hea
         raise UnreachableError(
             f"the head of volume {volume.name}, {on.head}, is unreachable",
             hint=f"fence it: `vastskyctl volume failover {volume.name} {head.id}`",
+        )
+    if not volume.shared and (why := quorum_obstacle(context, volume)):
+        raise BusyError(
+            f"volume {volume.name} stays on {on.head}: {why}",
+            hint=f"`vastskyctl volume show {volume.name}` lists its legs",
         )
 
 

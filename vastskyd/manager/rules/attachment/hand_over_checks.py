@@ -31,6 +31,11 @@ def hand_over_obstacle(context: PlanningContext, volume: Volume, target: NodeId)
         return f"{on.head} has not confirmed that write-back has ended"
     if (pool := pool_report(context, volume)) is not None and pool.condition is PoolCondition.FULL:
         return "its writes wait for space in its pool"
+    return quorum_obstacle(context, volume)
+
+
+def quorum_obstacle(context: PlanningContext, volume: Volume) -> str:
+    """Returns why no head could attach the volume again, shared or not; empty if one could."""
     for segment in required_segments(volume):
         committed = recovery_set(segment)
         need = recovery_quorum(len(committed), segment.parity, in_doubt=segment.in_doubt)
