@@ -147,3 +147,11 @@ def test_scheduler_uses_capacities_only_if_they_are_published(cluster: Sandbox) 
     assert tracking() == {False}
     cluster.run(f"{command('helm upgrade')} {command('--set storageCapacity')}")
     assert tracking() == {True}
+
+
+def test_a_class_can_be_removed_with_null() -> None:
+    render = command("helm install").replace("install", "template --kube-version=1.34.0", 1)
+    with sandbox() as box:
+        found = box.run(f"{render} --set storageClass=null,shareClass=null")
+    assert "kind: CSIDriver" in found
+    assert "kind: StorageClass" not in found

@@ -10,7 +10,7 @@ spec:
 {{- if (.Values.shareClass).addresses }}
 {{- $classes = append $classes .Values.shareClass }}
 {{- end }}
-{{- range $classes }}
+{{- range compact $classes }}
 {{- if .name }}
 ---
 apiVersion: storage.k8s.io/v1
