@@ -23,7 +23,7 @@ REQUIRED = {
     " readlink realpath rm rmdir sleep stat tee timeout touch",
     ("findutils", "findutils"): "find xargs",
     ("grep", "grep"): "grep",
-    ("util-linux", "util-linux"): "blkid blockdev fallocate fsck fstrim nsenter unshare",
+    ("util-linux", "util-linux"): "blkid blockdev fallocate fsck fstrim nsenter prlimit unshare",
     ("mount", "util-linux"): "losetup mount umount",
     ("e2fsprogs", "e2fsprogs"): "e2fsck mkfs.ext4 resize2fs tune2fs",
     ("iproute2", "iproute"): "ip ss",
@@ -46,7 +46,9 @@ BESIDE_THEIR_CALLERS = {"refuse-removal", "vastskyd", "vastsky-csi", "vastsky-li
 DEBIAN_INSTALLERS = {"apt-mark", "deb-systemd-invoke", "dpkg", "dpkg-query"}
 DEBIAN_ESSENTIAL = {"bash", "coreutils", "dash", "findutils", "grep", "util-linux"}
 
-WRAPPERS = {"command", "env", "exec", "nsenter", "setpriv", "timeout", "unshare", "xargs"}
+WRAPPERS = {
+    "command", "env", "exec", "nsenter", "prlimit", "setpriv", "timeout", "unshare", "xargs",
+}  # fmt: skip
 
 
 @cache

@@ -49,3 +49,10 @@ def test_no_unit_of_a_served_volume_starts_with_a_shell() -> None:
     served = [path for path in UNITS.glob("*@.service") if "/served/" in path.read_text()]
     for path in (*served, UNITS / "vastsky-leases.service"):
         assert not re.search(r"^Exec\w+=\S*\b(ba)?sh ", path.read_text(), re.M), path.name
+
+
+def test_no_server_starts_through_env() -> None:
+    """Rust's env(1) may fork, so that systemd ignores the server's readiness and signals env."""
+    for path in UNITS.glob("*.service"):
+        if "\nType=oneshot\n" not in (text := path.read_text()):
+            assert not re.search(r"^ExecStart=\S*\benv ", text, re.M), path.name
