@@ -4,14 +4,32 @@ from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 
+import pytest
 import pytest_asyncio
 
 from tests.contract.lab_world import LabWorld, aside
 from tests.contract.md_fixtures import BLOCK, OTHER, UUID, Stack
-from tests.contract.pool_fixtures import CIPHER, NAME, SIZE, make_cipher, make_pooled, unlocked
+from tests.contract.pool_fixtures import (
+    CIPHER,
+    KEY,
+    NAME,
+    SIZE,
+    VOLUME,
+    make_cipher,
+    make_pooled,
+    patiently,
+    unlocked,
+)
+from vastskyd.head.observer import observe
+from vastskyd.head.planning.observed import ObservedUse
+from vastskyd.head.planning.uses import missing_flushes, plan_use
 from vastskyd.kernel.md import superblock
-from vastskyd.model.device_names import extent_dm_name, extent_dm_uuid
-from vastskyd.model.ids import ExtentId
+from vastskyd.model.cluster.keys import id_of_key
+from vastskyd.model.cluster.records import Encryption
+from vastskyd.model.device_names import BaseName, UseName, extent_dm_name, extent_dm_uuid
+from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.state.crypt_state import CryptSpec
+from vastskyd.model.state.use_state import UseSpec
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, MIB
 from vastskyd.ports.devicemapper import LinearTarget
 from vastskyd.ports.thin_pools import PoolTable
@@ -128,3 +146,43 @@ async def test_pool_passes_flushes_to_new_legs(world: LabWorld, disk: str) -> No
         await legs.pools.ensure_pool(NAME, table, new=True)
         passes.append(await gets_flushes((await legs.pools.pool_status(NAME)).device))
     assert passes == [False, True]
+
+
+async def settled(world: LabWorld, spec: UseSpec) -> ObservedUse:
+    """Runs the plans of a use on its head, until one is empty."""
+    name = UseName(spec.volume, spec.number)
+    for _ in range(4):
+        observed = await observe(world.kernel)
+        seen, base = observed.uses.get(name) or ObservedUse(name), observed.volumes[spec.volume]
+        actions = plan_use(spec, seen, base, (), reloads=missing_flushes(seen, base)).actions
+        if not actions:
+            return seen
+        for action in actions:
+            await action.run(world.kernel)
+    raise AssertionError(f"still planned: {actions}")
+
+
+@pytest.mark.parametrize("kind", ["linear", "crypt"])
+async def test_shared_volume_passes_flushes_to_its_first_pool(
+    world: LabWorld, disk: str, kind: str
+) -> None:
+    await set_cache(disk, "write through")
+    await world.kernel.crypt.store_key(KEY)
+    crypt = CryptSpec(key_id=id_of_key(KEY), format=True, sector_bytes=512)
+    spec = UseSpec(
+        volume=VOLUME, number=1, name="shared", size_bytes=SIZE, attached=True, head=NodeId("h"),
+        epoch=1, encryption=Encryption.NONE, crypt=crypt if kind == "crypt" else None,
+    )  # fmt: skip
+    legs, base = await make_pooled(world), BaseName(VOLUME, 1)
+    names = base.dm_name(), base.dm_uuid()
+    await world.kernel.dm.ensure_linear(*names, (LinearTarget(disk, 0, SIZE),), public=True)
+    use = await settled(world, spec)
+    assert use.link is not None
+    assert use.top is not None
+    await patiently(lambda: legs.pools.write_metadata(NAME, legs.table(), SIZE))
+    await legs.pools.ensure_pool(NAME, legs.table(), new=False)
+    await legs.pools.ensure_thin(*names, NAME, 0, SIZE, writable=True)
+    assert [await gets_flushes(each.device) for each in (use.link, use.top)] == [False, False]
+    async with world.opened(use.top.device):
+        await settled(world, spec)
+    assert [await gets_flushes(each.device) for each in (use.link, use.top)] == [True, True]

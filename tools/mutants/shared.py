@@ -106,6 +106,13 @@ MUTANTS = (
         f"{_FAULTS}read_ahead_that_a_suspended_leg_fails_is_not_an_error",
     ),
     _shared(
+        "snapshot-before-reloads",
+        "the first snapshot is created while the head's own use still drops flushes",
+        "vastskyd/head/uses.py",
+        ("self._reloading.add(spec.volume)", "pass"),
+        "tests/sim/test_shared_flushes.py::test_first_snapshot_waits_for_the_reloads",
+    ),
+    _shared(
         "old-server-survives",
         "a write that is sent again can be overtaken by its first attempt",
         "vastskyd/transports/nbd/use_servers.py",

@@ -414,8 +414,9 @@ def _link(device: DmDevice, status: MultipathStatus) -> ObservedLink:
     path, condition = status.paths[0] if status.paths else ("", PathCondition.FAILED)
     failed = condition is PathCondition.FAILED
     return ObservedLink(
-        device.device, path, failed, status.queues_io, device.size_bytes, device.suspended
-    )
+        device.device, path, failed, status.queues_io, device.size_bytes, device.suspended,
+        device.misses_flushes,
+    )  # fmt: skip
 
 
 def _clone_sources(devices: tuple[DmDevice, ...]) -> dict[VolumeId, dict[str, int]]:
@@ -449,6 +450,7 @@ def _volume(name: VolumeDeviceName | CipherName, device: DmDevice) -> ObservedVo
         size_bytes=device.size_bytes,
         suspended=device.suspended,
         for_guest=isinstance(name, VolumeDeviceName) and name.for_guest,
+        misses_flushes=device.misses_flushes,
     )
 
 

@@ -444,6 +444,7 @@ class HeadRole:
                 plan = plan_spec(attached, observed, failures, (), awaited=awaited).detaching()
             else:
                 plan = plan_spec(spec, observed, failures, users, awaited=awaited)
+            plan = self._uses.amend(spec.id, plan)
             self._recovery.look(spec, observed)
             plan = self._masks.amend(spec, self._recovery.amend(spec.id, plan), observed, failures)
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):

@@ -10,6 +10,7 @@ import msgspec
 
 from vastskyd.head.legs.connections import retry_pause_s
 from vastskyd.head.planning.actions import DeviceAction, Disconnect, UnmapVolume
+from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.encryption import MapCrypt
 from vastskyd.head.planning.observed import (
     ObservedDevices,
@@ -17,12 +18,20 @@ from vastskyd.head.planning.observed import (
     ObservedUse,
     ObservedVolume,
 )
-from vastskyd.head.planning.use_actions import CreateUse, PassErrors, RetryLink, SetUpLink
+from vastskyd.head.planning.use_actions import (
+    CreateUse,
+    PassErrors,
+    ReloadLink,
+    ReloadUse,
+    RetryLink,
+    SetUpLink,
+)
 from vastskyd.head.planning.uses import (
     Connection,
     Reconnect,
     UsePlan,
     choose_path,
+    missing_flushes,
     plan_removal,
     plan_use,
 )
@@ -55,6 +64,9 @@ class _Work:
 
     `is_paused`: a leg below the link may be suspended. That fails read-ahead, and with it the
     link's path. Such a failure `is_excused`: it is no error of the volume.
+
+    Of the `missing_flushes`, `reloads` still need a reload, and `reloaded` have had theirs. That is
+    not repeated if it has no effect.
     """
 
     acting: asyncio.Task[None] | None = None
@@ -66,6 +78,8 @@ class _Work:
     is_paused: bool = False
     is_excused: bool = False
     cut: set[Connection] = field(default_factory=set)
+    reloads: set[str] = field(default_factory=set)
+    reloaded: set[str] = field(default_factory=set)
     users: tuple[str, ...] = ()
     problem: VastskyError | None = None
 
@@ -101,6 +115,7 @@ class Uses:
         self._clock = clock
         self._changed = changed
         self._work: dict[UseName, _Work] = {}
+        self._reloading: set[VolumeId] = set()
         self.statuses: dict[VolumeId, UseStatus] = {}
 
     async def stop(self) -> None:
@@ -119,6 +134,11 @@ class Uses:
             if name.volume == volume and work.acting is not None
             for action in work.actions
         )
+
+    def amend(self, volume: VolumeId, plan: Plan) -> Plan:
+        """Postpones a volume's snapshots while the last look found its use dropping flushes. After
+        a snapshot, a write is durable only when a flush has committed the thin metadata."""
+        return plan.without_steps() if volume in self._reloading else plan
 
     def begin_pass(self) -> None:
         """Forgets finished tasks. It precedes the observation, which then shows their effects."""
@@ -144,6 +164,7 @@ class Uses:
             self._remove(observed.uses.get(name) or ObservedUse(name))
         waiting = {name.volume for name in revoked if name in self._work}
         self.statuses = without(self.statuses, observed.scope)
+        self._reloading.clear()
         for name, spec in wanted.items():
             if spec.volume not in waiting:  # else an earlier use still has the device's name
                 seen = observed.uses.get(name) or ObservedUse(name)
@@ -152,7 +173,9 @@ class Uses:
                 work.note_pause(seen.link, is_paused=is_paused or spec.volume in suspended)
                 status = self._follow(spec, seen, bases.get(spec.volume))
                 self.statuses[spec.volume] = status
-                if status.condition is not UseCondition.ACTIVE or work.tasks():
+                if work.reloads and spec.volume in bases:  # a missing base may await a pool's step
+                    self._reloading.add(spec.volume)
+                if status.condition is not UseCondition.ACTIVE or work.tasks() or work.reloads:
                     waiting.add(spec.volume)
         return waiting
 
@@ -176,10 +199,14 @@ class Uses:
         if choose_path(spec, seen, base) is None:
             work.retried_s = -math.inf
         work.cut &= {(path.device, path.name) for path in seen.paths}
+        missing = missing_flushes(seen, base) if spec.attached else set()
+        work.reloaded &= missing
+        work.reloads = missing - work.reloaded
         has_retried = now_s - work.retried_s < _RETRY_MEMORY_S
         plan = plan_use(
             spec, seen, base, work.cut,
             has_retried=has_retried, is_paused=work.is_paused, users=work.users,
+            reloads=work.reloads,
         )  # fmt: skip
         status = _explained(plan, work)
         self._begin(work, seen, plan.actions)
@@ -210,6 +237,8 @@ class Uses:
         if isinstance(action, UnmapVolume) and not action.force:
             return await self._unmap(work, action)
         await action.run(self._kernel)
+        if isinstance(action, ReloadLink | ReloadUse):
+            work.reloaded.add(action.path)
         if isinstance(action, Disconnect):
             work.cut |= {(p.device, p.name) for p in seen.paths if p.device == action.device}
         elif isinstance(action, RetryLink) and not work.is_excused:

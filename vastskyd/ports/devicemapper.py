@@ -30,7 +30,11 @@ class LinearTarget(msgspec.Struct, frozen=True):
 
 class DmDevice(msgspec.Struct, frozen=True):
     """A device of vastskyd. `device` is /dev/dm-N, and `slaves` has the kernel names of the devices
-    below it. `named` is False while /dev/vastsky/NAME does not point to a volume's device."""
+    below it. `named` is False while /dev/vastsky/NAME does not point to a volume's device.
+
+    `misses_flushes` is set only for a base or a link: it has a write cache, but a device that maps
+    it drops flushes and FUA. Ensuring that device again reloads its table.
+    """
 
     name: str
     uuid: str
@@ -40,6 +44,7 @@ class DmDevice(msgspec.Struct, frozen=True):
     slaves: tuple[str, ...]
     suspended: bool = False
     named: bool = True
+    misses_flushes: bool = False
 
 
 class PathCondition(StrEnum):

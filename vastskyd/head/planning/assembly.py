@@ -50,7 +50,7 @@ from vastskyd.head.planning.observed import (
     ObservedSegment,
     kernel_name,
 )
-from vastskyd.head.planning.pool_actions import ThinDeviceError
+from vastskyd.head.planning.pool_actions import TakeStep, ThinDeviceError, WriteCloneMetadata
 from vastskyd.head.planning.pools import (
     first_bytes,
     plain_bytes,
@@ -99,6 +99,11 @@ class Plan(msgspec.Struct, frozen=True):
     def with_pool(self, **members: object) -> "Plan":
         pool = self.status and self.status.pool
         return self._with(pool=pool and msgspec.structs.replace(pool, **members))
+
+    def without_steps(self) -> "Plan":
+        """Returns the plan without the steps of the volume's pool, such as snapshots."""
+        kept = (a for a in self.actions if not isinstance(a, TakeStep | WriteCloneMetadata))
+        return msgspec.structs.replace(self, actions=tuple(kept))
 
     def detaching(self) -> "Plan":
         """Returns the plan with a status that says that the volume is being detached."""

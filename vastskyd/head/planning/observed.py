@@ -47,7 +47,7 @@ class ObservedVolume(msgspec.Struct, frozen=True):
 
     `broken_off`: it was abandoned while in use, so all of its I/O fails. `named`: its link in
     /dev/vastsky exists. `below` holds the kernel names of its underlying devices. `suspended`: its
-    writes wait.
+    writes wait. `misses_flushes` is as in DmDevice.
     """
 
     dm_name: str
@@ -61,6 +61,7 @@ class ObservedVolume(msgspec.Struct, frozen=True):
     size_bytes: int = 0
     suspended: bool = False
     for_guest: bool = False
+    misses_flushes: bool = False
 
     @property
     def is_base(self) -> bool:
@@ -82,6 +83,7 @@ class ObservedLink(msgspec.Struct, frozen=True):
     queues_io: bool
     size_bytes: int
     suspended: bool = False
+    misses_flushes: bool = False
 
     def uses(self, device: str) -> bool:
         return self.path == kernel_name(device)

@@ -17,6 +17,10 @@ class SetUpLink(DeviceAction, frozen=True):
         await kernel.dm.ensure_leg(self.name, (self.path,), self.size_bytes)
 
 
+class ReloadLink(SetUpLink, frozen=True):
+    """Reloads a link that drops the flushes for its path."""
+
+
 class SuspendLink(DeviceAction, frozen=True):
     """Suspends a link whose path is gone, until SetUpLink or FailLink. Otherwise dm-multipath would
     occupy a CPU with resubmitting its queued I/O (__multipath_queue_bio in drivers/md/dm-mpath.c).
@@ -79,6 +83,17 @@ class MapUse(DeviceAction, frozen=True):
 
 class CreateUse(MapUse, frozen=True):
     """Creates that device, and waits until it can be opened by its name."""
+
+
+class ReloadUse(DeviceAction, frozen=True):
+    """Repeats the `mapping` of the device that programs use, because that device or its alignment
+    filter drops the flushes for the link at `path`."""
+
+    path: str
+    mapping: DeviceAction
+
+    async def run(self, kernel: Kernel) -> None:
+        await self.mapping.run(kernel)
 
 
 class FailBase(DeviceAction, frozen=True):

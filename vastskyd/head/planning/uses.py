@@ -28,6 +28,8 @@ from vastskyd.head.planning.use_actions import (
     FailLink,
     MapUse,
     PassErrors,
+    ReloadLink,
+    ReloadUse,
     RemoveLink,
     RetryLink,
     SetUpLink,
@@ -67,6 +69,14 @@ def base_for_uses(spec: VolumeSpec, observed: ObservedDevices) -> ObservedVolume
     return base if observed.epochs(spec.id) == {spec.epoch} else None
 
 
+def missing_flushes(seen: ObservedUse, base: ObservedVolume | None) -> set[str]:
+    """Returns those of the base and the link whose flushes the use's next device above drops."""
+    if seen.link is None or seen.top is None:
+        return set()
+    below = (seen.link, base) if base and seen.link.uses(base.device) else (seen.link,)
+    return {each.device for each in below if each.misses_flushes}
+
+
 def plan_use(
     spec: UseSpec,
     seen: ObservedUse,
@@ -76,10 +86,12 @@ def plan_use(
     has_retried: bool = False,
     is_paused: bool = False,
     users: tuple[str, ...] = (),
+    reloads: Container[str] = (),
 ) -> UsePlan:
     """Plans the next actions. `base` is given on the head, and `cut` are the connections that were
     disconnected. `has_retried`: the path has recently returned an error. `is_paused`: the base
-    may fail read-ahead. `users` had the device open when a detach was last tried."""
+    may fail read-ahead. `users` had the device open when a detach was last tried. `reloads`
+    are the `missing_flushes` that still need a reload."""
     link, top = seen.link, seen.top
     is_broken = link is not None and not link.path
     if is_broken or (top is None and not spec.attached):
@@ -98,6 +110,8 @@ def plan_use(
         actions.append(UnmapVolume(top.dm_name, force=False))
     elif link is not None and works and not actions:
         actions += _plan_top(spec, seen, link)
+        if path is not None and not (actions or is_paused):  # a reload waits for I/O in flight
+            actions += _plan_reload(spec, seen, link, path, reloads)
     status = _status(spec, seen, _condition(spec, top, users, works=works), users)
     return UsePlan(tuple(actions), status, _reconnect(spec, seen, path))
 
@@ -160,7 +174,20 @@ def _plan_link(
     return []
 
 
-def _plan_top(spec: UseSpec, seen: ObservedUse, link: ObservedLink) -> list[DeviceAction]:
+def _plan_reload(
+    spec: UseSpec, seen: ObservedUse, link: ObservedLink, path: _Path, reloads: Container[str]
+) -> list[DeviceAction]:
+    """Reloads the lowest device that drops flushes, so that it inherits the cache flags."""
+    if path.device in reloads:
+        return [ReloadLink(seen.name.link(), path.device, link.size_bytes)]
+    if link.device in reloads:
+        return [ReloadUse(link.device, each) for each in _plan_top(spec, seen, link, reload=True)]
+    return []
+
+
+def _plan_top(
+    spec: UseSpec, seen: ObservedUse, link: ObservedLink, *, reload: bool = False
+) -> list[DeviceAction]:
     top, dm_name = seen.top, volume_dm_name(spec.name)
     for_guest = (top or spec).for_guest
     if spec.crypt is not None:
@@ -168,12 +195,13 @@ def _plan_top(spec: UseSpec, seen: ObservedUse, link: ObservedLink) -> list[Devi
         # The head refuses discards unless the volume has a pool.
         table = CryptTable(link.device, size_bytes, spec.crypt.key_id, discards=True)
         wanted = MapCrypt(dm_name, seen.name.dm_uuid(for_guest=for_guest), table)
-        return plan_crypt(spec.crypt, wanted, None if top is None or top.broken_off else top)
+        mapped = None if top is None or top.broken_off else top
+        return plan_crypt(spec.crypt, wanted, mapped, reload=reload)
     if top is not None and top.dm_name != dm_name:
         return [RenameVolume(top.dm_name, dm_name)]
     if top is None or top.broken_off or not top.usable:
         return [CreateUse(seen.name, dm_name, link.device, link.size_bytes, for_guest)]
-    if top.suspended or top.size_bytes != link.size_bytes:
+    if reload or top.suspended or top.size_bytes != link.size_bytes:
         return [MapUse(seen.name, dm_name, link.device, link.size_bytes, for_guest)]
     return []
 

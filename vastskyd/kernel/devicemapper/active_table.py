@@ -16,15 +16,15 @@ from vastskyd.kernel.devicemapper.name_conflicts import taken
 _SWAP = Flag.NOFLUSH | Flag.SKIP_LOCKFS
 
 
-def ensure(name: str, uuid: str, table: tuple[Target, ...], udev: UdevFlag) -> str:
+def ensure(name: str, uuid: str, table: tuple[Target, ...], udev: UdevFlag, below: str = "") -> str:
     """Activates the device with this table, skipping steps that are already done.
 
     A leg whose queueing was stopped lacks queue_if_no_path, so its table is reloaded, which also
-    reinstates its failed paths.
+    reinstates its failed paths. So is that of a device that drops the flushes for `below`.
     """
     answer = created(name, uuid)
     have = read(name) if answer.flags & Flag.ACTIVE_PRESENT else ()
-    if not tables.same(table, have):
+    if not tables.same(table, have) or (below and drops_flushes(answer.minor, below)):
         swap(name, table, udev)
     elif answer.flags & Flag.SUSPEND:
         ioctl.call(Command.DEV_SUSPEND, name, udev=udev)
@@ -67,11 +67,18 @@ def below_crypt(name: str) -> str:
 
 
 def drops_flushes(minor: int, below: str) -> bool:
-    """Returns whether a device drops the flushes and FUA that /dev/dm-N below it needs. It inherits
+    """Returns whether a device drops the flushes and FUA that one below it needs. It inherits
     the cache flags only with a new table (drivers/md/dm-table.c, dm_table_set_restrictions)."""
     names = (f"dm-{minor}", Path(below).name)
     modes = [sysfs.attribute(sysfs.BLOCK / name / "queue" / "write_cache") for name in names]
     return modes == ["write through", "write back"]
+
+
+def misses_flushes(kernel_name: str) -> bool:
+    """Returns whether any device that maps this one drops the flushes and FUA that it needs."""
+    holders = sysfs.names(f"{sysfs.BLOCK}/{kernel_name}/holders")
+    minors = (int(name.removeprefix("dm-")) for name in holders if name.startswith("dm-"))
+    return any(drops_flushes(minor, kernel_name) for minor in minors)
 
 
 def _table(name: str) -> ioctl.Answer:

@@ -128,7 +128,7 @@ def _device_of(row: Target) -> str:
 
 def _ensure_part(below: str, part: str, table: tuple[Target, ...]) -> str:
     name = FilterName(_dm(below, "name"))
-    return active_table.ensure(name.dm_name(part), name.dm_uuid(part), table, ioctl.INTERNAL)
+    return active_table.ensure(name.dm_name(part), name.dm_uuid(part), table, ioctl.INTERNAL, below)
 
 
 def remove_filter(dm_name: str) -> None:

@@ -30,6 +30,7 @@ from vastskyd.kernel.devicemapper.ioctl import Command, Flag
 from vastskyd.model.device_names import (
     FILTER_UUID_PREFIX,
     UUID_PREFIX,
+    BaseName,
     ChangeName,
     LegName,
     LinkName,
@@ -292,8 +293,9 @@ def _ensure_linear(
     if filters:
         table = alignment.with_filters(table)
     udev = ioctl.udev_flags(uuid) if public else ioctl.INTERNAL
-    device = active_table.ensure(name, uuid, table, udev)
-    if public and UseName.parse(uuid) is None:  # a use leaves that to the head
+    is_use = UseName.parse(uuid) is not None
+    device = active_table.ensure(name, uuid, table, udev, targets[0].device if is_use else "")
+    if public and not is_use:  # a use leaves that to the head
         _refuse_discards(device)
     return device
 
@@ -428,6 +430,7 @@ def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevi
         return None
     kernel_name = f"dm-{minor}"
     directory = f"{sysfs.BLOCK}/{kernel_name}"
+    is_below_use = bool(BaseName.parse(uuid) or LinkName.parse(uuid))
     return DmDevice(
         name=name,
         uuid=uuid,
@@ -437,4 +440,5 @@ def _device(name: str, minor: int, answer: ioctl.Answer | None = None) -> DmDevi
         slaves=alignment.slaves(kernel_name),
         suspended=suspended,
         named=not links.has(name) or links.is_made(name, f"/dev/{kernel_name}"),
+        misses_flushes=is_below_use and active_table.misses_flushes(kernel_name),
     )

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.devicemapper import active_table, ioctl, tables
 from vastskyd.kernel.devicemapper.ioctl import Command, Flag
-from vastskyd.model.device_names import LegName, MultipathName, SplitName
+from vastskyd.model.device_names import LegName, LinkName, MultipathName, SplitName
 from vastskyd.ports.devicemapper import MultipathStatus, PathCondition
 
 # A sequence lock for each device: its number is odd while it is being suspended or resumed.
@@ -18,8 +18,9 @@ _set_ups: dict[str, int] = {}
 
 def ensure(name: MultipathName, paths: tuple[str, ...], size_bytes: int) -> str:
     table = tables.leg(tuple(sysfs.device_number(path) for path in paths), size_bytes)
+    below = paths[0] if isinstance(name, LinkName) else ""
     with _changing(name.dm_name()):
-        return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL)
+        return active_table.ensure(name.dm_name(), name.dm_uuid(), table, ioctl.INTERNAL, below)
 
 
 @contextmanager

@@ -182,6 +182,10 @@ class Block:
         """Returns the devices of its device-mapper table."""
         return ()
 
+    def has_cache(self) -> bool:
+        """Returns whether sysfs would show "write back". Flushes are passed on in any case."""
+        return True
+
     def in_flight(self) -> "set[asyncio.Task[object]]":
         """Returns the requests that are in flight on this host's disks."""
         return set()

@@ -217,11 +217,8 @@ class FakeMedia:
 
 
 class DiskBlock(Block):
-    """A disk in a host.
-
-    Its I/O completes immediately and is therefore atomic. Only a slow disk queues requests, and
-    these are lost with the power.
-    """
+    """A disk in a host. Its I/O completes immediately and is therefore atomic. Only a slow disk
+    queues requests, and these are lost with the power."""
 
     def __init__(self, kernel: KernelState, name: str, media: FakeMedia) -> None:
         super().__init__(kernel, name, media.size_bytes)
@@ -239,6 +236,9 @@ class DiskBlock(Block):
         self.order = asyncio.Lock()
         self.wipe_order = asyncio.Lock()
         self._wipes: dict[asyncio.Event, range] = {}
+
+    def has_cache(self) -> bool:
+        return bool(self.media.cache or self.media.disabled_cache)
 
     @property
     def stable_path(self) -> str:

@@ -75,7 +75,11 @@ class FakeCrypt(FakeDm):
             wanted = CipherTable(ranges, volume_key, table.discards)
             if block is None:
                 self._ensure(name, uuid, wanted, table.size_bytes)
-            elif block.table != wanted or block.size_bytes != table.size_bytes or block.suspended:
+            elif (
+                (block.table, block.size_bytes) != (wanted, table.size_bytes)
+                or block.suspended
+                or block.drops_flushes()
+            ):
                 what, swap = f"set up {name}", self._swap(block, wanted, table.size_bytes)
                 await self._kernel.call(what, swap, CALL_TIMEOUT_S, exclusive_key=f"dm:{name}")
         await self._linked(name)

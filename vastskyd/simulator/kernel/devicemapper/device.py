@@ -36,6 +36,7 @@ from vastskyd.simulator.kernel.nbd import NbdBlock
 from vastskyd.simulator.loop import Signal
 
 _READS = (Op.READ, Op.READ_META, Op.HOLE)
+_BELOW_USES = (f"{UUID_PREFIX}BASE-", f"{UUID_PREFIX}LINK-")
 
 
 class ErrorTable:
@@ -60,6 +61,7 @@ class DmBlock(Block):
         self._on_paths = 0
         self._shown: DmDevice | None = None
         self._is_named = False
+        self._has_cache = False
 
     @property
     def named(self) -> bool:
@@ -81,11 +83,26 @@ class DmBlock(Block):
         below = self.below()[0] if isinstance(self.table, CipherTable) else self
         return below if isinstance(below, DmBlock) else self
 
+    def has_cache(self) -> bool:
+        return self._has_cache
+
+    def drops_flushes(self) -> bool:
+        return not self._has_cache and any(block.has_cache() for block in self.below())
+
+    def _misses_flushes(self) -> bool:
+        return (
+            self._has_cache
+            and self.uuid.startswith(_BELOW_USES)
+            and any(self in b.below() and not b.has_cache() for b in self.kernel.blocks.values())
+        )
+
     def shown(self) -> DmDevice:
         """Returns the device's description, which is cached because it is read constantly."""
-        users, seen = len(self.users), self._shown
-        now = (users, self.dm_name, self.named, self._suspended)
-        if seen is None or (seen.open_count, seen.name, seen.named, seen.suspended) != now:
+        users, seen, misses = len(self.users), self._shown, self._misses_flushes()
+        now = (users, self.dm_name, self.named, self._suspended, misses)
+        if seen is None or now != (
+            seen.open_count, seen.name, seen.named, seen.suspended, seen.misses_flushes
+        ):  # fmt: skip
             seen = self._shown = DmDevice(
                 name=self.dm_name,
                 uuid=self.uuid,
@@ -95,6 +112,7 @@ class DmBlock(Block):
                 slaves=tuple(below.name for below in self.below()),
                 suspended=self._suspended,
                 named=self.named,
+                misses_flushes=misses,
             )
         return seen
 
@@ -116,6 +134,8 @@ class DmBlock(Block):
         self.table = table
         self.size_bytes = size_bytes
         self._shown = None
+        is_thin = isinstance(table, ThinTable)
+        self._has_cache = is_thin or any(block.has_cache() for block in self.below())
         for block in self.below():
             block.open(self.label)
         for block in old:

@@ -7,9 +7,11 @@ from contextlib import suppress
 from vastskyd.model.device_names import (
     BaseName,
     LegName,
+    LinkName,
     MaskName,
     MultipathName,
     SplitName,
+    UseName,
     extent_dm_name,
     name_when_abandoned,
 )
@@ -107,10 +109,16 @@ class FakeDm:
         size_bytes = sum(target.length_bytes for target in targets)
         if block is None:
             self._ensure(name, uuid, table, size_bytes)
-        elif block.table != table or block.size_bytes != size_bytes:
+        elif block.table != table or block.size_bytes != size_bytes or self._needs_reload(block):
             what, key = f"set up {name}", f"dm:{name}"
             swap = self._swap(block, table, size_bytes)
             await self._kernel.call(what, swap, CALL_TIMEOUT_S, exclusive_key=key)
+
+    @staticmethod
+    def _needs_reload(block: DmBlock) -> bool:
+        """Returns whether a use's device or link is reloaded even with an unchanged table."""
+        is_of_use = UseName.parse(block.uuid) or LinkName.parse(block.uuid)
+        return bool(is_of_use) and block.drops_flushes()
 
     def _present(self, name: str) -> DmBlock:
         block = self._named(name)
@@ -172,6 +180,7 @@ class FakeDm:
         """
         table = block.table
         same = isinstance(table, MultipathTable) and table.queues_io and table.paths == paths
+        same = same and not FakeDm._needs_reload(block)
         return same and block.size_bytes == size_bytes and not block.suspended
 
     def supports_masks(self) -> bool:
