@@ -156,7 +156,7 @@ def test_a_short_outage_gets_an_all_clear(cluster: FakeCluster, hook: Hook) -> N
     assert hook.poll(10) == ["node-unreachable"]
     assert hook.poll(70) == ["node-unreachable-resolved"]
     sent = json.loads(hook.program.with_suffix(".json").read_text())
-    assert (sent["severity"], sent["message"]) == ("info", "resolved: 'é | earlier: 'é")
+    assert (sent["severity"], sent["message"]) == ("info", "resolved: 'é")
 
 
 def test_no_all_clear_while_problems_may_be_hidden(
@@ -210,9 +210,9 @@ def test_lost_legs_share_a_notification(cluster: FakeCluster, hook: Hook) -> Non
     assert hook.poll() == []
 
 
-@pytest.mark.parametrize(("kind", "delay_s"), [("volume-degraded", 3600), ("volume-stalled", 0)])
+@pytest.mark.parametrize("kind", ["volume-degraded", "volume-stalled"])
 def test_volumes_share_a_notification_and_its_all_clear(
-    cluster: FakeCluster, hook: Hook, monkeypatch: pytest.MonkeyPatch, kind: str, delay_s: float
+    cluster: FakeCluster, hook: Hook, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     def sent(names: str, now_s: float) -> list[str]:
         one = views.Problem(kind=kind, severity=Severity.WARNING, message="")
@@ -223,8 +223,7 @@ def test_volumes_share_a_notification_and_its_all_clear(
 
     assert (sent("abc", 0), sent("c", 100), sent("", 200)) == ([kind], [], [f"{kind}-resolved"])
     assert json.loads(hook.program.with_suffix(".json").read_text())["subject"] == "a"
-    early, late = sent("b", 300), sent("b", 400 + delay_s)
-    assert (early, late) == (([], [kind]) if delay_s else ([kind], []))
+    assert sent("b", 300) == [kind]
 
 
 def test_held_events_outlast_a_restart(cluster: FakeCluster, hook: Hook) -> None:
@@ -238,6 +237,18 @@ def test_held_events_outlast_a_restart(cluster: FakeCluster, hook: Hook) -> None
     assert hook.poll() == []
 
 
+def test_the_warnings_of_an_incident_outlast_a_restart(
+    cluster: FakeCluster, hook: Hook, problems: Callable[..., None]
+) -> None:
+    problems(**{"disk-missing": "error"})
+    assert (hook.poll(0), hook.poll(60)) == ([], ["disk-missing"])
+    problems(**{"disk-missing": "error", "volume-degraded": "warning"})
+    assert (hook.poll(70), hook.poll(130)) == ([], [])
+    problems()
+    hook.restart()
+    assert hook.poll(140) == ["volume-degraded"]
+
+
 def test_an_incident_combines_its_warnings_but_not_its_errors(
     cluster: FakeCluster, hook: Hook, problems: Callable[..., None]
 ) -> None:
@@ -249,14 +260,14 @@ def test_an_incident_combines_its_warnings_but_not_its_errors(
     problems(**warnings, stalled="error")
     cluster.events += [event(1001, cause), event(1002, "head-fenced"), event(1003, cause)]
     assert hook.poll(10) == [cause]
-    assert hook.message() == "'é | currently: manager-away|x | earlier: 'é"
-    assert [hook.poll(now_s) for now_s in (70, 900, 910)] == [["stalled"], [], [cause]]
+    assert hook.message() == "'é | currently: manager-away|x | earlier: 'é | earlier: 'é"
+    assert hook.poll(70) == ["stalled"]
     problems(**warnings, stalled="error", **{"volume-degraded": "warning"})
-    times_s = (1000, 80_000, 90_000, 200_000)
+    times_s = (100, 900, 910, 200_000)
     assert [hook.poll(now_s) for now_s in times_s] == [[], [], [cause], []]
+    assert "volume-degraded" in hook.message()
     problems(stalled="error", **{"volume-degraded": "warning"})
     assert hook.poll(201_000) == [f"{cause}-resolved"]
-    assert "currently: volume-degraded" in hook.message()
     assert (hook.poll(202_000), hook.poll(205_000)) == ([], ["volume-degraded"])
 
 
@@ -267,16 +278,3 @@ def test_an_undelivered_problem_is_sent_again(
     assert [len(hook.poll(now_s)) for now_s in (0, 60, 3000)] == [0, 2, 0]
     hook.program.write_text(PROGRAM.replace("exit 1", "exit 0"))
     assert (hook.poll(4000), hook.poll(9000)) == (["fails"], [])
-
-
-def test_a_warning_that_returns_during_an_incident_is_sent_again(
-    cluster: FakeCluster, hook: Hook, problems: Callable[..., None]
-) -> None:
-    cause, late = {"disk-missing": "error"}, {"backup-late": "warning"}
-    problems(**cause, **late)
-    assert [hook.poll(now_s) for now_s in (0, 60)] == [[], ["disk-missing"]]
-    problems(**cause)
-    assert hook.poll(1000) == []
-    problems(**cause, **late)
-    assert [hook.poll(now_s) for now_s in (200_000, 200_060)] == [[], ["disk-missing"]]
-    assert "currently: backup-late" in hook.message()

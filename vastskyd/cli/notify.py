@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
@@ -10,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from vastskyd.cli.client import Client
+from vastskyd.cli.incidents import CAUSES, EFFECTS, Incident, Key
 from vastskyd.cli.new_file import new_file
 from vastskyd.cli.output.text import cell, say
 from vastskyd.cli.time_limit import run_timeout
@@ -27,28 +28,17 @@ _CURSOR_MAX_BYTES = 4096
 # These events begin the problem of the same kind, which may end before the next poll.
 _BEGINNINGS = ("node-unreachable", "disk-missing", "disk-slow", "disk-hung")
 # One failure causes these for hours, as writes or repairs reach further segments and volumes.
-_PACED = ("leg-lost", "head-fenced", "mending-ended", "volume-degraded")
+_PACED = ("leg-lost", "mending-ended")
 PACE_S = 3600.0
 # One failure causes these events for many segments or volumes at once.
 _COMBINED = (
-    *_PACED, "attach-failed", "backup-failed", "cache-lost", "leg-damaged", "mending-failed",
-    "move-failed", "sector-repaired", "snapshot-failed", "standby-failed", "use-revoked",
+    "attach-failed", "backup-failed", "cache-lost", "leg-damaged", "mending-failed", "move-failed",
+    "sector-repaired", "snapshot-failed", "standby-failed",
 )  # fmt: skip
-# An incident lasts from the notification of one of these problems until its all-clear.
-_CAUSES = ("node-unreachable", "disk-missing", "disk-failed", "disk-hung", "manager-away")
-# During an incident, these warnings are only added to the notifications of its cause.
-_EFFECTS = (
-    *_PACED, "backup-late", "failover-missing", "manager-away", "manager-changed",
-    "rebuild-lacks-space", "use-revoked",
-)  # fmt: skip
-_CAUSE_WAIT_S = 2 * LASTING_S  # heads notice a failure before the manager does
-SUMMARY_S = 900.0  # by default, the rebuild has begun by then
-_SUMMARY_AGAIN_S = 86_400.0
+_CAUSE_WAIT_S = 2 * LASTING_S  # a head loses a leg before the manager knows why
 _QUOTED_MAX = 20
 _HELD_MAX = 10_000
 
-_Key = tuple[str, str]
-"""The kind and subject of a problem or an event."""
 _Cursor = tuple[int, float]
 """An event's number and time. Numbers are reused after the database was restored or rebuilt."""
 
@@ -57,16 +47,14 @@ class Notifier:
     def __init__(self, program: Path, wanted: requests.ListEvents, file: Path | None) -> None:
         self._program, self._wanted, self._file = program.absolute(), wanted, file
         self._cursor: _Cursor | None = None
-        self._problems: dict[_Key, Event] = {}
-        self._since_s: dict[_Key, float] = {}
+        self._problems: dict[Key, Event] = {}
+        self._since_s: dict[Key, float] = {}
         # The problems that were sent: their notification, and when each was last seen.
-        self._open: dict[_Key, tuple[Event, float]] = {}
+        self._open: dict[Key, tuple[Event, float]] = {}
         # By kind: when the next notification may be sent, and the events that wait for it.
         self._next_s: dict[str, float] = {}
-        self._held: dict[str, list[Event]] = {}
-        # When the incident's next summary may be sent, and the problems that it has mentioned.
-        self._summary_s = 0.0
-        self._mentioned: set[_Key] = set()
+        self._waiting: dict[str, list[Event]] = {}
+        self._incidents: dict[Key, Incident] = {}
         with suppress(OSError), program.open("rb") as script:
             if (first := script.readline(256)).startswith(b"#!") and first.endswith(b"\r\n"):
                 hint = f"convert it: `sed -i 's/\\r$//' {program}`"
@@ -81,7 +69,7 @@ class Notifier:
             raise InvalidError(message, hint="name a file that does not exist yet") from None
         self._saved = self._load_held()
         for event in self._saved:
-            self._held.setdefault(event.kind, []).append(event)
+            self._waiting.setdefault(event.kind, []).append(event)
 
     def run(self) -> None:
         with Client(may_start=False) as client:
@@ -97,10 +85,11 @@ class Notifier:
         say(f"{self._program} accepted a test notification")
 
     def poll(self, client: Client, now_s: float) -> None:
-        is_complete, events = False, []
+        is_answered, is_complete, events = False, False, []
         try:
             events = self._new_events(client)
             found = client.ask(requests.ShowStatus(brief=True), views.ClusterStatus).worst_problems
+            is_answered = True
             is_complete = len(found) < views.WORST_MAX or found[-1].severity is Severity.INFO
         except VastskyError as error:
             kind, message = "cluster-unreachable", f"{os.uname().nodename}: {error.message}"
@@ -109,8 +98,8 @@ class Notifier:
         problems = {(each.kind, each.subject): each for each in found if each.severity in levels}
         self._problems = {key: _event(p.severity, *key, p.message) for key, p in problems.items()}
         self._since_s = {key: self._since_s.get(key, now_s) for key in problems}
-        if is_complete:  # a problem that has ended is new when it returns
-            self._mentioned.intersection_update(problems)
+        if is_answered:
+            self._follow_incidents(events, found, now_s, is_complete=is_complete)
         self._send_events(events, now_s)
         self._send_problems(problems.values(), now_s)
         for key, (sent, seen_s) in list(self._open.items()):
@@ -120,61 +109,129 @@ class Notifier:
                 self._open[key] = sent, now_s
             elif now_s - seen_s >= LASTING_S:
                 self._resolve(key, now_s)
-        self._send_summary(now_s)
-        self._send_held(now_s)
+        for incident in list(self._incidents.values()):
+            if is_answered and not self._lasts(incident):
+                self._end(incident, now_s)
+            elif incident.is_summary_due(now_s) or len(incident.held) >= _HELD_MAX:
+                self._send_summary(incident, now_s)
+        self._send_waiting(now_s)
         self._save_held()
 
     # --- problems -------------------------------------------------------------------------
 
-    def _is_unsent(self, key: _Key, now_s: float) -> bool:
-        return key not in self._open and now_s - self._since_s[key] >= LASTING_S
+    def _has_lasted(self, key: Key, now_s: float) -> bool:
+        return now_s - self._since_s[key] >= LASTING_S
+
+    def _is_unclaimed(self, key: Key) -> bool:
+        is_effect = any(key in each.problems for each in self._incidents.values())
+        return key not in self._open and not is_effect
 
     def _send_problems(self, problems: Iterable[views.Problem], now_s: float) -> None:
         groups: dict[tuple[str, Severity, str], list[Event]] = {}
-        for each in sorted(problems, key=lambda p: (p.kind in _EFFECTS, p.kind not in _CAUSES)):
-            if self._is_unsent(key := (each.kind, each.subject), now_s):
+        for each in sorted(problems, key=lambda p: p.kind not in CAUSES):
+            if self._is_unclaimed(key := (each.kind, each.subject)) and self._has_lasted(
+                key, now_s
+            ):
                 own = "" if each.subject_type is views.SubjectType.VOLUME else each.subject
                 groups.setdefault((each.kind, each.severity, own), []).append(self._problems[key])
         for group in groups.values():
-            if self._may_send(group[0].kind, now_s):
-                self._report(group, now_s)
+            self._report(group, now_s)
 
-    def _resolve(self, key: _Key, now_s: float) -> None:
+    def _resolve(self, key: Key, now_s: float) -> None:
         """Problems that were sent together get one all-clear, when the last of them has ended."""
         sent, _ = self._open.pop(key)
         if any(_key(other) == _key(sent) for other, _ in self._open.values()):
             return
         message = f"resolved: {sent.message}"
         all_clear = _event(Severity.INFO, f"{sent.kind}-resolved", sent.subject, message)
-        if sent.kind in _CAUSES:
-            self._send_with_effects(all_clear)
-            self._next_s |= dict.fromkeys(_EFFECTS, now_s + PACE_S)  # resyncs and backups catch up
-        else:
+        incident = self._incidents.get(key)
+        if incident is None:
             self._send(all_clear)
+            return
+        for each in incident.problems.keys() & self._problems.keys():
+            self._hold(incident, each)
+        if incident.held and incident.summaries_left() > 0:
+            self._send_summary(incident, now_s)
+        self._send_with_held(incident, all_clear)
+        self._end(incident, now_s)
 
     # --- incidents ------------------------------------------------------------------------
 
-    def _cause(self) -> Event | None:
-        """Returns the notification of the latest incident that has not ended."""
-        causes = [sent for sent, _ in self._open.values() if sent.kind in _CAUSES]
-        return causes[-1] if causes else None
+    def _follow_incidents(
+        self,
+        events: list[Event],
+        found: Sequence[views.Problem],
+        now_s: float,
+        *,
+        is_complete: bool,
+    ) -> None:
+        """Opens incidents, and assigns to them the problems that they explain."""
+        causes = [key for key in (*map(_key, events), *self._problems) if key[0] in CAUSES]
+        for key in sorted(causes, key=lambda each: each[0] in EFFECTS):
+            if not self._is_unclaimed(key):
+                continue
+            if not self._incident_of(key, now_s):
+                self._incidents.setdefault(key, Incident(key, now_s))
+            elif key in self._incidents:
+                self._end(self._incidents[key], now_s)
+        for each in self._incidents.values():
+            each.observe(found, now_s, is_complete=is_complete)
+            for key in each.problems.keys() - self._problems.keys() if is_complete else ():
+                del each.problems[key]  # it is new when it returns
+        for key in filter(self._is_unclaimed, self._problems):
+            if incident := self._incident_of(key, now_s):
+                incident.problems[key] = False
+        for each in self._incidents.values():
+            for key in self._problems:
+                if key in each.problems and self._has_lasted(key, now_s):
+                    self._hold(each, key)
 
-    def _send_summary(self, now_s: float) -> None:
+    def _incident_of(self, key: Key, now_s: float) -> Incident | None:
+        """Returns the latest incident that explains the warning."""
+        return next((i for i in reversed(self._incidents.values()) if i.explains(key, now_s)), None)
+
+    def _hold(self, incident: Incident, problem: Key) -> None:
+        if not incident.problems[problem]:
+            incident.problems[problem] = True
+            incident.held.append(self._problems[problem])
+
+    def _lasts(self, incident: Incident) -> bool:
+        return incident.key in self._problems or incident.key in self._open
+
+    def _end(self, incident: Incident, now_s: float) -> None:
+        """What it has not sent is sent separately. So are its problems that last another hour."""
+        del self._incidents[incident.key]
+        unsent = {_key(each) for each in incident.held}
+        for key in incident.problems.keys() - unsent if incident.sent else ():
+            self._since_s[key] = now_s + PACE_S  # resyncs and backups catch up
+        for event in incident.held:
+            if event.number or _key(event) not in self._problems:
+                self._waiting.setdefault(event.kind, []).append(event)
+
+    def _send_summary(self, incident: Incident, now_s: float) -> None:
         """It has the cause's kind and subject, so that the cause's all-clear applies to it."""
-        if (cause := self._cause()) is None or now_s < self._summary_s:
-            return
-        new = (key for key in self._problems.keys() - self._mentioned if key[0] in _EFFECTS)
-        if self._held or any(self._is_unsent(key, now_s) for key in new):
-            is_sent = self._send_with_effects(_event(cause.severity, *_key(cause), cause.message))
-            self._summary_s = now_s + (_SUMMARY_AGAIN_S if is_sent else PACE_S)
+        cause = incident.sent or incident.held[0]
+        if self._send_with_held(incident, _event(cause.severity, *_key(cause), cause.message)):
+            incident.count_summary(now_s)
+        else:
+            incident.summary_s = now_s + PACE_S
 
-    def _send_with_effects(self, event: Event) -> bool:
-        kinds = {*_EFFECTS} - {event.kind}
-        current = [each for each in self._problems.values() if each.kind in kinds]
+    def _send_with_held(self, incident: Incident, event: Event) -> bool:
+        """All but an all-clear also list the incident's other current problems."""
+        unsent, is_clear = {_key(each) for each in incident.held}, event.severity is Severity.INFO
+        keys = unsent & incident.problems.keys() if is_clear else incident.problems.keys()
+        current = [each for key, each in self._problems.items() if key in keys]
+        earlier: dict[str, list[Event]] = {}
+        for each in incident.held:
+            if each.number or _key(each) not in self._problems:
+                earlier.setdefault(each.kind, []).append(each)
         parts = [event.message, *([f"currently: {_quoted(current)}"] if current else [])]
-        parts += [f"earlier: {_quoted(each)}" for each in self._held.values()]
-        if is_sent := self._send(msgspec.structs.replace(event, message=" | ".join(parts))):
-            self._held, self._mentioned = {}, set(map(_key, current))
+        parts += [f"earlier: {_quoted(each)}" for each in earlier.values()]
+        severity = _worst([event, *current, *incident.held])
+        sent = msgspec.structs.replace(event, severity=severity, message=" | ".join(parts))
+        if is_sent := self._send(sent):
+            incident.held = []
+            incident.problems |= dict.fromkeys(map(_key, current), True)
         return is_sent
 
     # --- events ---------------------------------------------------------------------------
@@ -195,38 +252,48 @@ class Notifier:
         groups: dict[tuple[str, Severity], list[Event]] = {}
         for event in events:
             groups.setdefault((event.kind, event.severity), []).append(event)
+            if event.kind == "leg-lost" and event.kind not in self._waiting:
+                due_s = max(self._next_s.get(event.kind, 0), now_s + _CAUSE_WAIT_S)
+                self._next_s[event.kind] = due_s
+            if event.kind in EFFECTS:
+                self._waiting.setdefault(event.kind, []).append(event)
+        self._assign_waiting(now_s)
         for event in events:
             kind = event.kind
             group = groups.pop((kind, event.severity), []) if kind in _COMBINED else [event]
+            incident = self._incidents.get(_key(event))
             # Each new leader reports an absent host again.
-            is_repeated = kind == "node-unreachable" and _key(event) in self._open
-            if group and (kind in _EFFECTS or is_repeated):
-                if kind in _EFFECTS and kind not in self._held:
-                    self._next_s[kind] = max(self._next_s.get(kind, 0), now_s + _CAUSE_WAIT_S)
-                self._held.setdefault(kind, []).extend(group)
-            elif group:
+            if kind == "node-unreachable" and incident and incident.sent:
+                incident.held.append(event)
+            elif group and kind not in EFFECTS:
                 self._report(group, now_s)
             self._save_held()
             self._advance((event.number, event.time_s))
 
-    def _send_held(self, now_s: float) -> None:
-        for kind in list(self._held):
-            is_due = not self._cause() and self._may_send(kind, now_s)
-            if kind in self._held and (is_due or len(self._held[kind]) >= _HELD_MAX):
-                self._report(self._held.pop(kind), now_s)
+    def _assign_waiting(self, now_s: float) -> None:
+        waiting, self._waiting = self._waiting, {}
+        for event in chain(*waiting.values()):
+            if incident := self._incident_of(_key(event), now_s):
+                incident.held.append(event)
+            else:
+                self._waiting.setdefault(event.kind, []).append(event)
 
-    def _may_send(self, kind: str, now_s: float) -> bool:
-        return now_s >= self._next_s.get(kind, now_s) and not (kind in _EFFECTS and self._cause())
+    def _send_waiting(self, now_s: float) -> None:
+        self._assign_waiting(now_s)  # an incident may have ended
+        for kind, events in list(self._waiting.items()):
+            if now_s >= self._next_s.get(kind, now_s) or len(events) >= _HELD_MAX:
+                self._report(self._waiting.pop(kind), now_s)
 
     def _report(self, events: list[Event], now_s: float) -> None:
         """Sends one notification for events of one kind. If that fails, lasting problems among them
         are sent again later."""
-        sent = msgspec.structs.replace(events[0], message=_quoted(events))
+        sent = msgspec.structs.replace(events[0], severity=_worst(events), message=_quoted(events))
         if sent.kind in _PACED:
             self._next_s[sent.kind] = now_s + PACE_S
-        if sent.kind in _CAUSES:
-            self._summary_s = now_s + SUMMARY_S
-        is_sent = self._send_with_effects(sent) if sent.kind in _CAUSES else self._send(sent)
+        incident = self._incidents.get(_key(sent))
+        is_sent = self._send_with_held(incident, sent) if incident else self._send(sent)
+        if incident and is_sent:
+            incident.begin(sent, now_s)
         for key in map(_key, events):
             if not is_sent:
                 self._since_s[key] = now_s + PACE_S
@@ -253,7 +320,8 @@ class Notifier:
             return []
 
     def _save_held(self) -> None:
-        if (held := list(chain(*self._held.values()))) != self._saved:
+        of_incidents = (each.held for each in self._incidents.values())
+        if (held := list(chain(*self._waiting.values(), *of_incidents))) != self._saved:
             self._saved = held
             _write(self._held_file(), held)
 
@@ -275,12 +343,16 @@ class Notifier:
         return run_timeout(argv, PROGRAM_LIMIT_S + _KILL_AFTER_S, line, env=variables)
 
 
-def _key(event: Event) -> _Key:
+def _key(event: Event) -> Key:
     return event.kind, event.subject
 
 
+def _worst(events: list[Event]) -> Severity:
+    return max((each.severity for each in events), key=list(Severity).index)
+
+
 def _quoted(events: list[Event]) -> str:
-    firsts: dict[_Key, str] = {}
+    firsts: dict[Key, str] = {}
     for each in events:
         firsts.setdefault(_key(each), each.message)
     quoted = list(firsts.values())[:_QUOTED_MAX]
