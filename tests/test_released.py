@@ -533,7 +533,8 @@ def test_a_manager_of_the_release_reads_todays_records(
             volume["attachment"].pop("origin", None)  # it only guides the choice of heads
             volume["attachment"].pop("history", None)  # an older manager tries no further head
     for event in written["events"].values():
-        del event["user"]  # an older manager does not show it, and never rewrites an event
+        # An older manager does not show these, and never rewrites an event.
+        del event["user"], event["cause"]
     read = released_program(version, program, cluster_backup(state))
     # A manager that lacks a disk's class or flush latency takes it from the disk's metadata again.
     dropped = lost([written, written], read)

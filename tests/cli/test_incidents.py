@@ -17,7 +17,7 @@ DISK, HOST = "disk-missing:d1", "node-unreachable:n3"
 
 
 class Site:
-    """Problems and events are written as KIND:SUBJECT, which is also their message."""
+    """Problems and events are written as KIND:SUBJECT:CAUSE, which is also their message."""
 
     def __init__(self) -> None:
         self.mailbox, self.now_s, self.counted = Mailbox(), 0.0, 0
@@ -28,7 +28,9 @@ class Site:
     def poll(self, *problems: str, events: str = "", after_s: float = 10) -> list[str]:
         self.now_s += after_s
         for each in map(self._problem, events.split()):
-            members = {name: getattr(each, name) for name in ("severity", "kind", "subject")}
+            members = {
+                name: getattr(each, name) for name in ("severity", "kind", "subject", "cause")
+            }
             number = next(self._numbers)
             self._events.append(Event(number=number, time_s=1, message=each.message, **members))
         found = tuple(map(self._problem, problems))[: views.WORST_MAX]
@@ -41,7 +43,7 @@ class Site:
         return self.poll(*problems, after_s=after_s) + self.poll(*problems, after_s=60)
 
     def _problem(self, text: str) -> views.Problem:
-        kind, _, subject = text.partition(":")
+        kind, subject, cause, *_ = f"{text}::".split(":")
         is_volume = subject.startswith("v")
         return views.Problem(
             kind=kind,
@@ -49,6 +51,7 @@ class Site:
             message=text,
             subject_type=views.SubjectType.VOLUME if is_volume else views.SubjectType.CLUSTER,
             subject=subject,
+            cause=cause,
             volumes=self.counted if text in (DISK, HOST) else 0,
         )
 
@@ -143,3 +146,29 @@ def test_a_long_outage_sends_five_notifications_with_all_warnings(volumes: int) 
     expected = ["manager-changed", "leg-lost:v90", "leg-lost:v86", "head-fenced:v91"]
     expected += ["backup-late:v1"] * (volumes < views.WORST_MAX)
     assert [each for each in expected if each not in site.warned()] == []
+
+
+@pytest.mark.parametrize("volumes", [6, 30])
+def test_failures_with_one_cause_send_five_notifications(volumes: int) -> None:
+    site, failed = Site(), [f"backup-failed:v{number}:nas" for number in range(volumes)]
+    for number, each in enumerate(failed, 1):
+        sent = site.poll(*failed[:number], events=each, after_s=DAY_S / 2)
+        assert sent or number > 1
+    for other in ("backup-failed:v0:far", "backup-failed:v1", "snapshot-failed:v2"):
+        assert site.poll(*failed, events=other) == [other.partition(":")[0]]
+        site.mailbox.received.pop()
+    for number in range(volumes):
+        site.last(*failed[number + 1 :], after_s=HOUR_S)
+    kinds = [each.kind for each in site.mailbox.received]
+    assert kinds == [*["backup-failed"] * 4, "backup-failed-resolved"]
+    assert site.mailbox.received[-1].severity is Severity.INFO
+    assert all(each in site.warned() for each in failed[:20])
+
+
+def test_a_backup_that_is_never_retried_does_not_hide_later_outages() -> None:
+    stale, *others = (f"backup-failed:v{number}:nas" for number in range(3))
+    site = during(stale)
+    for _ in range(4):
+        assert site.poll(stale, others[0], events=others[0]) == ["backup-failed"]
+        assert site.poll(stale, *others, events=others[1]) == []
+        assert site.last(stale) == ["backup-failed"]

@@ -8,7 +8,7 @@ from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.records import Severity
 
 Key = tuple[str, str]
-"""The kind and subject of a problem or an event."""
+"""The kind of a problem or an event, and its `cause` or else its subject."""
 
 _HOST_CAUSES = ("node-unreachable", "manager-away")
 CAUSES = (*_HOST_CAUSES, "disk-missing", "disk-failed", "disk-hung")
@@ -48,6 +48,9 @@ class Incident:
     """The problems that follow from it, and whether each is held or was sent."""
     summaries: int = 0
     summary_s: float = 0.0
+    is_receding: bool = False
+    """One of the problems that share its cause has just ended."""
+    _subjects: frozenset[str] = frozenset()
     _has_outage: bool = False
     # At the previous poll and at this one, because an event may end its volume's problem.
     _impaired: tuple[_Volumes, _Volumes] = (_Volumes(), _Volumes())
@@ -65,7 +68,10 @@ class Incident:
         lacks_errors = not is_complete and found[-1].severity is Severity.ERROR
         self._impaired = self._impaired[1], _Volumes(impaired, has_more)
         self._stopped = self._stopped[1], _Volumes(stopped, bool(stopped) and lacks_errors)
-        self._has_outage |= bool(stopped)
+        self._has_outage |= bool(stopped) and self.key[0] in CAUSES
+        subjects = frozenset(each.subject for each in found if (each.kind, each.cause) == self.key)
+        self.is_receding = is_complete and bool(self._subjects - subjects)
+        self._subjects = subjects
 
     def explains(self, key: Key, now_s: float) -> bool:
         kind, subject = key
@@ -84,7 +90,8 @@ class Incident:
     def is_summary_due(self, now_s: float) -> bool:
         """The last of several summaries is kept for the incident's end."""
         is_allowed = not self.summaries or self.summaries_left() > 1
-        return bool(self.sent and self.held) and is_allowed and now_s >= self.summary_s
+        is_due = self.is_receding or (is_allowed and now_s >= self.summary_s)
+        return bool(self.sent and self.held) and is_due
 
     def count_summary(self, now_s: float) -> None:
         self.summaries, self.summary_s = self.summaries + 1, now_s + _SUMMARY_AGAIN_S

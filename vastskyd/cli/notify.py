@@ -95,13 +95,16 @@ class Notifier:
             kind, message = "cluster-unreachable", f"{os.uname().nodename}: {error.message}"
             found = (views.Problem(kind=kind, severity=Severity.ERROR, message=message),)
         levels = list(Severity)[list(Severity).index(self._wanted.severity) :]
-        problems = {(each.kind, each.subject): each for each in found if each.severity in levels}
-        self._problems = {key: _event(p.severity, *key, p.message) for key, p in problems.items()}
+        problems: dict[Key, list[views.Problem]] = {}
+        for each in found:
+            if each.severity in levels:
+                problems.setdefault(_key(each), []).append(each)
+        self._problems = {key: _as_event(group) for key, group in problems.items()}
         self._since_s = {key: self._since_s.get(key, now_s) for key in problems}
         if is_answered:
             self._follow_incidents(events, found, now_s, is_complete=is_complete)
         self._send_events(events, now_s)
-        self._send_problems(problems.values(), now_s)
+        self._send_problems((group[0] for group in problems.values()), now_s)
         for key, (sent, seen_s) in list(self._open.items()):
             is_grouped = sent.kind == "volume-degraded" and any(each.volumes for each in found)
             is_hidden = is_grouped or not (is_complete or sent.kind == "cluster-unreachable")
@@ -109,11 +112,14 @@ class Notifier:
                 self._open[key] = sent, now_s
             elif now_s - seen_s >= LASTING_S:
                 self._resolve(key, now_s)
+        lasting = {*map(_key, found), *self._open}
         for incident in list(self._incidents.values()):
-            if is_answered and not self._lasts(incident):
+            if is_answered and incident.key not in lasting:
                 self._end(incident, now_s)
             elif incident.is_summary_due(now_s) or len(incident.held) >= _HELD_MAX:
                 self._send_summary(incident, now_s)
+            if incident.is_receding:  # a further failure is news, even if an old one remains
+                incident.summaries, incident.summary_s, incident.is_receding = 0, now_s, False
         self._send_waiting(now_s)
         self._save_held()
 
@@ -129,10 +135,9 @@ class Notifier:
     def _send_problems(self, problems: Iterable[views.Problem], now_s: float) -> None:
         groups: dict[tuple[str, Severity, str], list[Event]] = {}
         for each in sorted(problems, key=lambda p: p.kind not in CAUSES):
-            if self._is_unclaimed(key := (each.kind, each.subject)) and self._has_lasted(
-                key, now_s
-            ):
-                own = "" if each.subject_type is views.SubjectType.VOLUME else each.subject
+            if self._is_unclaimed(key := _key(each)) and self._has_lasted(key, now_s):
+                is_volume = each.subject_type is views.SubjectType.VOLUME
+                own = each.cause if is_volume else each.subject
                 groups.setdefault((each.kind, each.severity, own), []).append(self._problems[key])
         for group in groups.values():
             self._report(group, now_s)
@@ -143,7 +148,9 @@ class Notifier:
         if any(_key(other) == _key(sent) for other, _ in self._open.values()):
             return
         message = f"resolved: {sent.message}"
-        all_clear = _event(Severity.INFO, f"{sent.kind}-resolved", sent.subject, message)
+        all_clear = _event(
+            Severity.INFO, f"{sent.kind}-resolved", sent.subject, message, sent.cause
+        )
         incident = self._incidents.get(key)
         if incident is None:
             self._send(all_clear)
@@ -166,7 +173,8 @@ class Notifier:
         is_complete: bool,
     ) -> None:
         """Opens incidents, and assigns to them the problems that they explain."""
-        causes = [key for key in (*map(_key, events), *self._problems) if key[0] in CAUSES]
+        signs = (*events, *self._problems.values())
+        causes = [_key(each) for each in signs if each.kind in CAUSES or each.cause]
         for key in sorted(causes, key=lambda each: each[0] in EFFECTS):
             if not self._is_unclaimed(key):
                 continue
@@ -195,9 +203,6 @@ class Notifier:
             incident.problems[problem] = True
             incident.held.append(self._problems[problem])
 
-    def _lasts(self, incident: Incident) -> bool:
-        return incident.key in self._problems or incident.key in self._open
-
     def _end(self, incident: Incident, now_s: float) -> None:
         """What it has not sent is sent separately. So are its problems that last another hour."""
         del self._incidents[incident.key]
@@ -211,7 +216,8 @@ class Notifier:
     def _send_summary(self, incident: Incident, now_s: float) -> None:
         """It has the cause's kind and subject, so that the cause's all-clear applies to it."""
         cause = incident.sent or incident.held[0]
-        if self._send_with_held(incident, _event(cause.severity, *_key(cause), cause.message)):
+        summary = msgspec.structs.replace(cause, number=0, time_s=time.time(), user="")
+        if self._send_with_held(incident, summary):
             incident.count_summary(now_s)
         else:
             incident.summary_s = now_s + PACE_S
@@ -249,9 +255,9 @@ class Notifier:
         return [e for e in events if e.number > number or (not is_same_log and e.time_s > time_s)]
 
     def _send_events(self, events: list[Event], now_s: float) -> None:
-        groups: dict[tuple[str, Severity], list[Event]] = {}
+        groups: dict[tuple[str, Severity, str], list[Event]] = {}
         for event in events:
-            groups.setdefault((event.kind, event.severity), []).append(event)
+            groups.setdefault((event.kind, event.severity, event.cause), []).append(event)
             if event.kind == "leg-lost" and event.kind not in self._waiting:
                 due_s = max(self._next_s.get(event.kind, 0), now_s + _CAUSE_WAIT_S)
                 self._next_s[event.kind] = due_s
@@ -260,11 +266,15 @@ class Notifier:
         self._assign_waiting(now_s)
         for event in events:
             kind = event.kind
-            group = groups.pop((kind, event.severity), []) if kind in _COMBINED else [event]
+            group = (
+                groups.pop((kind, event.severity, event.cause), [])
+                if kind in _COMBINED
+                else [event]
+            )
             incident = self._incidents.get(_key(event))
             # Each new leader reports an absent host again.
-            if kind == "node-unreachable" and incident and incident.sent:
-                incident.held.append(event)
+            if (event.cause or kind == "node-unreachable") and incident and incident.sent:
+                incident.held += group
             elif group and kind not in EFFECTS:
                 self._report(group, now_s)
             self._save_held()
@@ -343,8 +353,18 @@ class Notifier:
         return run_timeout(argv, PROGRAM_LIMIT_S + _KILL_AFTER_S, line, env=variables)
 
 
-def _key(event: Event) -> Key:
-    return event.kind, event.subject
+def _key(sign: Event | views.Problem) -> Key:
+    return sign.kind, sign.cause or sign.subject
+
+
+def _as_event(problems: list[views.Problem]) -> Event:
+    """Problems with the same key are one problem, which lasts as long as any of them."""
+    events = [_event(p.severity, p.kind, p.subject, p.message, p.cause) for p in problems]
+    return (
+        msgspec.structs.replace(events[0], message=_quoted(events))
+        if events[0].cause
+        else events[-1]
+    )
 
 
 def _worst(events: list[Event]) -> Severity:
@@ -352,9 +372,9 @@ def _worst(events: list[Event]) -> Severity:
 
 
 def _quoted(events: list[Event]) -> str:
-    firsts: dict[Key, str] = {}
+    firsts: dict[tuple[str, str], str] = {}
     for each in events:
-        firsts.setdefault(_key(each), each.message)
+        firsts.setdefault((each.kind, each.subject), each.message)
     quoted = list(firsts.values())[:_QUOTED_MAX]
     if more := len(events) - len(quoted):
         quoted.append(f"{more} more: see `vastskyctl events`")
@@ -369,7 +389,13 @@ def _write(name: str, value: object) -> None:
         say(f"cannot write {name}: {error.strerror}", err=True)
 
 
-def _event(severity: Severity, kind: str, subject: str, message: str) -> Event:
+def _event(severity: Severity, kind: str, subject: str, message: str, cause: str = "") -> Event:
     return Event(
-        number=0, time_s=time.time(), severity=severity, kind=kind, subject=subject, message=message
+        number=0,
+        time_s=time.time(),
+        severity=severity,
+        kind=kind,
+        subject=subject,
+        message=message,
+        cause=cause,
     )

@@ -233,7 +233,9 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
         known = self.records.nodes.get(node)
         return away_s >= patience_s or (away_s > 0 and known is not None and known.lost)
 
-    def event(self, severity: Severity, kind: str, subject: str, message: str) -> None:
+    def event(
+        self, severity: Severity, kind: str, subject: str, message: str, cause: str = ""
+    ) -> None:
         number = max(self.records.events, default=0) + 1
         self.records.put(
             Event(
@@ -243,6 +245,7 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
                 kind=kind,
                 subject=subject,
                 message=message,
+                cause=cause,
             )
         )
         while len(self.records.events) > EVENTS_MAX:

@@ -109,6 +109,7 @@ class BackupPlan(SparseRecord):
         "mismatch": 3,
         "mismatched": 3,
         "suspect_s": 4,
+        "cause": 7,
     }
 
     target: str
@@ -147,6 +148,8 @@ class BackupPlan(SparseRecord):
     """The last backup that differed from its snapshot."""
     suspect_s: PointInTime = 0.0
     """Backups from before this time may have been read from a corrupt leg."""
+    cause: str = ""
+    """The `Event.cause` of the last failure."""
 
 
 class RetainedBackups(SparseRecord):

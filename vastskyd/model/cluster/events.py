@@ -10,7 +10,7 @@ from vastskyd.model.record import PointInTime, Record
 class Event(Record):
     """An entry of the cluster's event log."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"user": 3}
+    ADDED: ClassVar[Mapping[str, int]] = {"user": 3, "cause": 7}
 
     number: int
     """The event's sequence number."""
@@ -26,3 +26,6 @@ class Event(Record):
     """A human-readable description of the event."""
     user: str = ""
     """The user whose request recorded the event, such as `root on head1`; otherwise empty."""
+    cause: str = ""
+    """An opaque value that events and problems of one kind share if they have the same cause;
+    empty if that is unknown."""

@@ -97,7 +97,7 @@ def fail_task(context: PlanningContext, task: BackupTask, error: VastskyError) -
             put_plan(context, task.volume, _with_next_time(context, plan))
     elif work.operation is Operation.BACK_UP:
         if volume is not None:
-            record_failure(context, volume, work.target, error)
+            record_failure(context, volume, work.target, error, _cause(context, task, volume))
     elif isinstance(error, DamagedError) and work.operation is not Operation.OPEN:
         if work.operation is Operation.RESTORE:
             source, damage = work.selector.partition("@")[0], error.message[:ERROR_LENGTH_MAX]
@@ -120,19 +120,27 @@ def _record_pruning(context: PlanningContext, task: BackupTask, member: str, why
         context.event(Severity.WARNING, "backup-prune-failed", task.volume, message)
 
 
+def _cause(context: PlanningContext, task: BackupTask, volume: Volume) -> str:
+    """Identifies a failure that other volumes may share: an error of the run on its target."""
+    status = run_status(context, task)
+    if status is None or not status.error_code or volume.lost_ranges:
+        return ""
+    return f"{task.work.target}/{status.error_code}"
+
+
 def record_failure(
-    context: PlanningContext, volume: Volume, target: str, error: VastskyError
+    context: PlanningContext, volume: Volume, target: str, error: VastskyError, cause: str = ""
 ) -> None:
     """Stores why a backup has failed. Retries that fail for the same reason write no event."""
     plan = results_of(context, volume.repository, target)
     why = "; ".join(filter(None, (error.message, error.hint)))[:ERROR_LENGTH_MAX]
     failed = msgspec.structs.replace(
-        plan, failures=plan.failures + 1, failed_s=context.wall_s, error=why
+        plan, failures=plan.failures + 1, failed_s=context.wall_s, error=why, cause=cause
     )
     put_plan(context, volume.id, failed)
     if why != plan.error:
         message = f"the backup of volume {volume.name} to {target} failed: {why}"
-        context.event(Severity.ERROR, "backup-failed", volume.id, message)
+        context.event(Severity.ERROR, "backup-failed", volume.id, message, cause)
 
 
 def record_result(context: PlanningContext, task: BackupTask, status: RunStatus) -> None:
@@ -211,6 +219,7 @@ def _backed_up(context: PlanningContext, task: BackupTask, status: RunStatus) ->
         failures=0,
         failed_s=0.0,
         error="",
+        cause="",
         maintained_s=context.wall_s if is_maintenance_due else plan.maintained_s or context.wall_s,
     )
     put_plan(context, task.volume, plan)

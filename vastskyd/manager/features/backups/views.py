@@ -162,11 +162,13 @@ def backup_problems(context: PlanningContext) -> Iterator[Problem]:
     rest."""
     for volume_id, plan in all_results(context):
         volume, name = owner_of(context.records, volume_id), _name(context, volume_id, plan)
-        for found in (
+        for kind, message, hint in (
             *_damage(name, volume_id, plan),
             *(_problems(context, volume, plan) if volume else ()),
         ):
-            yield _problem(volume, *found)
+            yield _problem(
+                volume, kind, message, hint, plan.cause if kind == "backup-failed" else ""
+            )
     for volume, origin in origins(context):
         yield from (_problem(volume, *each) for each in _origin_problems(context, volume, origin))
 
@@ -186,8 +188,8 @@ def _origin_problems(
         yield "standby-late", _age(context, volume.name, origin.made_s), hint
 
 
-def _problem(volume: Volume | None, kind: str, message: str, hint: str) -> Problem:
-    problem = Problem(kind=kind, severity=Severity.WARNING, message=message, hint=hint)
+def _problem(volume: Volume | None, kind: str, message: str, hint: str, cause: str = "") -> Problem:
+    problem = Problem(kind=kind, severity=Severity.WARNING, message=message, hint=hint, cause=cause)
     if volume is None:
         return problem
     return msgspec.structs.replace(

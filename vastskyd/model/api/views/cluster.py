@@ -23,7 +23,7 @@ class SubjectType(StrEnum):
 class Problem(Record):
     """A current problem that an administrator should know about."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"rebuild_start_s": 2, "reached_by": 4}
+    ADDED: ClassVar[Mapping[str, int]] = {"rebuild_start_s": 2, "reached_by": 4, "cause": 7}
 
     kind: str
     """The kind of problem, as a fixed identifier; vastskyd(8) lists them."""
@@ -45,6 +45,9 @@ class Problem(Record):
     """For an unreachable node: when its legs start, or started, to be rebuilt; else 0."""
     reached_by: str | None = None
     """For an unreachable node: a host that still reaches it, or empty. Absent before 0.6.0."""
+    cause: str = ""
+    """An opaque value that events and problems of one kind share if they have the same cause;
+    empty if that is unknown."""
 
     def is_among(self, selectors: Container[str]) -> bool:
         names = self.kind, f"{self.kind}:{self.subject}", f"{self.kind}:{self.about}"
