@@ -16,8 +16,9 @@ from tests.tiers import long_except
 from vastskyd.manager.rules.legs import scrub
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import FailureDomain, Layout, Role
-from vastskyd.model.errors import BusyError, NoSpaceError
+from vastskyd.model.errors import BusyError, DeviceError, NoSpaceError
 from vastskyd.model.units import MIB
+from vastskyd.storage.wiper import Wiper
 
 SLOW = replace(POLICY, sync_rate_max_kib_s=1024, rebuilds_per_disk=1)
 
@@ -222,6 +223,25 @@ async def test_a_lack_of_space_mentions_the_wipe(cluster: SimCluster) -> None:
     explained = await cluster.ask(requests.ExplainPlacement(size_bytes=size_bytes))
     assert "MiB are being wiped" in explained.reason
     assert explained.hint.startswith("wait for the wipe")
+
+
+@simulated(
+    lambda: SimCluster(1, all_roles(2, 1), policy=replace(POLICY, segment_max_bytes=1 << 30))
+)
+async def test_a_failing_wipe_promises_no_space(cluster: SimCluster) -> None:
+    size_bytes = (await cluster.status()).free_bytes // 2 - 10 * MIB
+    await cluster.create("v", size_bytes)
+    with patch.object(Wiper, "_wipe_chunk", side_effect=DeviceError("Input/output error")):
+        await cluster.delete("v")
+        await asyncio.sleep(130)
+        with pytest.raises(NoSpaceError) as refused:
+            await cluster.create("v", size_bytes)
+        for text in ((await problems(cluster))["cluster-lacks-space"], refused.value.message):
+            assert "will then be free" not in text
+            assert "wiping fails on n1:" in text
+        assert "wait for the wipe" not in refused.value.hint
+    await asyncio.sleep(130)
+    await cluster.create("v", size_bytes)
 
 
 @pytest.mark.long

@@ -1,5 +1,6 @@
 """Finds the hosts and disks that are unavailable, and names them in refusals and job messages."""
 
+from collections import Counter
 from collections.abc import Iterable
 
 from vastskyd.manager.state.context import PlanningContext, disk_name
@@ -18,7 +19,8 @@ from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.maintenance import NEVER_S, Maintenance
 from vastskyd.model.cluster.records import AttachmentState, Node, Volume
 from vastskyd.model.errors import ConflictError, NoSpaceError
-from vastskyd.model.ids import ExtentId, NodeId
+from vastskyd.model.ids import DiskId, ExtentId, NodeId
+from vastskyd.model.state.reported_state import ExtentCondition
 from vastskyd.model.units import format_size
 
 
@@ -138,24 +140,40 @@ def absence_hint(context: PlanningContext, nodes: list[NodeId]) -> str:
     return f"bring {join_names(nodes)} back online"
 
 
+def _wipes(context: PlanningContext) -> tuple[int, Counter[DiskId]]:
+    """Returns the released bytes that are being wiped, and by disk those whose wipe has failed."""
+    records, running_bytes, failed_bytes = context.records, 0, Counter[DiskId]()
+    for extent in map(records.extents.__getitem__, records.indexes.in_work):
+        if extent.state is not ExtentState.RELEASED or extent.disk not in records.indexes.online:
+            continue
+        if not context.takes_extents(node := records.disks[extent.disk].node):
+            continue
+        status = context.node_status[node].extents.get(extent.id)
+        if status is not None and status.condition is ExtentCondition.FAILED:
+            failed_bytes[extent.disk] += extent.length_bytes
+        else:
+            running_bytes += extent.length_bytes
+    return running_bytes, failed_bytes
+
+
 def wiping_note(context: PlanningContext) -> str:
     """Returns the suffix for a message about a lack of space. Wiping takes hours, during which the
     administrator would otherwise delete more volumes."""
-    records = context.records
-    size_bytes = sum(
-        extent.length_bytes
-        for each in records.indexes.in_work
-        if (extent := records.extents[each]).state is ExtentState.RELEASED
-        and extent.disk in records.indexes.online
-        and context.takes_extents(records.disks[extent.disk].node)
-    )
-    note = f" ({format_size(size_bytes)} are being wiped, and will then be free)"
-    return note if size_bytes else ""
+    running_bytes, failed_bytes = _wipes(context)
+    notes = []
+    if running_bytes:
+        notes.append(f"{format_size(running_bytes)} are being wiped, and will then be free")
+    if failed_bytes:
+        names = join_names(sorted(disk_name(context.records.disks[each]) for each in failed_bytes))
+        size = format_size(failed_bytes.total())
+        notes.append(f"{size} cannot be freed, because wiping fails on {names}")
+    return f" ({'; '.join(notes)})" if notes else ""
 
 
 def with_wipes(context: PlanningContext, error: NoSpaceError) -> NoSpaceError:
     if note := wiping_note(context):
-        return NoSpaceError(error.message + note, hint=f"wait for the wipe; or {error.hint}")
+        wait = "wait for the wipe; or " if _wipes(context)[0] else ""
+        return NoSpaceError(error.message + note, hint=wait + error.hint)
     return error
 
 
