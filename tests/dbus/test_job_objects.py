@@ -9,9 +9,10 @@ from tests.dbus.fake_cluster import FakeCluster, job
 from vastskyd.dbus import job_objects
 from vastskyd.dbus.exported_objects import ExportedObjects
 from vastskyd.dbus.job_objects import JobTracker
+from vastskyd.dbus.object_paths import Kind, ObjectRef
 from vastskyd.dbus.variants import record_in, record_out
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.ids import JobId
 from vastskyd.model.record import Record
 
@@ -123,4 +124,27 @@ async def test_rounded_times_are_no_change_of_a_job(
     manager.now = DONE
     manager.news.set()
     assert {each.jobs for each in await asyncio.gather(*waiting)} == {(DONE,)}
+    await tracker.close()
+
+
+async def test_a_requested_job_displaces_the_last_queued_scrub(
+    manager: SlowManager, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(job_objects, "OWN_MAX", 4)
+    tracker = JobTracker(manager, exported := ExportedObjects(lambda _: None))
+    scrubs = {
+        "own": {"started_by": "root on n1"},
+        "busy": {"done_bytes": 1},
+        "first": {},
+        "last": {},
+    }
+    for started_s, (name, own) in enumerate((*scrubs.items(), ("found", {}))):
+        members = {"started_by": "", "done_bytes": 0, "started_s": started_s, **own}
+        tracker.track(msgspec.structs.replace(job(name=name), kind=JobKind.SCRUB, **members))
+    tracker.track(RUNNING, requests.DeleteVolume(volume="data"))
+    names = (*scrubs, "found", RUNNING.id)
+    assert [each for each in names if not exported.get(ObjectRef(Kind.JOB, each))] == [
+        "last",
+        "found",
+    ]
     await tracker.close()

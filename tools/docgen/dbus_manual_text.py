@@ -28,6 +28,8 @@ host, and the jobs that rebuild or scrub a volume attached here. GetManagedObjec
 them. InterfacesAdded, InterfacesRemoved and PropertiesChanged report their changes, at most twice a
 second, and also before a job's end is reported. They are available while the manager is
 unreachable. A job is kept for ten minutes after it ends, and a host exports at most 200 jobs.
+At that limit, a job that a client starts displaces one that has ended, or else a scrub or rebuild,
+which is exported again when a slot is free.
 
 **All other objects**, for example nodes and volumes, can be accessed by path, but are not listed
 and emit no signals. Each access queries the manager. Their introspection has EmitsChangedSignal

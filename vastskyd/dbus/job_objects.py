@@ -11,7 +11,7 @@ from vastskyd.dbus.backend import Cluster
 from vastskyd.dbus.exported_objects import ExportedObjects
 from vastskyd.dbus.object_paths import Kind, ObjectRef
 from vastskyd.model.api import requests, views
-from vastskyd.model.cluster.jobs import Job, JobState
+from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.errors import NotFoundError, RemovedError
 from vastskyd.model.ids import JobId
 from vastskyd.ports.tasks import cancel_all
@@ -57,7 +57,7 @@ class JobTracker:
             self._replacement = job.id
         if job.state is not JobState.RUNNING:
             self._before_end()
-        if job.id in self._tasks or not self._free_slot():
+        if job.id in self._tasks or not self._free_slot(is_requested=request is not None):
             return
         self._exported.put(_ref(job.id), job)
         task = asyncio.create_task(self._follow(job), name=f"watch job {job.id}")
@@ -71,20 +71,25 @@ class JobTracker:
             log.error("cannot track job %s any longer", job, exc_info=fault)
             self._exported.remove(_ref(job))
 
-    def _free_slot(self) -> bool:
-        """Evicts the job that ended first if OWN_MAX is reached. Returns whether a slot is free."""
+    def _free_slot(self, *, is_requested: bool) -> bool:
+        """Evicts the job that ended first if OWN_MAX is reached. Returns whether a slot is free.
+
+        A client may await the signal of a job that it has requested. Such a job also displaces a
+        scrub or rebuild, which can queue for days, and which `ObjectSync` finds again.
+        """
         if len(self._tasks) < OWN_MAX:
             return True
-        ended = [
-            job
-            for known in self._tasks
-            if (job := self._job(known)) is not None and job.state is not JobState.RUNNING
-        ]
-        if not ended:
+        jobs = [job for known in self._tasks if (job := self._job(known)) is not None]
+        ended = [job for job in jobs if job.state is not JobState.RUNNING]
+        queued = [job for job in jobs if job.kind in (JobKind.SCRUB, JobKind.REBUILD)]
+        if ended:
+            evicted = min(ended, key=lambda job: job.ended_s)
+        elif queued and is_requested:
+            evicted = min(queued, key=_claim_to_slot)
+        else:
             return False
-        first = min(ended, key=lambda job: job.ended_s)
-        self._tasks.pop(first.id).cancel()
-        self._exported.remove(_ref(first.id))
+        self._tasks.pop(evicted.id).cancel()
+        self._exported.remove(_ref(evicted.id))
         return True
 
     def _job(self, job: JobId) -> Job | None:
@@ -182,6 +187,11 @@ class JobTracker:
         if any(job.state is not JobState.RUNNING for job in shown.jobs):
             self._before_end()
         return shown
+
+
+def _claim_to_slot(job: Job) -> tuple[bool, bool, float]:
+    """It is weakest for a job that no user has started, and that is likely to end last."""
+    return bool(job.started_by), job.done_bytes > 0, -job.started_s
 
 
 def _ref(job: JobId) -> ObjectRef:
