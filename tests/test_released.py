@@ -479,14 +479,7 @@ def test_the_release_reads_todays_desired_state(version: str) -> None:
 
 @cache
 def capture(level: int) -> cluster.Capture:
-    with pytest.MonkeyPatch.context() as patch:
-        if level < 5:  # a host without named streams
-            shares = "vastskyd.manager.features.shares.commands"
-            patch.setattr(f"{shares}.hosts_without", lambda *_: ["n1"])
-        if level < 4:  # a host without identities
-            compaction = "vastskyd.manager.features.reclaim.compaction"
-            patch.setattr(f"{compaction}.hosts_without", lambda *_: ["n1"])
-        return cluster.capture(level)
+    return cluster.capture(level)
 
 
 @pytest.fixture
