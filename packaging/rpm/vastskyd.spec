@@ -386,6 +386,8 @@ done
 - Keep the client and the Python modules if a removal is refused
 - Pass no pipes through D-Bus, which the SELinux policy forbids
 - Keep bad block logs on heads with pages over 4 KiB
+- Fix dropped flushes after a layout change on disks without a write cache
+- Start shares with Rust coreutils
 - Add volume serve --host-network, ReadWriteMany claims, and labels in backups
 
 * Sat Jan 02 2027 vastskyd maintainers - 0.8.0-1
