@@ -172,3 +172,10 @@ def test_a_backup_that_is_never_retried_does_not_hide_later_outages() -> None:
         assert site.poll(stale, others[0], events=others[0]) == ["backup-failed"]
         assert site.poll(stale, *others, events=others[1]) == []
         assert site.last(stale) == ["backup-failed"]
+
+
+@pytest.mark.parametrize(("before", "after"), [("a", "b"), ("a", ""), ("", "a")])
+def test_a_backup_that_fails_for_another_cause_is_not_resolved(before: str, after: str) -> None:
+    site, failed = during(f"backup-failed:v1:{before}"), f"backup-failed:v1:{after}"
+    assert site.poll(failed, events=failed) + site.last(failed) == ["backup-failed"]
+    assert set(site.last()) == {"backup-failed-resolved"}

@@ -108,7 +108,7 @@ class Notifier:
         for key, (sent, seen_s) in list(self._open.items()):
             is_grouped = sent.kind == "volume-degraded" and any(each.volumes for each in found)
             is_hidden = is_grouped or not (is_complete or sent.kind == "cluster-unreachable")
-            if key in problems or is_hidden:
+            if key in problems or is_hidden or _has_other_cause(sent, found):
                 self._open[key] = sent, now_s
             elif now_s - seen_s >= LASTING_S:
                 self._resolve(key, now_s)
@@ -355,6 +355,12 @@ class Notifier:
 
 def _key(sign: Event | views.Problem) -> Key:
     return sign.kind, sign.cause or sign.subject
+
+
+def _has_other_cause(sent: Event, found: Iterable[views.Problem]) -> bool:
+    """Returns whether the notification's subject still has the problem, under another key."""
+    same = (each for each in found if (each.kind, each.subject) == (sent.kind, sent.subject))
+    return any(each.cause != sent.cause for each in same)
 
 
 def _as_event(problems: list[views.Problem]) -> Event:
