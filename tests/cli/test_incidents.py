@@ -179,3 +179,12 @@ def test_a_backup_that_fails_for_another_cause_is_not_resolved(before: str, afte
     site, failed = during(f"backup-failed:v1:{before}"), f"backup-failed:v1:{after}"
     assert site.poll(failed, events=failed) + site.last(failed) == ["backup-failed"]
     assert set(site.last()) == {"backup-failed-resolved"}
+
+
+@pytest.mark.parametrize("failure", [HOST, "backup-failed:v1:nas"])
+def test_a_full_status_does_not_hide_later_failures(failure: str) -> None:
+    site, others = during(failure), [f"other:v{number}" for number in range(views.WORST_MAX)]
+    for _ in range(5):
+        site.last(*others)
+        sent = site.poll(failure, *others, events=failure, after_s=HOUR_S)
+        assert sent == [failure.partition(":")[0]]

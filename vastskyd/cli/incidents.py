@@ -1,5 +1,6 @@
 """Decides which warnings follow from a failure, and when the notifier summarizes them."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -50,6 +51,8 @@ class Incident:
     summary_s: float = 0.0
     is_receding: bool = False
     """One of the problems that share its cause has just ended."""
+    unlisted_s: float = math.inf
+    """Since when the status does not list its cause, which has ended or is crowded out."""
     _subjects: frozenset[str] = frozenset()
     _has_outage: bool = False
     # At the previous poll and at this one, because an event may end its volume's problem.
@@ -72,6 +75,8 @@ class Incident:
         subjects = frozenset(each.subject for each in found if (each.kind, each.cause) == self.key)
         self.is_receding = is_complete and bool(self._subjects - subjects)
         self._subjects = subjects
+        is_listed = any((each.kind, each.cause or each.subject) == self.key for each in found)
+        self.unlisted_s = math.inf if is_listed else min(self.unlisted_s, now_s)
 
     def explains(self, key: Key, now_s: float) -> bool:
         kind, subject = key

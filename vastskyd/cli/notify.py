@@ -173,6 +173,11 @@ class Notifier:
         is_complete: bool,
     ) -> None:
         """Opens incidents, and assigns to them the problems that they explain."""
+        for key in map(_key, events):
+            # A full status prevents the all-clear, so this may be a new failure.
+            if (old := self._incidents.get(key)) and now_s - old.unlisted_s >= LASTING_S:
+                self._end(old, now_s)
+                self._incidents[key] = Incident(key, now_s)
         signs = (*events, *self._problems.values())
         causes = [_key(each) for each in signs if each.kind in CAUSES or each.cause]
         for key in sorted(causes, key=lambda each: each[0] in EFFECTS):
