@@ -14,6 +14,7 @@ from tests.sim.sharing import TWO_HOSTS, Rig, device_of, move
 from vastskyd.head.observer import observe
 from vastskyd.head.planning.use_actions import ReloadLink, RetryLink
 from vastskyd.head.planning.uses import plan_use
+from vastskyd.head.service import HeadRole
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.device_names import LinkName, UseName
@@ -145,5 +146,35 @@ def test_devices_with_a_cache_are_not_reloaded(monkeypatch: pytest.MonkeyPatch) 
         await snapshot(rig)
         await asyncio.sleep(10)
         assert not loaded
+
+    sharing.run(body, TWO_HOSTS)
+
+
+def test_snapshot_waits_if_a_reload_ends_during_an_observation(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def body(rig: Rig) -> None:
+        top, _ = await start(rig)
+        swap, take, look = FakeDm._swap, FakeThinPools.take_step, HeadRole._examine
+        passed = []
+
+        async def slow_swap(*arguments: Any) -> None:
+            await asyncio.sleep(2)
+            await swap(*arguments)
+
+        async def late_look(head: HeadRole, *arguments: Any) -> None:
+            if head._uses.busy:
+                await asyncio.sleep(3)
+            await look(head, *arguments)
+
+        async def recording(*arguments: Any) -> None:
+            passed.append(top.has_cache())
+            await take(*arguments)
+
+        monkeypatch.setattr(FakeDm, "_swap", staticmethod(slow_swap))
+        monkeypatch.setattr(HeadRole, "_examine", late_look)
+        monkeypatch.setattr(FakeThinPools, "take_step", recording)
+        await snapshot(rig)
+        assert passed == [True]
 
     sharing.run(body, TWO_HOSTS)

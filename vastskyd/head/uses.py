@@ -86,6 +86,11 @@ class _Work:
     def tasks(self) -> list[asyncio.Task[None]]:
         return [task for task in (self.acting, self.connecting) if task is not None]
 
+    def is_reloading(self) -> bool:
+        """A reload may end during the observation, which then does not show the next one yet."""
+        running = () if self.acting is None else self.actions
+        return bool(self.reloads) or any(isinstance(a, ReloadLink | ReloadUse) for a in running)
+
     def note_pause(self, link: ObservedLink | None, *, is_paused: bool) -> None:
         """The path may also have failed between the last observation and the end of the pause."""
         if link is not None and link.failed and (is_paused or self.is_paused):
@@ -173,7 +178,7 @@ class Uses:
                 work.note_pause(seen.link, is_paused=is_paused or spec.volume in suspended)
                 status = self._follow(spec, seen, bases.get(spec.volume))
                 self.statuses[spec.volume] = status
-                if work.reloads and spec.volume in bases:  # a missing base may await a pool's step
+                if spec.volume in bases and work.is_reloading():  # a missing base may await a step
                     self._reloading.add(spec.volume)
                 if status.condition is not UseCondition.ACTIVE or work.tasks() or work.reloads:
                     waiting.add(spec.volume)
