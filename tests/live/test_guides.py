@@ -28,7 +28,8 @@ NOT_SIMULATED = re.compile(
 STAND_INS = {
     r"(\w+):/dev/\w+": r"\1:/dev/disk/by-id/\1-0",
     r"@\d{8}-\d{6}| --fs\b": "",
-    r"\$host": "store3",
+    r"\$host|\$KURED_NODE_ID|\bNODE\b": "store3",
+    r"pvc-0f3c2a9e-\.\.\.": "pvc-0f3c2a9e",
     r"\$n": "1",
     r"/etc/vastsky/notify": "/bin/true",
     r"^backup target add .*": r"\g<0> --generate-password --if-not-exists",
@@ -37,6 +38,10 @@ STAND_INS = {
 FILES = {"docs.join": TEXT, "monday.join": edited("DOCS", "COPY")}
 DATA = "volume create data 1G --attach"
 NAS = "backup target add nas /mnt/nas --generate-password"
+CLAIM = (
+    "volume create pvc-0f3c2a9e 1G --label claim=data --label csi=ext4"
+    " --label csi-request=5d41402abc4b --label namespace=shop"
+)
 DROP = "volume detach data; volume delete data --yes"
 # What a page assumes, by the start of the first command that needs it.
 ASSUMED = {
@@ -44,6 +49,7 @@ ASSUMED = {
     "disks": {"volume show": DATA},
     "domain-shares": {"share adopt": "volume clone docs docs-monday"},
     "iscsi": {"": DATA},
+    "kubernetes": {"": f"{NAS}; {CLAIM}; backup create pvc-0f3c2a9e"},
     "mounting": {"": DATA},
     "objects": {"backup create": NAS},
     "parity": {"": DATA},
