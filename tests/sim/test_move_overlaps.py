@@ -29,6 +29,7 @@ from vastskyd.head.turns import Turn
 from vastskyd.manager.rules.attachment.move_state import RETRY_PAUSES_S
 from vastskyd.manager.rules.attachment.moves import STABLE_S
 from vastskyd.model.api import requests
+from vastskyd.model.cluster.jobs import JobState
 from vastskyd.simulator.faults import Fault, FaultKind
 
 pytestmark = pytest.mark.long
@@ -259,3 +260,26 @@ async def test_volume_move_is_refused_without_a_recovery_quorum(cluster: SimClus
     await asyncio.sleep(20)
     assert "too few in-sync legs" in (await ctl(cluster, f"volume move v {target}")).output
     assert await cluster.checker.write(head, "v", 1)
+
+
+@pytest.mark.parametrize("forced", [False, True])
+@simulated(lambda: three_hosts(hosts=5))
+async def test_maintenance_waits_for_a_recovery_quorum(cluster: SimCluster, forced: bool) -> None:
+    await must(cluster, "volume create v 8M --copies 1")
+    store = (await cluster.volume("v")).segments[0].legs[0].node
+    head, target = sorted({"n3", "n4", "n5"} - {store})[-2:]
+    await must(cluster, f"volume attach v {head}")
+    await must(cluster, f"volume set v --standby {target}")
+    cluster.world.kill_daemon(store, 300)
+    await asyncio.sleep(20)
+    job = await cluster.start_job(maintain(head, force=forced))
+    await asyncio.sleep(200)
+    if forced:
+        assert (await cluster.job(job)).state is JobState.DONE
+    else:
+        assert await cluster.checker.write(head, "v", 1)
+        waits_for = "volume v waits to move: too few in-sync legs of segment 0 are reachable"
+        assert await still_running(cluster, job) == waits_for
+    await asyncio.sleep(200)
+    assert (await cluster.job(job)).state is JobState.DONE
+    assert await cluster.checker.write(target, "v", 1)

@@ -6,7 +6,7 @@ volumes follow together, because one application may need several of them.
 
 from collections.abc import Iterator
 
-from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle
+from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle, quorum_obstacle
 from vastskyd.manager.rules.attachment.head_choice import has_standby
 from vastskyd.manager.rules.attachment.move_state import Move, MovePhase, move_of
 from vastskyd.manager.state.context import PlanningContext
@@ -37,9 +37,10 @@ def queued_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> l
 def due_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> list[Volume]:
     """Returns the volumes that move now. In a shutdown, systemd stops all services at once."""
     queued = queued_volumes(context, node, plan)
-    if not queued or plan.shutting_down or plan.forced or is_departing(plan):
+    if not queued or _is_urgent(plan):
         return queued
     queued = [each for each in queued if not _is_arriving(each)]  # a start is not interrupted
+    queued = [each for each in queued if not _move_obstacle(context, each, plan)]
     moving = [
         volume
         for volume, move in moves_of(context, node)
@@ -48,6 +49,16 @@ def due_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> list
     ]
     turn = next(filter(None, map(_service_of, (*moving, *queued))), None)
     return [volume for volume in queued if _service_of(volume) == turn]
+
+
+def _is_urgent(plan: Maintenance) -> bool:
+    return plan.shutting_down or plan.forced or is_departing(plan)
+
+
+def _move_obstacle(context: PlanningContext, volume: Volume, plan: Maintenance) -> str:
+    """Returns why the next head could not attach the volume, which may still work where it is.
+    The hand-over of a shared volume has its own checks."""
+    return "" if volume.shared or _is_urgent(plan) else quorum_obstacle(context, volume)
 
 
 def _is_arriving(volume: Volume) -> bool:
@@ -88,5 +99,14 @@ def awaited_moves(context: PlanningContext, node: Node, plan: Maintenance) -> It
             yield Obstacle(f"volume {volume.name} is moving to {target}")
         elif phase is MovePhase.ARRIVING and not (plan.forced or plan.shutting_down):
             yield Obstacle(f"waiting for {volume.name} to start on {target}")
-    if queued := queued_volumes(context, node, plan):
-        yield f"next to move: {list_names(volume.name for volume in queued)}"
+    yield from _describe_queue(context, node, plan)
+
+
+def _describe_queue(context: PlanningContext, node: Node, plan: Maintenance) -> Iterator[str]:
+    """Names only the first obstacle, since one absent host can block a hundred volumes."""
+    queued = queued_volumes(context, node, plan)
+    if blocked := next((each for each in queued if _move_obstacle(context, each, plan)), None):
+        why = _move_obstacle(context, blocked, plan)
+        yield Lack(f"volume {blocked.name} waits to move: {why}")
+    if others := [each.name for each in queued if each is not blocked]:
+        yield f"next to move: {list_names(others)}"
