@@ -374,6 +374,7 @@ done
 
 %changelog
 * Sat Jan 02 2027 vastskyd maintainers - 0.9.0-1
+- Read "From 0.8.0" in the upgrade guide: some fixes need a manual step
 - Raise the peer protocol to level 7; hosts before 0.7.0 are refused
 - Close all volumes at shutdown, and wait for hosts that shut down too
 - Retry a failed automatic change of managers
