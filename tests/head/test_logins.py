@@ -78,3 +78,29 @@ async def test_attempt_that_a_late_login_overtakes_starts_again(transport):
     await leg.attempt(turn=1)
     await leg.attempt(turn=1)
     assert (leg.logins, leg.drains) == ([True], 2)
+
+
+@pytest.mark.parametrize("is_listed", [False, True])
+async def test_late_login_of_an_earlier_turn_overtakes_too(is_listed):
+    """An NVMe controller that is still connecting counts as a dead connection, so it raises the
+    turn. It cannot be deleted yet (nvme_sysfs_delete in drivers/nvme/host/sysfs.c)."""
+
+    def use_and_cut_a_late_login():
+        if leg.drains == 1:
+            leg.connections.note_paths([LegPath("/dev/nvme1n1", FIRST, True)])
+            leg.is_drained = False
+
+    leg = Leg(Transport.NVME)
+    leg.sessions = [LegPath("/dev/nvme1", FIRST, False)] * is_listed
+    leg.after_drain = use_and_cut_a_late_login
+    await leg.attempt(turn=2)
+    await leg.attempt(turn=2)
+    assert (leg.logins, leg.drains) == ([True], 2)
+
+
+async def test_connection_that_is_being_replaced_does_not_overtake():
+    leg = Leg(Transport.NVME)
+    leg.sessions = [LegPath("/dev/nvme1n1", FIRST, True)]
+    leg.after_drain = lambda: leg.connections.note_paths(leg.sessions)
+    await leg.attempt(turn=2)
+    assert (leg.logins, leg.drains) == ([True], 1)

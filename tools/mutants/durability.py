@@ -142,6 +142,13 @@ MUTANTS = (
         "tests/head/test_logins.py::test_attempt_that_a_late_login_overtakes_starts_again",
     ),
     mutant(
+        "late-login-of-an-earlier-turn",
+        "a queued login ignores an older NVMe controller that has connected after its drain",
+        "vastskyd/head/legs/connections.py",
+        ("attempt.replaces = live", "pass"),
+        "tests/head/test_logins.py::test_late_login_of_an_earlier_turn_overtakes_too",
+    ),
+    mutant(
         "paths-any-connection-will-do",
         "a leg takes a connection that is as old as the one that died",
         "vastskyd/head/planning/leg_paths.py",

@@ -59,12 +59,14 @@ class _Attempt:
 
     `is_busy`: the last failure was a timeout at a host that answers for other legs. `is_patient`:
     the request has the longer timeout for such hosts. `asked_s` is set while the host works on it.
-    `is_overtaken`: the leg has got a connection of this `turn` or a later one meanwhile.
+    `replaces`: the live connections that its drain will close; None until they are listed.
+    `is_overtaken`: the leg has got another connection meanwhile.
     """
 
     task: asyncio.Task[None]
     server: NodeId
     turn: int
+    replaces: frozenset[PathName] | None = None
     is_overtaken: bool = False
     failures: int = 0
     message: str = ""
@@ -76,6 +78,11 @@ class _Attempt:
         if self.is_busy or (self.is_patient and not self.failures):
             return not is_host_silent
         return not self.failures
+
+    def is_overtaken_by(self, path: LegPath) -> bool:
+        if self.replaces is None:
+            return path.alive and path.name.turn >= self.turn
+        return path.alive and path.name not in self.replaces
 
 
 # An extent and its epoch.
@@ -164,7 +171,7 @@ class Connections:
         next attempt's drain, which then no longer covers all earlier writes."""
         for path in paths if self._attempts else ():
             attempt = self._attempts.get((path.name.extent, path.name.epoch))
-            if attempt and path.alive and path.name.turn >= attempt.turn:
+            if attempt and attempt.is_overtaken_by(path):
                 attempt.is_overtaken = True
 
     async def stop(self) -> None:
@@ -246,7 +253,10 @@ class Connections:
         try:
             # The leg may have been connected since the action was planned.
             earlier = await self._paths(action)
-            if not any(path.alive and path.name.turn >= action.turn for path in earlier):
+            live = frozenset(path.name for path in earlier if path.alive)
+            if attempt := self._attempts.get(key):
+                attempt.replaces = live
+            if not any(path.turn >= action.turn for path in live):
                 await self._connect_once(action, has_earlier=bool(earlier))
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
             error = as_vastsky_error(f"leg {action.extent}", raised)
