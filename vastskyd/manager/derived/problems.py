@@ -71,6 +71,7 @@ from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.layouts import UNSAFE_TRANSPORT, has_unsafe_transport
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
+from vastskyd.model.protocol.levels import OLDEST_RELEASE
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
 from vastskyd.model.state.reported_state import MemberCondition
 from vastskyd.model.state.route_faults import RouteFault, Symptom
@@ -371,8 +372,9 @@ def _describe_absence(
 ) -> tuple[str, str]:
     if node_status.reached_by is not None:
         hint = (
-            "check the network between them; if all managers were replaced or renumbered while"
-            f" {node.id} was off, run `vastskyctl join TOKEN` on it"
+            f"check the network between them, and that it runs vastskyd {OLDEST_RELEASE} or later;"
+            f" if all managers were replaced or renumbered while {node.id} was off, run"
+            " `vastskyctl join TOKEN` on it"
         )
         return f"is unreachable from the manager, but {node_status.reached_by} reaches it", hint
     away_s = context.monotonic_s - node_status.since_s
