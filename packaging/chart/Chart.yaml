@@ -1,5 +1,5 @@
 apiVersion: v2
 name: vastsky
 description: Connects Kubernetes to vastsky-csi, which runs on the nodes
-version: 1.0.0
+version: 1.1.0
 kubeVersion: ">=1.34.0-0"
