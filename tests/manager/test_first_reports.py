@@ -7,8 +7,11 @@ from tests.manager.rebuild_fixtures import World, node_id
 from vastskyd.manager.rules.hosts.switch_off import obstacles
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.node_status import NodeStatus
+from vastskyd.manager.state.pending_volumes import PendingVolumes
 from vastskyd.model.cluster.maintenance import Maintenance
+from vastskyd.model.cluster.pools import CloneSource, Pool
 from vastskyd.model.cluster.records import Attachment, AttachmentState
+from vastskyd.model.ids import VolumeId
 
 
 @pytest.mark.parametrize(
@@ -39,3 +42,17 @@ def test_maintenance_waits_for_a_moving_volume_that_the_pass_has_deferred() -> N
     assert not context.volumes()
     node, plan = context.records.nodes[node_id(0)], Maintenance(until_s=60.0)
     assert "volume v is moving to s1" in obstacles(context, node, plan)
+
+
+def test_report_of_a_sources_head_reaches_the_heads_of_its_clones() -> None:
+    """A clone's leg in the pool is on none of that host's disks."""
+    world, clone = World(2), VolumeId("c" * 24)
+    records, pending = world.context.records, PendingVolumes()
+    on = Attachment(head=node_id(0), epoch=3, state=AttachmentState.ATTACHED, export_key="k")
+    pool = Pool(device=1, last=2, clones=(CloneSource(device=2, clone=clone),))
+    records.put(replace(world.volume, attachment=on, pool=pool))
+    pending.news.clear()
+    pending.take_unsent()
+    pending.add_report(records, node_id(0), NodeStatus(since_s=0), NodeStatus(since_s=0, seen=True))
+    assert clone in pending.take_unsent().volumes
+    assert clone in pending.news.volumes

@@ -193,6 +193,7 @@ class PendingVolumes:
                 in_use and status.volumes[volume].has_bad_sectors
             ):
                 self.add([volume])  # nothing was assumed about its pool's steps and free space
+            confirmed |= dict.fromkeys(_clones_of(volumes[volume]), False)
         for volume, is_confirmed in confirmed.items():
             if not is_confirmed:
                 self.add([volume])
@@ -303,13 +304,17 @@ def _may_concern_volumes(old: Record | None, new: Record | None) -> bool:
 
 def _volumes_of(records: ClusterState, node: NodeId) -> Iterator[VolumeId]:
     for volume in sorted(records.indexes.attached_on.get(node, ())):
-        pool = records.volumes[volume].pool
         yield volume
-        yield from (each.clone for each in (pool.clones if pool else ()))  # they have a leg here
+        yield from _clones_of(records.volumes[volume])
     yield from sorted(records.indexes.used_on.get(node, ()))
     for disk in records.disks_of(node):
         for extent in records.extents_on(disk.id):
             yield extent.volume
+
+
+def _clones_of(volume: Volume) -> list[VolumeId]:
+    """Returns the clones that are being copied. They have a leg on the volume's head."""
+    return [each.clone for each in volume.pool.clones] if volume.pool else []
 
 
 def _take_first(items: dict[K, None], number: int) -> dict[K, None]:
