@@ -67,7 +67,7 @@ def test_longer_leg_timeout_covers_a_saturated_disk(transport: Transport, timeou
         name = await writers.add("two", transport=transport)
         await writers.start(pause_s=2)
         host = writers.cluster.world.hosts[writers.hosts_of(name)[0]]
-        await keep_busy(host, wait_s=25, for_s=100)
+        await keep_busy(host, wait_s=28, for_s=100)
         assert bool(await writers.lost_legs()) == (timeout_s == 5)
         await writers.verify()
 
