@@ -126,7 +126,7 @@ async def test_leg_whose_repair_failed_keeps_the_lost_block(cluster: SimCluster)
     assert "sector-repaired" not in await cluster.events()
 
 
-@LONG
+@pytest.mark.default_cases("three")
 @pytest.mark.parametrize(
     "fields", [{"copies": 3}, {"layout": Layout.RAID6}], ids=["three", "raid6"]
 )

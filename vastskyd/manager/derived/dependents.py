@@ -190,7 +190,8 @@ def _of_disk(record: Record | None) -> object:
     if not isinstance(record, Disk):
         return None
     own_legs = record.integrity, record.sector_bytes, record.flush.keeps_cache, record.disk_class
-    return record.node, record.state, record.drive, record.file, own_legs, record.flush.is_fast
+    health = record.state, record.hung
+    return record.node, health, record.drive, record.file, own_legs, record.flush.is_fast
 
 
 def _of_task(record: Record | None) -> tuple[NodeId, str] | None:
