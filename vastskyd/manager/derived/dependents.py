@@ -101,6 +101,8 @@ class Dependents:
     def _follow_disk(self, old: Record | None, new: Record | None) -> None:
         nodes = {disk.node for disk in (old, new) if isinstance(disk, Disk)}
         self.parts |= dict.fromkeys(nodes)
+        if isinstance(old, Disk) and isinstance(new, Disk) and old.hung != new.hung:
+            self._add_volumes_on(new)
         if _of_disk(old) == _of_disk(new):
             return
         self.nodes |= nodes
@@ -190,8 +192,7 @@ def _of_disk(record: Record | None) -> object:
     if not isinstance(record, Disk):
         return None
     own_legs = record.integrity, record.sector_bytes, record.flush.keeps_cache, record.disk_class
-    health = record.state, record.hung
-    return record.node, health, record.drive, record.file, own_legs, record.flush.is_fast
+    return record.node, record.state, record.drive, record.file, own_legs, record.flush.is_fast
 
 
 def _of_task(record: Record | None) -> tuple[NodeId, str] | None:
