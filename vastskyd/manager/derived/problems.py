@@ -73,7 +73,7 @@ from vastskyd.model.cluster.maintenance import SHUTDOWN_S
 from vastskyd.model.cluster.records import FailureDomain, Node, Severity, Volume
 from vastskyd.model.protocol.levels import OLDEST_RELEASE
 from vastskyd.model.state.capabilities import ALIGNMENT_FAULT, ALIGNMENT_HINT, Capability
-from vastskyd.model.state.reported_state import MemberCondition
+from vastskyd.model.state.reported_state import MemberCondition, NodeReportedState
 from vastskyd.model.state.route_faults import RouteFault, Symptom
 from vastskyd.model.times import format_duration
 
@@ -286,14 +286,21 @@ def _only_cause(context: PlanningContext, volume: Volume) -> tuple[SubjectType, 
     return causes.pop() if len(causes) == 1 else None
 
 
-def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
-    def problem(
-        kind: str, message: str, hint: str = "", severity: Severity = Severity.WARNING
-    ) -> Problem:
-        about = reporter(SubjectType.NODE, node.id, node.id, f"node {node.id}")
-        more = {"hint": hint, "rebuild_start_s": rebuild_start_s(context, node)}
-        return msgspec.structs.replace(about(kind, severity, message), **more)
+def _node_problem(
+    context: PlanningContext,
+    node: Node,
+    kind: str,
+    message: str,
+    hint: str = "",
+    severity: Severity = Severity.WARNING,
+) -> Problem:
+    about = reporter(SubjectType.NODE, node.id, node.id, f"node {node.id}")
+    more = {"hint": hint, "rebuild_start_s": rebuild_start_s(context, node)}
+    return msgspec.structs.replace(about(kind, severity, message), **more)
 
+
+def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
+    problem = partial(_node_problem, context, node)
     node_status = context.node_status[node.id]
     if node.is_expected:
         hint = (
@@ -330,25 +337,32 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         found = problem("node-unreachable", f" {message}", hint)
         yield msgspec.structs.replace(found, reached_by=node_status.reached_by or "")
     elif node_status.online and node_status.report is not None:
-        for each in node_status.report.problems:
-            yield problem("node-fails", f": {each}")
-        candidates = node_status.report.storage.candidates
-        if any(was_missed(context, node.id, each) for each in candidates):
-            message = " has disks of this cluster that the manager does not know"
-            yield problem("disks-unknown", message, f"add them and their volumes: {ADD_DISKS}")
-        for disk, copy in copies_on(context, node.id) if candidates else ():
-            message, hint = describe_copy(context, disk, copy)
-            yield problem("disk-copied", f": {message}", hint)
-        if locked := locked_volumes(context, node.id):
-            first = min(locked, key=lambda each: each.name)
-            more = f" and {len(locked) - 1} more" if locked[1:] else ""
-            message = f" lacks key {first.key_id}, and cannot unlock volume {first.name}{more}"
-            yield problem("key-missing", message, load_hint(node.id))
-        is_affected = Capability.ALIGNMENT in node_status.lacks
-        if is_affected and (names := alignment.volumes_at_risk(context, node.id)):
-            more = f" and {len(names) - 1} more" if names[1:] else ""
-            message = f": its kernel {ALIGNMENT_FAULT}, which can hang volume {names[0]}{more}"
-            yield problem("kernel-unsafe", message, f"use other heads, or {ALIGNMENT_HINT}")
+        yield from _of_report(context, node, node_status.report)
+
+
+def _of_report(
+    context: PlanningContext, node: Node, report: NodeReportedState
+) -> Iterator[Problem]:
+    problem = partial(_node_problem, context, node)
+    for each in report.problems:
+        yield problem("node-fails", f": {each}")
+    candidates = report.storage.candidates
+    if any(was_missed(context, node.id, each) for each in candidates):
+        message = " has disks of this cluster that the manager does not know"
+        yield problem("disks-unknown", message, f"add them and their volumes: {ADD_DISKS}")
+    for disk, copy in copies_on(context, node.id) if candidates else ():
+        message, hint = describe_copy(context, disk, copy)
+        yield problem("disk-copied", f": {message}", hint)
+    if locked := locked_volumes(context, node.id):
+        first = min(locked, key=lambda each: each.name)
+        more = f" and {len(locked) - 1} more" if locked[1:] else ""
+        message = f" lacks key {first.key_id}, and cannot unlock volume {first.name}{more}"
+        yield problem("key-missing", message, load_hint(node.id))
+    is_affected = Capability.ALIGNMENT in context.node_status[node.id].lacks
+    if is_affected and (names := alignment.volumes_at_risk(context, node.id)):
+        more = f" and {len(names) - 1} more" if names[1:] else ""
+        message = f": its kernel {ALIGNMENT_FAULT}, which can hang volume {names[0]}{more}"
+        yield problem("kernel-unsafe", message, f"use other heads, or {ALIGNMENT_HINT}")
 
 
 def rebuild_start_s(context: PlanningContext, node: Node) -> float:
