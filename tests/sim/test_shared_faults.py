@@ -29,10 +29,12 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import JobState
 from vastskyd.model.cluster.records import Layout, Role
 from vastskyd.model.device_names import LegName, is_abandoned
+from vastskyd.model.errors import LateError, NotFoundError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
+from vastskyd.simulator.kernel.nbd import FakeNbd
 from vastskyd.simulator.kernel.write_cache import Media, WriteCache
 from vastskyd.simulator.world import Hardware
 
@@ -357,6 +359,32 @@ async def test_resent_write_is_not_overtaken_by_its_first_attempt(rig: Rig) -> N
     assert await cluster.checker.write("h2", "v", 0)
     await asyncio.sleep(30)
     await cluster.checker.read_all("h1", "v")
+
+
+def test_abandoned_connection_cannot_follow_a_newer_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The link would resend its writes on it, and nothing would have drained the newer one."""
+    connect, abandoned = FakeNbd.connect, []
+
+    async def time_out_once(*arguments):
+        monkeypatch.setattr(FakeNbd, "connect", connect)
+        abandoned.extend(arguments)
+        raise LateError("the kernel has not answered")
+
+    async def scenario(rig: Rig) -> None:
+        await rig.start()
+        await rig.cluster.do(attach("h1", also=True))
+        monkeypatch.setattr(FakeNbd, "connect", time_out_once)
+        await rig.cluster.do(attach("h2", also=True))
+        assert await rig.cluster.checker.write("h2", "v", 0)
+        initiator = abandoned[0]
+        (newer,) = await initiator.paths()
+        await initiator.disconnect(newer.device)
+        with pytest.raises(NotFoundError, match="has no export"):
+            await connect(*abandoned)
+        assert await rig.cluster.checker.write("h2", "v", 0)
+        await rig.cluster.checker.read_all("h1", "v")
+
+    run(scenario)
 
 
 @simulated()

@@ -119,4 +119,11 @@ MUTANTS = (
         ("        await self.stop(name)\n", ""),
         "tests/contract/test_use_servers.py::test_new_server_ends_the_earlier_connection_for_good",
     ),
+    _shared(
+        "export-name-reused",
+        "an abandoned connection reaches the next server, and overtakes a newer one's writes",
+        "vastskyd/head/use_servers.py",
+        ("self._clock.new_token(_EXPORT_NAME_DIGITS)", '"0" * _EXPORT_NAME_DIGITS'),
+        f"{_FAULTS}abandoned_connection_cannot_follow_a_newer_one",
+    ),
 )

@@ -121,6 +121,7 @@ class UseExports:
             raise BusyError("it has not grown on its head yet")
         if name in self._starts or name in self._stops:
             raise BusyError("its head still waits for the requests of an earlier connection")
+        # A new name also keeps an abandoned connection attempt from reaching the new server.
         secret = self._clock.new_token(_EXPORT_NAME_DIGITS)
         export = UseExport(user, grant.user.addresses, grant.encryption, secret)
         self._running.add(name)
