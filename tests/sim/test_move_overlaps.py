@@ -279,7 +279,61 @@ async def test_maintenance_waits_for_a_recovery_quorum(cluster: SimCluster, forc
     else:
         assert await cluster.checker.write(head, "v", 1)
         waits_for = "volume v waits to move: too few in-sync legs of segment 0 are reachable"
-        assert await still_running(cluster, job) == waits_for
+        absent = f"waiting for {store}, which is unreachable"
+        assert await still_running(cluster, job) == f"{waits_for}; {absent}"
     await asyncio.sleep(200)
     assert (await cluster.job(job)).state is JobState.DONE
     assert await cluster.checker.write(target, "v", 1)
+
+
+async def attach_two_volumes(cluster: SimCluster) -> tuple[str, str, str]:
+    """Returns the host of the only replica of `v`, and the head and standby head of `v` and `w`."""
+    for name in "vw":
+        await must(cluster, f"volume create {name} 8M --copies 1")
+    stores = [(await cluster.volume(name)).segments[0].legs[0].node for name in "vw"]
+    assert stores[0] != stores[1]
+    head, target = sorted(set(cluster.world.hosts) - set(stores))[-2:]
+    for name in "vw":
+        await must(cluster, f"volume attach {name} {head}")
+        await must(cluster, f"volume set {name} --standby {target}")
+    return stores[0], head, target
+
+
+@simulated(lambda: three_hosts(hosts=7))
+async def test_volumes_wait_together_for_a_recovery_quorum(cluster: SimCluster) -> None:
+    store, head, target = await attach_two_volumes(cluster)
+    cluster.world.kill_daemon(store, 100)
+    await asyncio.sleep(20)
+    job = await cluster.start_job(maintain(head))
+    await asyncio.sleep(60)
+    for name in "vw":
+        assert await cluster.checker.write(head, name, 1)
+    await asyncio.sleep(90)
+    assert (await cluster.job(job)).state is JobState.DONE
+    for name in "vw":
+        assert await cluster.checker.write(target, name, 1)
+
+
+@pytest.mark.parametrize("lost", ["host", "disk"])
+@pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
+@simulated(lambda: three_hosts(hosts=7))
+async def test_maintenance_does_not_wait_for_an_unavailable_volume(cluster, command, lost) -> None:
+    store, head, target = await attach_two_volumes(cluster)
+    if lost == "host":
+        cluster.world.power_cut(store)
+    else:
+        host = cluster.world.hosts[store]
+        host.pull(host.media[0].serial)
+    await asyncio.sleep(30)
+    first = await asyncio.wait_for(cluster.job(await cluster.start_job(command(node=head))), 400)
+    assert first.state is JobState.FAILED
+    assert "vastskyctl volume delete v" in first.hint
+    assert await cluster.checker.write(target, "w", 1)
+
+    repeated = await cluster.start_job(command(node=head))
+    if command is requests.ReplaceNode:
+        await asyncio.sleep(60)
+        assert first.hint in await still_running(cluster, repeated)
+        await must(cluster, "volume detach v")
+        await must(cluster, "volume delete v --yes")
+    assert (await asyncio.wait_for(cluster.job(repeated), 400)).state is JobState.DONE

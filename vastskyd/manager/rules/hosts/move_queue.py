@@ -9,13 +9,22 @@ from collections.abc import Iterator
 from vastskyd.manager.rules.attachment.hand_over_checks import hand_over_obstacle, quorum_obstacle
 from vastskyd.manager.rules.attachment.head_choice import has_standby
 from vastskyd.manager.rules.attachment.move_state import Move, MovePhase, move_of
+from vastskyd.manager.state.absences import waiting_for_disks
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.leg_status import is_attached
+from vastskyd.manager.state.leg_status import (
+    is_attached,
+    leg_statuses,
+    reachable,
+    required_segments,
+)
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.manager.state.waits import Lack, Obstacle
+from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.maintenance import Maintenance, is_departing
 from vastskyd.model.cluster.records import AttachmentState, Node, Volume
-from vastskyd.model.ids import VolumeId
+from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.state.quorum import recovery_set, spare_legs
+from vastskyd.model.state.reported_state import LegCondition
 from vastskyd.model.times import has_passed
 
 # A service that stays in one state for longer no longer delays the other volumes.
@@ -40,7 +49,8 @@ def due_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> list
     if not queued or _is_urgent(plan):
         return queued
     queued = [each for each in queued if not _is_arriving(each)]  # a start is not interrupted
-    queued = [each for each in queued if not _move_obstacle(context, each, plan)]
+    blocked = {_service_of(each) for each in queued if _move_obstacle(context, each, plan)}
+    queued = [each for each in queued if _service_of(each) not in blocked]
     moving = [
         volume
         for volume, move in moves_of(context, node)
@@ -56,9 +66,27 @@ def _is_urgent(plan: Maintenance) -> bool:
 
 
 def _move_obstacle(context: PlanningContext, volume: Volume, plan: Maintenance) -> str:
-    """Returns why the next head could not attach the volume, which may still work where it is.
+    """Returns why the next head could not attach a volume that still works where it is.
     The hand-over of a shared volume has its own checks."""
-    return "" if volume.shared or _is_urgent(plan) else quorum_obstacle(context, volume)
+    if volume.shared or _is_urgent(plan) or not (why := quorum_obstacle(context, volume)):
+        return ""
+    if _has_lost_its_legs(context, volume):
+        return ""
+    legs = [extent for each in required_segments(volume) for extent in recovery_set(each)]
+    return "; ".join(filter(None, (why, waiting_for_disks(context, legs))))
+
+
+def _has_lost_its_legs(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether the current head lacks legs too. An idle one does not notice a lost disk."""
+    statuses = leg_statuses(context, volume)
+
+    def may_work(extent: ExtentId) -> bool:
+        if extent in statuses and statuses[extent].condition is not LegCondition.ACTIVE:
+            return reachable(context, extent)
+        return (disk := context.records.disk_of(extent)) is not None and disk.state in SERVING
+
+    segments = required_segments(volume)
+    return any(spare_legs(each, sum(map(may_work, each.in_sync()))) < 0 for each in segments)
 
 
 def _is_arriving(volume: Volume) -> bool:

@@ -31,7 +31,8 @@ from vastskyd.manager.state.caches import is_cached
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import awaited_hosts
 from vastskyd.manager.state.kept_legs import last_copy_note
-from vastskyd.manager.state.leg_status import leg_statuses, reachable
+from vastskyd.manager.state.leg_status import is_attached, leg_statuses, reachable
+from vastskyd.manager.state.lost_legs import lost_legs_hint
 from vastskyd.manager.state.space.geometry import count_domains
 from vastskyd.manager.state.space.reserve import evacuation_shortage
 from vastskyd.manager.state.space.shortage import list_names
@@ -158,6 +159,7 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
     if plan.empty:
         yield from _remaining_data(context, node)
     if plan.replacing:
+        yield from _first_volume_without_legs(context, node)
         yield from _last_copies(context, node)
     yield from _reconnecting_legs(context, node, plan)
     if plan.forced:
@@ -176,6 +178,15 @@ def obstacles(context: PlanningContext, node: Node, plan: Maintenance) -> Iterat
             f"waiting for manager {', '.join(down or missing)}, {why}:"
             f" without {node.id} the managers would have no majority"
         )
+
+
+def _first_volume_without_legs(context: PlanningContext, node: Node) -> Iterator[str]:
+    """A volume leaves its head only after that has attached it."""
+    for volume in attached_to(context, node):
+        on = volume.user_attachment()
+        if on and not is_attached(volume) and (hint := lost_legs_hint(context, volume, on)):
+            yield Lack(f"volume {volume.name} cannot be attached: {hint}")
+            return
 
 
 def _last_copies(context: PlanningContext, node: Node) -> list[str]:
