@@ -177,8 +177,24 @@ async def test_a_head_with_a_hung_disk_fails_over(cluster: SimCluster, copies: i
     volume = await cluster.volume("v")
     assert (volume.health, volume.head) == ("stalled", own.node)
     assert "volume failover v" in volume.message
-    assert await says(cluster, "has completed no request for 4")
+    await cluster.until("it is reported", 5, lambda: says(cluster, "completed no request for 4"))
     await cluster.until("it has moved", 45, lambda: cluster.checker.write(other.node, "v", 1))
+    await cluster.checker.read_all(other.node, "v")
+
+
+@LONG
+@simulated(trio)
+async def test_manual_failover_after_a_restart_beside_a_hung_disk(cluster: SimCluster) -> None:
+    """Follows the remedy of a known issue."""
+    own, other = await prepare(cluster)
+    slow_down(cluster, own)
+    keep_writing(cluster, own.node)
+    await asyncio.sleep(30)
+    cluster.world.kill_daemon(own.node, 1)
+    await asyncio.sleep(60)
+    assert await says(cluster, "is missing")
+    await cluster.do(requests.FailoverVolume(volume="v", head=other.node))
+    assert await cluster.checker.write(other.node, "v", 1)
     await cluster.checker.read_all(other.node, "v")
 
 
