@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from contextvars import ContextVar
 from functools import partial
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -300,7 +300,6 @@ async def test_leader_departs_only_in_a_shutdown(
 ) -> None:
     monkeypatch.setattr(daemon, "shorten_timeouts", AsyncMock())
     monkeypatch.setattr(daemon, "attached_by_units", AsyncMock(return_value=[]))
-    monkeypatch.setattr(daemon, "extend_stop_timeout", Mock())
     first = start("a")
     await first.init(init())
     token = await first.forward(requests.CreateToken(roles=JOINING_ROLES))
