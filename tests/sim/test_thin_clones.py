@@ -226,8 +226,9 @@ async def test_deleted_source_is_kept_if_its_clone_fails(cluster: SimCluster) ->
     async with asyncio.timeout(300):
         ended = await cluster.job(job)
     assert ended.state is JobState.FAILED
+    assert not cluster.state_of(name).deleting
+    assert "is kept" in ended.message
     await cluster.ask(requests.ResumeNode(node="s1"))
     await cluster.attach(name, HEAD)
     host = cluster.world.hosts[HEAD]
     assert {number: await host.read(name, number) for number in then} == then
-    assert "is kept" in ended.message
