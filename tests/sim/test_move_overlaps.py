@@ -314,6 +314,18 @@ async def test_volumes_wait_together_for_a_recovery_quorum(cluster: SimCluster) 
         assert await cluster.checker.write(target, name, 1)
 
 
+@simulated(lambda: three_hosts(hosts=7))
+async def test_shared_volume_does_not_wait_for_another_volume(cluster: SimCluster) -> None:
+    store, head, target = await attach_two_volumes(cluster)
+    for step in ("detach w", "set w --shared", f"attach w {head}", f"set w --standby {target}"):
+        await must(cluster, f"volume {step}")
+    cluster.world.kill_daemon(store, 100)
+    await asyncio.sleep(20)
+    await cluster.start_job(maintain(head))
+    await asyncio.sleep(60)
+    assert [(await cluster.volume(name)).head for name in "vw"] == [head, target]
+
+
 @pytest.mark.parametrize("lost", ["host", "disk"])
 @pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
 @simulated(lambda: three_hosts(hosts=7))
@@ -335,5 +347,4 @@ async def test_maintenance_does_not_wait_for_an_unavailable_volume(cluster, comm
         await asyncio.sleep(60)
         assert first.hint in await still_running(cluster, repeated)
         await must(cluster, "volume detach v")
-        await must(cluster, "volume delete v --yes")
     assert (await asyncio.wait_for(cluster.job(repeated), 400)).state is JobState.DONE

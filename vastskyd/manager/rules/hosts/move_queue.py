@@ -50,7 +50,7 @@ def due_volumes(context: PlanningContext, node: Node, plan: Maintenance) -> list
         return queued
     queued = [each for each in queued if not _is_arriving(each)]  # a start is not interrupted
     blocked = {_service_of(each) for each in queued if _move_obstacle(context, each, plan)}
-    queued = [each for each in queued if _service_of(each) not in blocked]
+    queued = [each for each in queued if each.shared or _service_of(each) not in blocked]
     moving = [
         volume
         for volume, move in moves_of(context, node)
