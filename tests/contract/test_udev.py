@@ -293,3 +293,24 @@ asyncio.run(main())
     await world.write(leg, 0, bytes(range(256)) * 16)
     (device,) = await world.kernel.initiator.paths()
     assert device.alive
+
+
+@pytest.mark.parametrize("kind", ["volume", "snapshot"])
+async def test_late_event_of_a_removed_device_creates_no_link(world: World, kind: str) -> None:
+    """Its removal would delete the link again, after the attach has been reported as complete."""
+    rule, log = "/run/udev/rules.d/99-linked.rules", f"/run/linked-{kind}"
+    record = f'ACTION=="change", SYMLINK=="vastsky/late", RUN+="/bin/mkdir -p {log}/%E{{DISKSEQ}}"'
+    create = "dmsetup --noudevsync create --table '0 2048 error'"
+    name, minor = f"vastsky-{kind}-late", "dmsetup info -c --noheadings -o minor"
+    await aside(f"mkdir -p /run/udev/rules.d && echo '{record}' >{rule}")
+    await aside("udevadm settle && udevadm control --reload && udevadm control --stop-exec-queue")
+    try:
+        number = int(await aside(f"{create} earlier && {minor} earlier"))
+        await aside("dmsetup --noudevsync remove earlier")
+        await aside(f"{create} {name} --uuid VASTSKY-{kind.upper()}-{VOLUME}-1")
+        await aside("udevadm control --start-exec-queue && udevadm settle")
+        assert real("/dev/vastsky/late") == f"/dev/dm-{number}"
+        assert await aside(f"ls {log}") == await aside(f"cat /sys/block/dm-{number}/diskseq")
+    finally:
+        await aside(f"rm {rule}; udevadm control --reload --start-exec-queue")
+        await aside(f"dmsetup remove --retry {name}")
