@@ -326,25 +326,89 @@ async def test_shared_volume_does_not_wait_for_another_volume(cluster: SimCluste
     assert [(await cluster.volume(name)).head for name in "vw"] == [head, target]
 
 
-@pytest.mark.parametrize("lost", ["host", "disk"])
-@pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
-@simulated(lambda: three_hosts(hosts=7))
-async def test_maintenance_does_not_wait_for_an_unavailable_volume(cluster, command, lost) -> None:
-    store, head, target = await attach_two_volumes(cluster)
+def lose_disk_of(cluster: SimCluster, store: str, lost: str) -> None:
     if lost == "host":
         cluster.world.power_cut(store)
     else:
         host = cluster.world.hosts[store]
         host.pull(host.media[0].serial)
+
+
+@pytest.mark.parametrize(("lost", "earlier_s"), [("host", 30), ("host", 1), ("disk", 30)])
+@pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
+@simulated(lambda: three_hosts(hosts=7))
+async def test_unavailable_volume_does_not_fail_a_maintenance(cluster, command, lost, earlier_s):
+    """Scripts for 0.8.0 rely on this result."""
+    store, head, target = await attach_two_volumes(cluster)
+    lose_disk_of(cluster, store, lost)
+    await asyncio.sleep(earlier_s)
+    job = await asyncio.wait_for(cluster.job(await cluster.start_job(command(node=head))), 150)
+    assert job.state is JobState.DONE
+    if command is requests.MaintainNode:
+        assert job.message.endswith("Not yet running on the new head: v")
+    assert await cluster.checker.write(target, "w", 1)
+    await asyncio.sleep(300)
+    assert (await cluster.volume("v")).head == target
+
+
+@pytest.mark.parametrize(("served", "absent_s"), [(False, 20), (False, 300), (True, 20)])
+@simulated(lambda: three_hosts(hosts=7))
+async def test_moved_volume_runs_when_its_legs_return(cluster, served, absent_s) -> None:
+    store, head, target = await attach_two_volumes(cluster)
+    if served:
+        await must(cluster, f"volume serve v --mount --mkfs --unit {UNIT}")
+    cluster.world.power_cut(store)
     await asyncio.sleep(30)
-    first = await asyncio.wait_for(cluster.job(await cluster.start_job(command(node=head))), 400)
+    job = await cluster.start_job(maintain(head))
+    await asyncio.sleep(absent_s)
+    cluster.power_on(store)
+    await until_on(cluster, target, 120)
+    assert (await cluster.job(job)).state is JobState.DONE
+
+
+@pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
+@simulated(lambda: three_hosts(hosts=7))
+async def test_service_without_legs_fails_a_maintenance_once(cluster, command) -> None:
+    store, head, target = await attach_two_volumes(cluster)
+    await must(cluster, f"volume serve v --mount --mkfs --unit {UNIT}")
+    lose_disk_of(cluster, store, "disk")
+    await asyncio.sleep(30)
+    first = await asyncio.wait_for(cluster.job(await cluster.start_job(command(node=head))), 150)
     assert first.state is JobState.FAILED
     assert "vastskyctl volume delete v" in first.hint
-    assert await cluster.checker.write(target, "w", 1)
+    again = await asyncio.wait_for(cluster.job(await cluster.start_job(command(node=head))), 60)
+    assert again.state is JobState.DONE
+    assert (await cluster.volume("v")).head == target
 
-    repeated = await cluster.start_job(command(node=head))
-    if command is requests.ReplaceNode:
-        await asyncio.sleep(60)
-        assert first.hint in await still_running(cluster, repeated)
-        await must(cluster, "volume detach v")
-    assert (await asyncio.wait_for(cluster.job(repeated), 400)).state is JobState.DONE
+
+@pytest.mark.parametrize("command", [requests.MaintainNode, requests.ReplaceNode])
+@simulated(lambda: three_hosts(hosts=7))
+async def test_service_whose_legs_return_does_not_stay_on_a_broken_head(cluster, command) -> None:
+    store, head, target = await attach_two_volumes(cluster)
+    await must(cluster, f"volume serve v --mount --mkfs --unit {UNIT}")
+    break_services(cluster, target)
+    cluster.world.power_cut(store)
+    await asyncio.sleep(30)
+    job = await cluster.start_job(command(node=head))
+    await asyncio.sleep(3)
+    cluster.power_on(store)
+    await asyncio.sleep(120)
+    assert (await cluster.volume("v")).head == head
+    assert head in cluster.state().nodes
+    assert "it did not run on" in (await cluster.job(job)).message
+
+
+@simulated(lambda: three_hosts(hosts=7))
+async def test_replacement_names_a_volume_that_it_cannot_attach(cluster: SimCluster) -> None:
+    store, head, target = await attach_two_volumes(cluster)
+    lose_disk_of(cluster, store, "disk")
+    await asyncio.sleep(30)
+    await cluster.job(await cluster.start_job(maintain(head)))
+    await must(cluster, f"node resume {head}")
+    await must(cluster, f"volume set w --standby {head}")
+    job = await cluster.start_job(requests.ReplaceNode(node=target))
+    await asyncio.sleep(60)
+    assert "vastskyctl volume delete v" in await still_running(cluster, job)
+    await must(cluster, "volume detach v")
+    await must(cluster, "volume delete v --yes")
+    assert (await asyncio.wait_for(cluster.job(job), 400)).state is JobState.DONE

@@ -17,6 +17,7 @@ from vastskyd.manager.rules.attachment.move_state import (
     failed_heads,
     keeps_head,
     move_of,
+    waits_for_legs,
 )
 from vastskyd.manager.rules.readiness import has_client_link, obstacles
 from vastskyd.manager.state.absences import is_released
@@ -185,6 +186,8 @@ def _may_return(context: PlanningContext, volume: Volume, move: Move, why: Vacan
         return False
     if node.id == on.head:
         return why is Vacancy.RELEASED
+    if why is Vacancy.UNUSABLE and node.maintenance and waits_for_legs(context, volume):
+        return False
     jobs = context.running_jobs(JobKind.MAINTAIN, subject=node.id)
     is_awaited = volume.shared or volume.serving or jobs
     if not keeps_head(volume) or (is_released(context, node) and not is_awaited):

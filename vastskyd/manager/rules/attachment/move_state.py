@@ -80,6 +80,12 @@ def has_arrived(context: PlanningContext, volume: Volume) -> bool:
     return service_state(context, volume) is expected
 
 
+def waits_for_legs(context: PlanningContext, volume: Volume) -> bool:
+    """Returns whether an unshared volume lacks legs, so that no head could attach it."""
+    on = volume.attachment
+    return on is not None and not volume.shared and bool(lost_legs_hint(context, volume, on))
+
+
 def failed_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:
     """Returns the heads that could not run the volume, and are not due for another attempt."""
     attempts = volume.attachment.history.attempts if volume.attachment else ()

@@ -30,6 +30,7 @@ from vastskyd.manager.rules.attachment.move_state import (
     has_arrived,
     keeps_head,
     move_of,
+    waits_for_legs,
 )
 from vastskyd.manager.rules.hosts.maintenance import keep_on
 from vastskyd.manager.rules.legs.hung_disks import must_leave_head
@@ -228,7 +229,8 @@ def _report_failure(
     cause: VastskyError,
     head: NodeId | None,
 ) -> None:
-    """Fails the jobs that wait for this head. A maintenance waits for the next one, if any."""
+    """Fails the jobs that wait for this head. A maintenance waits for the next one, if any. It only
+    names a volume without services that lacks legs, since its host is not needed for that."""
     message = f"volume {volume.name} does not run on {on.head}: {cause.message}"
     if head:
         message += f"; it {'returns' if head == volume.moved_from else 'moves'} to {head}"
@@ -241,7 +243,8 @@ def _report_failure(
         cause.code, message, lost_legs_hint(context, volume, on) or cause.hint or hint
     )
     fail_move(context, volume, error)
-    if head is None and volume.moved_from and failed_attempt(on) is None:
+    is_final = head is None and failed_attempt(on) is None
+    if is_final and volume.moved_from and (volume.serving or not waits_for_legs(context, volume)):
         context.fail_jobs(volume.moved_from, error, JobKind.MAINTAIN)
 
 
