@@ -373,7 +373,7 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
-* Sun Jan 03 2027 vastskyd maintainers - 0.9.0-1
+* Mon Jan 04 2027 vastskyd maintainers - 0.9.0-1
 - Read "From 0.8.0" in the upgrade guide: some fixes need a manual step
 - Raise the peer protocol to level 7; hosts before 0.7.0 are refused
 - Close all volumes at shutdown, and wait for hosts that shut down too
