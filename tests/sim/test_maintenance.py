@@ -88,7 +88,7 @@ async def lose_standby(cluster: SimCluster) -> None:
 async def test_volume_returns_until_its_standby_head_is_back(cluster: SimCluster) -> None:
     await lose_standby(cluster)
     assert "Still attached there: v" in (await cluster.do(maintain("h1"))).message
-    await cluster.until("it has returned", 10, partial(is_attached_on, cluster, "h1"))
+    assert await is_attached_on(cluster, "h1")
     cluster.power_on("h2")
     await cluster.until("it has moved", 30, partial(is_attached_on, cluster, "h2"))
 
