@@ -229,8 +229,8 @@ def _report_failure(
     cause: VastskyError,
     head: NodeId | None,
 ) -> None:
-    """Fails the jobs that wait for this head. A maintenance waits for the next one, if any. It only
-    names a volume without services that lacks legs, since its host is not needed for that."""
+    """Fails the jobs that wait for this head. A maintenance waits for the next one, if any. Missing
+    legs fail a maintenance only if the volume has services."""
     message = f"volume {volume.name} does not run on {on.head}: {cause.message}"
     if head:
         message += f"; it {'returns' if head == volume.moved_from else 'moves'} to {head}"
