@@ -15,7 +15,7 @@ if [ $1 -eq 0 ] && [ -x %{_libexecdir}/vastskyd/refuse-removal ]; then
 fi}
 
 Name:           vastskyd
-Version:        0.9.0
+Version:        0.10.0
 Release:        1%{?dist}
 Summary:        Cluster block storage: self-healing mirrored volumes
 License:        GPL-2.0-or-later
@@ -373,6 +373,9 @@ done
 %{_datadir}/metainfo/org.vastsky.cockpit.metainfo.xml
 
 %changelog
+* Mon Jan 04 2027 vastskyd maintainers - 0.10.0-1
+- Raise the peer protocol to level 8
+
 * Mon Jan 04 2027 vastskyd maintainers - 0.9.0-1
 - Read "From 0.8.0" in the upgrade guide: some fixes need a manual step
 - Raise the peer protocol to level 7; hosts before 0.7.0 are refused

@@ -13,6 +13,7 @@ from vastskyd.manager.commands.settings import (
     set_volume_transport,
 )
 from vastskyd.manager.commands.volumes import attach_volume, failover_volume
+from vastskyd.manager.derived.versions import release_order
 from vastskyd.manager.rules.reconcile import reconcile
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.support import check_new_managers, check_support
@@ -49,7 +50,8 @@ def other_runs(context: PlanningContext, release: str) -> None:
 
 @since(OLDEST)
 def test_a_release_lacks_exactly_the_later_rows(version: str) -> None:
-    later = tuple(each for each in Capability if each.row.release > version)
+    own = release_order(version)
+    later = tuple(each for each in Capability if release_order(each.row.release) > own)
     assert missing_from(report_of(version)) == later
 
 

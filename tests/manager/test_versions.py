@@ -17,8 +17,8 @@ def runs(statuses: NodeStatuses, versions: dict[str, str]) -> None:
 def test_a_note_names_the_nodes_of_each_release_until_all_run_the_same() -> None:
     statuses = head_statuses((ACTIVE, ACTIVE))
     context_of = new_context(cluster((IN, IN)), statuses)
-    runs(statuses, {HEAD: "0.7.0", "s0": "0.7.0", "s1": "0.6.0"})
+    runs(statuses, {HEAD: "0.10.0", "s0": "0.10.0", "s1": "0.9.0"})
     (note,) = version_notes(context_of)
-    assert note == "an upgrade of vastskyd is not finished: 0.6.0 on s1; 0.7.0 on h, s0"
-    runs(statuses, {"s1": "0.7.0"})
+    assert note == "an upgrade of vastskyd is not finished: 0.9.0 on s1; 0.10.0 on h, s0"
+    runs(statuses, {"s1": "0.10.0"})
     assert version_notes(context_of) == ()

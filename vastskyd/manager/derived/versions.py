@@ -1,5 +1,7 @@
 """Writes notes for `status` while hosts run different releases of vastskyd."""
 
+import re
+
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.space.shortage import list_names
 from vastskyd.model.ids import NodeId
@@ -11,6 +13,11 @@ def version_of(context: PlanningContext, node: NodeId) -> str:
     return "" if report is None else report.version
 
 
+def release_order(version: str) -> tuple[int, ...]:
+    """Returns a sort key by which 0.10.0 follows 0.9.0."""
+    return tuple(map(int, re.findall(r"[0-9]{1,9}", version)))
+
+
 def version_notes(context: PlanningContext) -> tuple[str, ...]:
     """Returns a sentence with the nodes of each release, or nothing if all run the same."""
     by_version: dict[str, list[NodeId]] = {}
@@ -19,5 +26,6 @@ def version_notes(context: PlanningContext) -> tuple[str, ...]:
             by_version.setdefault(version, []).append(node)
     if len(by_version) < 2:
         return ()
-    releases = "; ".join(f"{v} on {list_names(ids, 5)}" for v, ids in sorted(by_version.items()))
+    oldest_first = sorted(by_version, key=release_order)
+    releases = "; ".join(f"{each} on {list_names(by_version[each], 5)}" for each in oldest_first)
     return (f"an upgrade of vastskyd is not finished: {releases}",)

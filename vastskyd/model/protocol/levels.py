@@ -21,7 +21,7 @@ from vastskyd.model.record import Record
 OLDEST: Final = 5
 """The lowest level of a peer. Stored records of all levels stay readable."""
 OLDEST_RELEASE: Final = "0.7.0"
-LEVEL: Final = 7
+LEVEL: Final = 8
 """The level of this release. A feature gate compares with the level that introduced the feature,
 never with this one."""
 
