@@ -20,7 +20,7 @@ from tests.model.metadata_fixtures import parity_slot
 from tests.peers.level_fixtures import RETIRED_FLAGS, name_in
 from tests.samples import SAMPLES, lost, require_history, sample, since, stored_in, whole
 from tools.releases.history import RELEASES, run_python
-from tools.releases.samples import cluster, devices, interfaces, level_4, streams
+from tools.releases.samples import cluster, devices, interfaces, level_4, level_7, streams
 from tools.releases.samples.protocol import kinds
 from tools.releases.samples.state import cluster_backup, dump_etcd, write_directory
 from tools.releases.samples.text import unpack, unpack_directory
@@ -32,6 +32,7 @@ from vastskyd.manager.commands.dispatch import _digest
 from vastskyd.manager.state.access import unseal
 from vastskyd.manager.state.cluster_state import ClusterState, load
 from vastskyd.model.api.requests import AttachVolume, CreateVolume
+from vastskyd.model.cluster.maintenance import MAINTENANCE_MAX_S
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import DiskId, NodeId
@@ -191,6 +192,22 @@ def test_level_5_features_survive_in_records_and_disk_metadata(state: Path) -> N
     key = records.the_cluster().sealing_key
     settings = [e.settings or unseal(key, e.volume, e.set_revision, e.sealed) for e in extents]
     assert {e.serving.share for e in settings if e and e.serving} >= set(shares.values())
+
+
+@since(7)
+def test_level_7_features_survive_in_records_and_disk_metadata(state: Path) -> None:
+    records = load(database(state / "manager.db"))
+    volume = records.volume("compose")
+    assert volume.serving.host_network
+    assert volume.attachment.history.working_settings
+    assert records.node("n4").maintenance.for_s < MAINTENANCE_MAX_S
+    copied = (task.work.volume for task in records.backup_tasks.values() if task.work.volume)
+    assert level_7.LABELS in {each.labels for each in copied}
+    slots = [path.read_bytes() for path in (state / "disks").iterdir()]
+    extents = [extent for slot in slots if any(slot) for extent in decode(slot)[0].extents]
+    key = records.the_cluster().sealing_key
+    settings = [e.settings or unseal(key, e.volume, e.set_revision, e.sealed) for e in extents]
+    assert any(each.serving.host_network for each in settings if each and each.serving)
 
 
 @all_releases

@@ -1,10 +1,10 @@
 """The drivers find the volumes that those of an earlier release created."""
 
 from tests.requirements import require_program
-from tests.samples import sample, since
+from tests.samples import lost, sample, since
 from tests.sim.cluster import SimCluster
-from tools.releases.samples import drivers
-from vastskyd.model.api import requests
+from tools.releases.samples import claim_share, drivers
+from vastskyd.model.api import requests, views
 from vastskyd.model.units import GIB
 from vastskyd.simulator import loop
 
@@ -24,6 +24,20 @@ def test_repeated_csi_calls_return_the_released_volumes(version):
                 await cluster.do(requests.CreateSnapshot(volume=name, name=snapshot))
         assert await drivers.provision(cluster) == released["handles"]
         assert await drivers.inventory(cluster) == released["volumes"]
+
+    loop.run(body())
+
+
+@since(7)
+def test_a_repeated_csi_call_returns_the_released_share(version):
+    released = sample(version, "drivers")["csi_share"]
+
+    async def body():
+        cluster = await claim_share.new_cluster()
+        options = {name: released[name] for name in ("name", "size_bytes", "address")}
+        nfs = tuple(views.NfsAccess(**each) for each in released["nfs"])
+        await cluster.do(requests.CreateShare(labels=tuple(released["labels"]), nfs=nfs, **options))
+        assert list(lost(released, await claim_share.provision(cluster))) == []
 
     loop.run(body())
 

@@ -11,7 +11,7 @@ from tools.releases.history import RELEASES
 from tools.releases.samples.text import unpack
 from vastskyd.manager.age_monitor import check_age
 from vastskyd.manager.rules.hosts.ages import proves_rollback
-from vastskyd.manager.state.cluster_state import load
+from vastskyd.manager.state.cluster_state import ClusterState, load
 from vastskyd.manager.state.kept_legs import kept_extents, recovered_kept_at
 from vastskyd.manager.state.split_brains import has_split_brain
 from vastskyd.model import ages
@@ -121,3 +121,36 @@ def test_stamps_show_whether_the_database_is_older(version: str, fault: str) -> 
         assert proves_rollback(records, records.disks[disk.disk].node, disk.stamp) == is_older
     with pytest.raises(VastskyError, match="older") if is_older else nullcontext():
         check_age(records)
+
+
+def records_after(version: str, fault: str) -> ClusterState:
+    return load(unpacked(sample(version, "faults")[fault]["records"]))
+
+
+@since(7)
+def test_the_history_of_failed_moves(version: str) -> None:
+    attachment = records_after(version, "failed_moves").volume("v").attachment
+    assert (attachment.history.silence.head, attachment.head) == ("n3", "n1")
+    assert "n2" in {each.head for each in attachment.history.attempts if each.error}
+
+
+@since(7)
+def test_a_failed_change_of_managers(version: str) -> None:
+    cluster = records_after(version, "failed_managers").the_cluster()
+    assert (cluster.managers_failures, cluster.suspect_managers) == (1, ("n3",))
+    assert cluster.managers_failed_s
+
+
+@since(7)
+def test_a_failed_backup_shares_its_cause_with_its_event(version: str) -> None:
+    records = records_after(version, "failed_backup")
+    (plan,) = records.volume("v").backups
+    (event,) = (each for each in records.events.values() if each.kind == "backup-failed")
+    assert plan.cause == event.cause != ""
+
+
+@since(7)
+def test_a_partial_scrub(version: str) -> None:
+    volume = records_after(version, "partial_scrub").volume("v")
+    assert volume.scrubbed.skipped
+    assert volume.scrub_covered_s == volume.created_s < volume.scrubbed.ended_s

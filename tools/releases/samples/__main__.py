@@ -45,6 +45,11 @@ def main(output: Path, scratch: Path) -> None:
         from . import level_6_faults  # noqa: PLC0415 - not in 0.7.0
 
         samples["faults"] |= level_6_faults.export()
+    if LEVEL > 6:
+        from . import claim_share, level_7_faults  # noqa: PLC0415 - not in 0.8.0
+
+        samples["faults"] |= level_7_faults.export()
+        samples["drivers"]["csi_share"] = claim_share.export()
     output.mkdir(parents=True)
     for name, sample in samples.items():
         (output / f"{name}.json").write_text(to_json(sample) + "\n")

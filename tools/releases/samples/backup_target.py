@@ -9,12 +9,16 @@ import msgspec
 
 from tests.backups.volume import BLOCK_BYTES, Volume, cheapen_key, digest, restic
 from tools import backup_programs
+from vastskyd.model.protocol.levels import LEVEL
 
 from .text import pack_directory
+
+LABELS = ("namespace=shop", 'odd="a",number=9%20+', "plain")
 
 
 def export(scratch: Path) -> dict[str, Any]:
     scratch.mkdir()
+    labels = {"labels": LABELS} if LEVEL > 6 else {}
     with patch.dict(os.environ, backup_programs.environment(scratch)):
         restic(scratch / "empty", "init")
         cheapen_key(scratch / "empty")
@@ -22,7 +26,7 @@ def export(scratch: Path) -> dict[str, Any]:
         for name, blocks in (("data", (0, 1, 40, 71)), ("renamed", (20, 41))):
             volume.name = name
             volume.blocks |= {block: bytes([block + 1]) * BLOCK_BYTES for block in blocks}
-            volume.back_up(scheduled=name == "renamed")
+            volume.back_up(scheduled=name == "renamed", **labels)
         backups = volume.target.backups(volume.id)
     return {
         "files": pack_directory(volume.folder),
