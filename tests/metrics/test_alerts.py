@@ -25,6 +25,7 @@ from tests.sim.fixtures.recovery import lose
 from tests.sim.fixtures.volumes import attached, legs_on
 from tests.sim.shapes import simulate
 from vastskyd.model.api import requests
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.errors import NoSpaceError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.protocol.certificates import (
@@ -85,10 +86,7 @@ def test_scrub_mismatch_degraded_volume_and_dead_cluster() -> None:
 
 
 def test_each_kind_of_problem_raises_an_alert() -> None:
-    """tests/manager/test_events.py checks that the manual lists all kinds of the source."""
-    manual = (RULES.parents[2] / "man/vastskyd.8.md").read_text().partition("\n# PROBLEMS\n")[2]
-    kinds = re.findall(r"\*\*([a-z-]+)\*\*(?=.* \((info|warning|error)\)$)", manual, re.M)
-    assert len(kinds) > 30
+    kinds = [(kind.value, kind.row.severity.value) for kind in ProblemKind]
     levels = {"warning": "warning", "error": "critical"}
     series = [f'vastsky_problems{{kind="{kind}", severity="{level}"}}' for kind, level in kinds]
     firing = [("VastskyProblem", kind, levels[level]) for kind, level in kinds if level != "info"]
@@ -104,9 +102,11 @@ def test_no_problem_bypasses_the_metric() -> None:
         for path, text in sources.items()
         if path.parts[0] != "features"
         and path.name not in ("problems.py", "stalls.py", "volume_errors.py")
-        if (kinds := re.findall(r"\bProblem\(\s*([^,]*)", text))
+        if (kinds := re.findall(r"\bProblem\.of\(\s*([^,]*)", text))
     }
-    assert others == {name: ['kind="database"'] for name in ("record_store.py", "recovery_mode.py")}
+    assert others == {
+        name: ["ProblemKind.DATABASE"] for name in ("record_store.py", "recovery_mode.py")
+    }
 
 
 def test_the_database_cannot_be_written() -> None:

@@ -1,10 +1,9 @@
 """Runs the commands of docs/guide/recovery.md with the real vastskyctl, and compares the output."""
 
 import asyncio
-import re
-from pathlib import Path
 
 from tests.sim.disaster.site import Site
+from tests.sim.fixtures.guides import Guide
 from tests.sim.fixtures.majorities import (
     become_whole,
     power_cut,
@@ -18,47 +17,13 @@ from tests.sim.fixtures.managers import leader
 from tests.sim.shapes import simulated
 from vastskyd.manager.state.context import DEAD_S
 
-GUIDE = (Path(__file__).parents[2] / "docs/guide/recovery.md").read_text()
-SECTIONS = dict(each.split("\n", 1) for each in re.sub(r"host(\d)", r"n\1", GUIDE).split("\n## "))
-_STEP = re.compile(r"(n\d)# vastskyctl (.*?)\n(.*?)(?=n\d#|```)", re.S)
-
+GUIDE = Guide("recovery")
+follow = GUIDE.follow
 on_three_hosts = simulated(lambda: Site(1, hosts=3))
 
 
-async def follow(site, title, split=""):
-    token = ""
-    for host, command, printed in _STEP.findall(SECTIONS[title].replace("data-split-b0f6", split)):
-        typed = command.replace("TOKEN", token).replace("/dev/sdb", f"/dev/disk/by-id/{host}-0")
-        result = await site.run(host, typed)
-        parts = (re.escape(" ".join(part.split())) for part in printed.split("..."))
-        assert re.fullmatch(".*".join(parts), " ".join(result.output.split())), result.output
-        assert bool(result.code) == ("hint:" in printed), result.output
-        token = result.output.split()[-1] if command == "cluster token" else token
-
-
 def test_every_section_with_commands_is_followed():
-    followed = re.findall(r'await follow\(site, "([\w ]+)"', Path(__file__).read_text())
-    assert set(followed) == {title for title, text in SECTIONS.items() if _STEP.search(text)}
-
-
-@on_three_hosts
-async def test_head_failure(site):
-    await written(site, "n1", "data", without="n1")
-    power_cut(site, "n1")
-    await follow(site, "Head failure")
-    assert await read(site, "n2", "data") == {1}
-
-
-@on_three_hosts
-async def test_manager_failure(site):
-    await written(site, "n1", "data")
-    site.world.shared.dead.add("n3")
-
-    async def is_reported():
-        return (await site.status()).problems
-
-    await site.until("the member is reported", 60, is_reported)
-    await follow(site, "Manager failure")
+    assert not GUIDE.unfollowed(__file__)
 
 
 async def lose_most_managers(site):

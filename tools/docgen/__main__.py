@@ -7,6 +7,7 @@ from tools.docgen.cli_manual import MANUAL_PAGE, with_commands
 from tools.docgen.dbus_manual import manual_page
 from tools.docgen.dbus_xml import documented_xml
 from tools.docgen.json_types import JSON_PAGE, with_types
+from tools.docgen.problems import DAEMON_PAGE, TROUBLESHOOTING_PAGE, with_index, with_problems
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -19,6 +20,8 @@ def documents() -> dict[Path, str]:
         MANUAL_PAGE: with_commands(MANUAL_PAGE.read_text()),
         RELEASES_PAGE: with_features(RELEASES_PAGE.read_text()),
         JSON_PAGE: with_types(JSON_PAGE.read_text()),
+        DAEMON_PAGE: with_problems(DAEMON_PAGE.read_text()),
+        TROUBLESHOOTING_PAGE: with_index(TROUBLESHOOTING_PAGE.read_text()),
     }
 
 

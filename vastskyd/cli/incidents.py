@@ -4,6 +4,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.records import Severity
@@ -11,12 +12,23 @@ from vastskyd.model.cluster.records import Severity
 Key = tuple[str, str]
 """The kind of a problem or an event, and its `cause` or else its subject."""
 
-_HOST_CAUSES = ("node-unreachable", "manager-away")
-CAUSES = (*_HOST_CAUSES, "disk-missing", "disk-failed", "disk-hung")
-_OF_LEGS = ("leg-lost", "mending-ended", "volume-degraded", "rebuild-lacks-space")
-_OF_HOSTS = ("head-fenced", "use-revoked", "failover-missing", "manager-away", "manager-changed")
-EFFECTS = (*_OF_LEGS, *_OF_HOSTS, "backup-late")
-_STOPPED = ("volume-unknown", "volume-unavailable", "volume-stalled")
+_HOST_CAUSES = (ProblemKind.NODE_UNREACHABLE, ProblemKind.MANAGER_AWAY)
+CAUSES = (*_HOST_CAUSES, ProblemKind.DISK_MISSING, ProblemKind.DISK_FAILED, ProblemKind.DISK_HUNG)
+_OF_LEGS = (
+    "leg-lost",
+    "mending-ended",
+    ProblemKind.VOLUME_DEGRADED,
+    ProblemKind.REBUILD_LACKS_SPACE,
+)
+_OF_HOSTS = (
+    "head-fenced",
+    "use-revoked",
+    ProblemKind.FAILOVER_MISSING,
+    ProblemKind.MANAGER_AWAY,
+    "manager-changed",
+)
+EFFECTS = (*_OF_LEGS, *_OF_HOSTS, ProblemKind.BACKUP_LATE)
+_STOPPED = (ProblemKind.VOLUME_UNKNOWN, ProblemKind.VOLUME_UNAVAILABLE, ProblemKind.VOLUME_STALLED)
 ONSET_S = 900.0  # by default, failovers have ended and the rebuild has begun by then
 _SUMMARY_AGAIN_S = 86_400.0
 _NOTIFICATIONS_MAX = 5
@@ -64,7 +76,7 @@ class Incident:
             subjects = (each.subject for each in found if each.kind in kinds)
             return frozenset(each for each in subjects if each in before or self._is_new(now_s))
 
-        impaired = still(self._impaired[1], "volume-degraded", *_STOPPED)
+        impaired = still(self._impaired[1], ProblemKind.VOLUME_DEGRADED, *_STOPPED)
         stopped = still(self._stopped[1], *_STOPPED)
         is_counted = any(each.volumes and self._concerns(each) for each in found)
         has_more = is_counted or (bool(impaired) and not is_complete)
@@ -87,7 +99,7 @@ class Incident:
         is_stopped = any(each.has_unlisted or subject in each.listed for each in self._stopped)
         if kind in _OF_HOSTS:
             return self.key[0] in _HOST_CAUSES and (self._is_new(now_s) or is_stopped)
-        return kind == "backup-late" and is_stopped
+        return kind == ProblemKind.BACKUP_LATE and is_stopped
 
     def begin(self, sent: Event, now_s: float) -> None:
         self.sent, self.summary_s = sent, now_s + ONSET_S

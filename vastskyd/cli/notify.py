@@ -15,6 +15,7 @@ from vastskyd.cli.new_file import new_file
 from vastskyd.cli.output.text import cell, say
 from vastskyd.cli.time_limit import run_timeout
 from vastskyd.model.api import requests, views
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import FailedError, InvalidError, VastskyError
@@ -26,7 +27,12 @@ ATTEMPT_DELAYS_S = (0.0, 10.0, 60.0, 300.0)
 _KILL_AFTER_S = 5
 _CURSOR_MAX_BYTES = 4096
 # These events begin the problem of the same kind, which may end before the next poll.
-_BEGINNINGS = ("node-unreachable", "disk-missing", "disk-slow", "disk-hung")
+_BEGINNINGS = (
+    ProblemKind.NODE_UNREACHABLE,
+    ProblemKind.DISK_MISSING,
+    ProblemKind.DISK_SLOW,
+    ProblemKind.DISK_HUNG,
+)
 # One failure causes these for hours, as writes or repairs reach further segments and volumes.
 _PACED = ("leg-lost", "mending-ended")
 PACE_S = 3600.0
@@ -92,8 +98,8 @@ class Notifier:
             is_answered = True
             is_complete = len(found) < views.WORST_MAX or found[-1].severity is Severity.INFO
         except VastskyError as error:
-            kind, message = "cluster-unreachable", f"{os.uname().nodename}: {error.message}"
-            found = (views.Problem(kind=kind, severity=Severity.ERROR, message=message),)
+            message = f"{os.uname().nodename}: {error.message}"
+            found = (views.Problem.of(ProblemKind.CLUSTER_UNREACHABLE, message),)
         levels = list(Severity)[list(Severity).index(self._wanted.severity) :]
         problems: dict[Key, list[views.Problem]] = {}
         for each in found:
@@ -106,8 +112,10 @@ class Notifier:
         self._send_events(events, now_s)
         self._send_problems((group[0] for group in problems.values()), now_s)
         for key, (sent, seen_s) in list(self._open.items()):
-            is_grouped = sent.kind == "volume-degraded" and any(each.volumes for each in found)
-            is_hidden = is_grouped or not (is_complete or sent.kind == "cluster-unreachable")
+            is_degraded = sent.kind == ProblemKind.VOLUME_DEGRADED
+            is_grouped = is_degraded and any(each.volumes for each in found)
+            is_known = is_complete or sent.kind == ProblemKind.CLUSTER_UNREACHABLE
+            is_hidden = is_grouped or not is_known
             if key in problems or is_hidden or _has_other_cause(sent, found):
                 self._open[key] = sent, now_s
             elif now_s - seen_s >= LASTING_S:
@@ -278,7 +286,7 @@ class Notifier:
             )
             incident = self._incidents.get(_key(event))
             # Each new leader reports an absent host again.
-            if (event.cause or kind == "node-unreachable") and incident and incident.sent:
+            if (event.cause or kind == ProblemKind.NODE_UNREACHABLE) and incident and incident.sent:
                 incident.held += group
             elif group and kind not in EFFECTS:
                 self._report(group, now_s)

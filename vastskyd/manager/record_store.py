@@ -9,8 +9,8 @@ import logging
 import msgspec
 
 from vastskyd.manager.state.cluster_state import Transaction, read
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import WORST_MAX, ClusterStatus, Problem
-from vastskyd.model.cluster.records import Severity
 from vastskyd.model.errors import DeviceError, NoSpaceError, UnreachableError
 from vastskyd.ports.host import Clock
 from vastskyd.ports.store import Store
@@ -69,7 +69,7 @@ class RecordStore:
         if not self.error:
             return status
         message = f"manager {status.manager} cannot write its records: {self.error}"
-        problem = Problem(kind="database", severity=Severity.ERROR, message=message)
+        problem = Problem.of(ProblemKind.DATABASE, message)
         return msgspec.structs.replace(
             status,
             health="critical",

@@ -21,9 +21,10 @@ from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.lost_legs import was_not_found
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Encryption, Severity
+from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.errors import (
     ConflictError,
     DeviceError,
@@ -255,9 +256,7 @@ class RecoveryMode:
             managers=self.managers,
             trust_storage_hosts=not rebuilt.the_cluster().sealing_key,
             problem_count=1,
-            worst_problems=(
-                answers.Problem(kind="database", severity=Severity.ERROR, message=problem),
-            ),
+            worst_problems=(answers.Problem.of(ProblemKind.DATABASE, problem),),
             time_s=self._clock.now_s(),
         )
 

@@ -40,7 +40,6 @@ PROBLEMS = Metric(
     "The number of problems in `vastskyctl status`; only current kinds have a series",
     ("kind", "severity"),
 )
-DATABASE_PROBLEM = ("database", "error")
 
 Series = tuple[tuple[str, ...], float]
 """The label values and the sample value of a series."""

@@ -7,8 +7,9 @@ from typing import Final
 
 from vastskyd import __version__
 from vastskyd.metrics.pace import paced
+from vastskyd.model.api.problems import DATABASE_PROBLEM
 from vastskyd.model.errors import VastskyError
-from vastskyd.model.metrics import DATABASE_PROBLEM, PROBLEMS, Family, Metric, single
+from vastskyd.model.metrics import PROBLEMS, Family, Metric, single
 from vastskyd.node import local_metrics
 from vastskyd.node.cluster_node import ClusterNode
 from vastskyd.node.gateway_metrics import gateway_metrics

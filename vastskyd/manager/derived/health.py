@@ -46,6 +46,7 @@ from vastskyd.manager.state.space.leg_placement import replacement_shortage
 from vastskyd.manager.state.space.pool_growth import stall_note
 from vastskyd.manager.state.uses import stalled_users
 from vastskyd.manager.state.waits import Waiting, joined
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.pools import PoolCondition
@@ -404,7 +405,7 @@ def smart_warnings(context: PlanningContext, disk: Disk) -> list[str]:
 def cluster_health(healths: Healths, problems: list[Problem]) -> str:
     if {health for health, _ in healths.values()} & CRITICAL:
         return "critical"
-    if any(each.kind == "split-brain" for each in problems):
+    if any(each.kind == ProblemKind.SPLIT_BRAIN for each in problems):
         return "critical"
     return "degraded" if problems else "ok"
 

@@ -26,12 +26,12 @@ from vastskyd.manager.rules.legs.bad_sectors import lost_bytes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pools import missing_space, pool_report
 from vastskyd.manager.state.space.geometry import full_copies
+from vastskyd.model.api.problems import DATABASE_PROBLEM
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.jobs import Job, JobKind, JobState
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import JobId, VolumeId
 from vastskyd.model.metrics import (
-    DATABASE_PROBLEM,
     PROBLEMS,
     SERIES_MAX,
     Family,

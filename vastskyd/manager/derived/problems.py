@@ -1,13 +1,13 @@
 """Lists the cluster's current problems, each with the object that it concerns."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
+from typing import Protocol
 
 import msgspec
 
 from vastskyd.manager.derived.fault_tolerance import managers_down
 from vastskyd.manager.derived.health import (
-    CRITICAL,
     GOOD,
     Health,
     Healths,
@@ -65,6 +65,7 @@ from vastskyd.manager.state.space import sector_sizes
 from vastskyd.manager.state.space.pool_growth import space_warnings
 from vastskyd.manager.state.space.racks import in_too_few_racks
 from vastskyd.manager.state.space.shortage import join_names, list_names
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import WORST_MAX, Problem, SubjectType
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState, ExtentState
 from vastskyd.model.cluster.keys import load_hint
@@ -79,8 +80,18 @@ from vastskyd.model.times import format_duration
 
 UNREACHABLE_NOTICE_S = 3.0
 
-LOST_DISKS = (DiskState.FAILED, DiskState.MISSING, DiskState.UNSEEN)
-Reporter = Callable[[str, Severity, str], Problem]
+_LOST_DISK_KINDS = {
+    DiskState.FAILED: ProblemKind.DISK_FAILED,
+    DiskState.MISSING: ProblemKind.DISK_MISSING,
+    DiskState.UNSEEN: ProblemKind.DISK_UNSEEN,
+}
+_HEALTH_KINDS = {
+    Health.REBUILDING: ProblemKind.VOLUME_REBUILDING,
+    Health.DEGRADED: ProblemKind.VOLUME_DEGRADED,
+    Health.STALLED: ProblemKind.VOLUME_STALLED,
+    Health.UNAVAILABLE: ProblemKind.VOLUME_UNAVAILABLE,
+    Health.UNKNOWN: ProblemKind.VOLUME_UNKNOWN,
+}
 _ORDER = [Severity.ERROR, Severity.WARNING, Severity.INFO]
 _MEMBER_HINTS = {
     MemberCondition.FAILED: "on {node}, see `journalctl -u vastsky-etcd`, check the system disk and"
@@ -88,27 +99,28 @@ _MEMBER_HINTS = {
     MemberCondition.DAMAGED: "it is rebuilt automatically while the other managers have a majority",
     MemberCondition.JOINING: "wait until it has copied the records",
 }
-ROUTE_KINDS = {
-    Symptom.NO_ROUTE: "route-broken",
-    Symptom.SILENT: "route-broken",
-    Symptom.BLOCKED: "port-closed",
-    Symptom.REFUSED: "port-closed",
-    Symptom.LOSES_LARGE: "mtu-mismatch",
+_ROUTE_KINDS = {
+    Symptom.NO_ROUTE: ProblemKind.ROUTE_BROKEN,
+    Symptom.SILENT: ProblemKind.ROUTE_BROKEN,
+    Symptom.BLOCKED: ProblemKind.PORT_CLOSED,
+    Symptom.REFUSED: ProblemKind.PORT_CLOSED,
+    Symptom.LOSES_LARGE: ProblemKind.MTU_MISMATCH,
 }
 _SPACE_HINT = "free some space there: a manager fails when its file system is full"
+
+
+class Reporter(Protocol):
+    def __call__(self, kind: ProblemKind, text: str, hint: str = "") -> Problem: ...
 
 
 def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) -> list[Problem]:
     """Returns the problems of nodes, disks and volumes, in this order."""
     found = [each for node in context.records.nodes.values() for each in _of_node(context, node)]
     found += [
-        Problem(kind="certificate-ends", severity=Severity.WARNING, message=message)
+        Problem.of(ProblemKind.CERTIFICATE_ENDS, message)
         for message in certificate_problems(context)
     ]
-    found += [
-        Problem(kind="ca-exposed", severity=Severity.WARNING, message=message)
-        for message in exposure_warnings(context)
-    ]
+    found += [Problem.of(ProblemKind.CA_EXPOSED, message) for message in exposure_warnings(context)]
     found += (*_of_rivals(context), *_of_managers(context), *_of_routes(context))
     for disk in context.records.disks.values():
         if disk.state is not DiskState.ONLINE or disk.smart is not None or disk.slow:
@@ -121,16 +133,15 @@ def find_problems(context: PlanningContext, healths: Healths, spaces: Spaces) ->
     found += _of_protection(context, spaces)
     if omitted_count := context.pending.omitted_count:
         message = f"{omitted_count} more volumes have not been checked yet"
-        found.append(Problem(kind="volumes-pending", severity=Severity.INFO, message=message))
+        found.append(Problem.of(ProblemKind.VOLUMES_PENDING, message))
     return found
 
 
 def _of_rivals(context: PlanningContext) -> Iterator[Problem]:
     if context.rivals:
         names = join_names(sorted(context.rivals))
-        yield Problem(
-            kind="cluster-duplicate",
-            severity=Severity.ERROR,
+        yield Problem.of(
+            ProblemKind.CLUSTER_DUPLICATE,
             message=f"since a recovery, a second copy of this cluster runs on {names}",
             hint='use the volumes on one side only, and see "Two clusters" in the recovery guide',
         )
@@ -146,38 +157,34 @@ def _of_managers(context: PlanningContext) -> Iterator[Problem]:
         hint = "start it, or name all managers without it: `vastskyctl cluster set --manager NODE`"
         if not has_substitute(context, away[0]):  # two managers would be refused
             hint = "start it; if it is lost permanently, add another host"
-        yield Problem(kind="manager-away", severity=Severity.WARNING, message=message, hint=hint)
+        yield Problem.of(ProblemKind.MANAGER_AWAY, message, hint)
     for node in managers:
         status = context.node_status[node]
         problem = reporter(SubjectType.NODE, node, node, f"manager {node}")
         if node in down and (member := status.member):
             hint = _MEMBER_HINTS[member.condition].format(node=node)
             message = f" has a {member.condition} etcd member ({member.message}){risk}"
-            found = problem("manager-fails", Severity.WARNING, message)
-            yield msgspec.structs.replace(found, hint=hint)
+            yield problem(ProblemKind.MANAGER_FAILS, message, hint)
         if status.online and status.report and (low := status.report.low_space):
-            found = problem("manager-lacks-space", Severity.WARNING, f" has {low}")
-            yield msgspec.structs.replace(found, hint=_SPACE_HINT)
+            yield problem(ProblemKind.MANAGER_LACKS_SPACE, f" has {low}", _SPACE_HINT)
 
 
 def _of_routes(context: PlanningContext) -> Iterator[Problem]:
     """Yields one problem of each kind for a host that others cannot reach."""
-    groups: dict[tuple[str, str], list[RouteFault]] = {}
+    groups: dict[tuple[str, ProblemKind], list[RouteFault]] = {}
     faults = route_faults(context.records, context.node_status, context.monotonic_s)
     for fault in sorted(faults, key=lambda each: (each.target, each.source, each.port)):
-        groups.setdefault((fault.target, ROUTE_KINDS[fault.symptom]), []).append(fault)
+        groups.setdefault((fault.target, _ROUTE_KINDS[fault.symptom]), []).append(fault)
     for (node, kind), (first, *rest) in groups.items():
         others = sorted({each.source for each in rest} - {first.source})
         message = first.message + (f" (also from {join_names(others)})" if others else "")
-        found = reporter(SubjectType.NODE, node, node)(kind, Severity.WARNING, message)
-        yield msgspec.structs.replace(found, hint=first.hint)
+        yield reporter(SubjectType.NODE, node, node)(kind, message, first.hint)
 
 
 def _of_standby_heads(context: PlanningContext) -> Iterator[Problem]:
     for head, message, hint in unready_heads(context):
         problem = reporter(SubjectType.NODE, head, head)
-        found = problem("standby-unready", Severity.WARNING, message)
-        yield msgspec.structs.replace(found, hint=hint)
+        yield problem(ProblemKind.STANDBY_UNREADY, message, hint)
 
 
 def _of_stop(context: PlanningContext) -> Iterator[Problem]:
@@ -185,57 +192,55 @@ def _of_stop(context: PlanningContext) -> Iterator[Problem]:
         return
     hint = f"to start it now: `vastskyctl node resume {stopped[0].id}`"
     message = "the cluster is stopped until all hosts reboot"
-    yield Problem(kind="cluster-stopped", severity=Severity.WARNING, message=message, hint=hint)
+    yield Problem.of(ProblemKind.CLUSTER_STOPPED, message, hint)
     back = {node.id for node in stopped if has_rebooted(context, node)}
     if any(context.monotonic_s - context.node_status[each].since_s >= SHUTDOWN_S for each in back):
         missing = list_names(node.id for node in stopped if node.id not in back)
         message = f"no volume is served: the cluster's start waits for {missing} to reboot"
-        yield Problem(kind="start-incomplete", severity=Severity.ERROR, message=message, hint=hint)
+        yield Problem.of(ProblemKind.START_INCOMPLETE, message, hint)
 
 
 def _of_protection(context: PlanningContext, spaces: Spaces) -> Iterator[Problem]:
     """Yields one problem for all affected volumes or hosts, since they may be many."""
-
-    def problem(
-        kind: str, message: str, hint: str, severity: Severity = Severity.WARNING
-    ) -> Problem:
-        return Problem(kind=kind, severity=severity, message=message, hint=hint)
-
     yield from _of_stop(context)
     exposed = list(without_failover(context))
     if names := sorted(volume.name for volume, is_planned in exposed if not is_planned):
         message = f"no usable standby head for {join_names(names)}"
-        yield problem("failover-missing", message, STANDBY_HINT)
+        yield Problem.of(ProblemKind.FAILOVER_MISSING, message, STANDBY_HINT)
     if names := sorted(volume.name for volume, is_planned in exposed if is_planned):
         message = f"no failover for {join_names(names)} while a standby head is in maintenance"
-        yield problem("failover-paused", message, "", Severity.INFO)
+        yield Problem.of(ProblemKind.FAILOVER_PAUSED, message)
     yield from _of_standby_heads(context)
     if names := sorted(context.records.volumes[each].name for each in in_too_few_racks(context)):
         hint = "separate them: `vastskyctl cluster rebalance`"
-        yield problem("rack-shared", f"legs of {join_names(names)} share a rack", hint)
+        yield Problem.of(ProblemKind.RACK_SHARED, f"legs of {join_names(names)} share a rack", hint)
     kept = [*filter(None, map(context.records.volumes.get, context.records.indexes.kept))]
     if names := sorted(each.name for each in kept if has_kept_legs(context, each.id)):
         message = f"replaced legs of {join_names(names)} are kept until the new ones are in sync"
         if any(each.lacks_blocks for each in kept):
             message += " and complete; they may have the last copy of a lost block"
         hint = f"only if a rebuild or a volume needs their space: {discard_command(names[0])}"
-        yield problem("legs-kept", message, hint, Severity.INFO)
+        yield Problem.of(ProblemKind.LEGS_KEPT, message, hint)
     if failed := failed_manager_change(context):
-        yield problem("managers-change-failed", *failed)
+        yield Problem.of(ProblemKind.MANAGERS_CHANGE_FAILED, *failed)
     if crowded := managers_in_one_rack(context):
-        yield problem("managers-share-rack", *crowded)
+        yield Problem.of(ProblemKind.MANAGERS_SHARE_RACK, *crowded)
     if message := lack_of_space(context, spaces):
         hint = "enrol disks, delete volumes, or rebalance: snapshots and rebuilds need free space"
-        yield problem("cluster-lacks-space", message + wiping_note(context), hint)
+        yield Problem.of(ProblemKind.CLUSTER_LACKS_SPACE, message + wiping_note(context), hint)
     if message := lack_of_reserve(context, spaces):
         message += wiping_note(context)
-        yield problem("rebuild-lacks-space", message, "enrol disks elsewhere, or delete volumes")
+        yield Problem.of(
+            ProblemKind.REBUILD_LACKS_SPACE, message, "enrol disks elsewhere, or delete volumes"
+        )
     if heads := overloaded_heads(context):
         message = f"{join_names(heads)} stopped answering without a crash, so failovers wait longer"
         hint = "check their load, swapping and network, or raise `timeouts.failover_delay_s`"
-        yield problem("heads-overloaded", message, hint)
+        yield Problem.of(ProblemKind.HEADS_OVERLOADED, message, hint)
     if message := clock_skew(context):
-        yield problem("clock-skew", message, "synchronize all hosts: `timedatectl set-ntp true`")
+        yield Problem.of(
+            ProblemKind.CLOCK_SKEW, message, "synchronize all hosts: `timedatectl set-ntp true`"
+        )
 
 
 def as_sentence(problem: Problem) -> str:
@@ -259,7 +264,7 @@ def worst_of(
     listed = []
     for each in found:
         subject = (each.subject_type, each.subject)
-        if each.kind == "volume-degraded" and each.subject in explained:
+        if each.kind == ProblemKind.VOLUME_DEGRADED and each.subject in explained:
             continue
         count = counts.pop(subject, 0)
         listed.append(msgspec.structs.replace(each, volumes=count) if count else each)
@@ -287,16 +292,11 @@ def _only_cause(context: PlanningContext, volume: Volume) -> tuple[SubjectType, 
 
 
 def _node_problem(
-    context: PlanningContext,
-    node: Node,
-    kind: str,
-    message: str,
-    hint: str = "",
-    severity: Severity = Severity.WARNING,
+    context: PlanningContext, node: Node, kind: ProblemKind, message: str, hint: str = ""
 ) -> Problem:
     about = reporter(SubjectType.NODE, node.id, node.id, f"node {node.id}")
     more = {"hint": hint, "rebuild_start_s": rebuild_start_s(context, node)}
-    return msgspec.structs.replace(about(kind, severity, message), **more)
+    return msgspec.structs.replace(about(kind, message), **more)
 
 
 def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
@@ -309,11 +309,13 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
             " on it, with --replace if it was reinstalled;"
             f" if it is lost permanently: `vastskyctl node remove {node.id}`"
         )
-        yield problem("node-unseen", " was offline when the manager's database was rebuilt", hint)
+        yield problem(
+            ProblemKind.NODE_UNSEEN, " was offline when the manager's database was rebuilt", hint
+        )
         return
     if node.unseen:
         yield problem(
-            "node-unseen",
+            ProblemKind.NODE_UNSEEN,
             " was offline when the manager's database was rebuilt: when it returns, add it with"
             " `vastskyctl cluster recover --again`; if it was reinstalled, run `vastskyctl join"
             " TOKEN --replace` on it instead",
@@ -323,18 +325,18 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     if both := context.duplicates.get(node.id):
         message = f" is claimed by two machines: {both[0]} is connected, and {both[1]} is refused"
         hint = "on the copy, stop vastskyd and vastsky-etcd, and delete /var/lib/vastsky"
-        yield problem("node-duplicate", message, hint)
+        yield problem(ProblemKind.NODE_DUPLICATE, message, hint)
     if node.maintenance and (needed := indispensable_for(context, node)):
         message = f" is in maintenance, but {join_names(needed)} would be unavailable without it"
         hint = f"keep it on, or move the data: `vastskyctl node maintain {node.id} --evacuate`"
-        yield problem("node-needed", message, hint)
+        yield problem(ProblemKind.NODE_NEEDED, message, hint)
     away_s = context.monotonic_s - node_status.since_s
     if not node_status.online and node.maintenance is not None:
         message = f" is {maintenance_note(context, node)}"
-        yield problem("node-off", message, severity=Severity.INFO)
+        yield problem(ProblemKind.NODE_OFF, message)
     elif not node_status.online and (node_status.seen or away_s > UNREACHABLE_NOTICE_S):
         message, hint = _describe_absence(context, node, node_status)
-        found = problem("node-unreachable", f" {message}", hint)
+        found = problem(ProblemKind.NODE_UNREACHABLE, f" {message}", hint)
         yield msgspec.structs.replace(found, reached_by=node_status.reached_by or "")
     elif node_status.online and node_status.report is not None:
         yield from _of_report(context, node, node_status.report)
@@ -345,24 +347,26 @@ def _of_report(
 ) -> Iterator[Problem]:
     problem = partial(_node_problem, context, node)
     for each in report.problems:
-        yield problem("node-fails", f": {each}")
+        yield problem(ProblemKind.NODE_FAILS, f": {each}")
     candidates = report.storage.candidates
     if any(was_missed(context, node.id, each) for each in candidates):
         message = " has disks of this cluster that the manager does not know"
-        yield problem("disks-unknown", message, f"add them and their volumes: {ADD_DISKS}")
+        yield problem(
+            ProblemKind.DISKS_UNKNOWN, message, f"add them and their volumes: {ADD_DISKS}"
+        )
     for disk, copy in copies_on(context, node.id) if candidates else ():
         message, hint = describe_copy(context, disk, copy)
-        yield problem("disk-copied", f": {message}", hint)
+        yield problem(ProblemKind.DISK_COPIED, f": {message}", hint)
     if locked := locked_volumes(context, node.id):
         first = min(locked, key=lambda each: each.name)
         more = f" and {len(locked) - 1} more" if locked[1:] else ""
         message = f" lacks key {first.key_id}, and cannot unlock volume {first.name}{more}"
-        yield problem("key-missing", message, load_hint(node.id))
+        yield problem(ProblemKind.KEY_MISSING, message, load_hint(node.id))
     is_affected = Capability.ALIGNMENT in context.node_status[node.id].lacks
     if is_affected and (names := alignment.volumes_at_risk(context, node.id)):
         more = f" and {len(names) - 1} more" if names[1:] else ""
         message = f": its kernel {ALIGNMENT_FAULT}, which can hang volume {names[0]}{more}"
-        yield problem("kernel-unsafe", message, f"use other heads, or {ALIGNMENT_HINT}")
+        yield problem(ProblemKind.KERNEL_UNSAFE, message, f"use other heads, or {ALIGNMENT_HINT}")
 
 
 def rebuild_start_s(context: PlanningContext, node: Node) -> float:
@@ -404,14 +408,18 @@ def _describe_absence(
 
 
 def reporter(what: SubjectType, subject: str, name: str, prefix: str = "") -> Reporter:
-    about = partial(Problem, subject_type=what, subject=subject, about=name)
-    return lambda kind, severity, text: about(kind=kind, severity=severity, message=prefix + text)
+    """Returns a function that creates the problems of one subject."""
+
+    def problem(kind: ProblemKind, text: str, hint: str = "") -> Problem:
+        return Problem.of(kind, prefix + text, hint).concerning(what, subject, name)
+
+    return problem
 
 
 def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
     problem = reporter(SubjectType.DISK, disk.id, name := disk_name(disk), f"disk {name}")
-    if disk.state in LOST_DISKS:
-        found = problem(f"disk-{disk.state}", Severity.ERROR, f" is {disk.state}: {disk.reason}")
+    if disk.state in _LOST_DISK_KINDS:
+        found = problem(_LOST_DISK_KINDS[disk.state], f" is {disk.state}: {disk.reason}")
         is_gone = disk.state is DiskState.UNSEEN and context.node_status[disk.node].online
         hint = f"connect it; or, if it is lost permanently: `vastskyctl disk retire {disk.id}`"
         serving = (each for each in context.records.disks_of(disk.node) if each.state in SERVING)
@@ -434,21 +442,21 @@ def _of_disk(context: PlanningContext, disk: Disk) -> Iterator[Problem]:
             else f"SMART predicts a failure ({disk.reason})"
         )
         message = f" is failing: {why}; {outlook(context, disk)}"
-        found = problem("disk-failing", Severity.ERROR, message)
+        found = problem(ProblemKind.DISK_FAILING, message)
         hint = f"replace it; only if SMART is wrong: `vastskyctl disk set {disk.id} --ignore-smart`"
         yield found if disk.reported else msgspec.structs.replace(found, hint=hint)
     if disk.state is DiskState.DRAINING and volumes_without_space(context, disk):
         message = f" cannot be emptied: {outlook(context, disk)}"
-        yield problem("disk-not-emptied", Severity.WARNING, message)
+        yield problem(ProblemKind.DISK_NOT_EMPTIED, message)
     for each in smart_warnings(context, disk):
-        yield problem("disk-warning", Severity.WARNING, f": {each}")
+        yield problem(ProblemKind.DISK_WARNING, f": {each}")
     if stalled_s := hung_s(context, disk):
         message = f" has completed no request for {format_duration(stalled_s)}"
         hint = f"check `journalctl -k` on {disk.node}, or run {retire_command(context, disk)}"
-        yield msgspec.structs.replace(problem("disk-hung", Severity.ERROR, message), hint=hint)
+        yield problem(ProblemKind.DISK_HUNG, message, hint)
     elif disk.slow:
         message = f" is slow{_latency_note(context, disk)}"
-        yield problem("disk-slow", Severity.WARNING, message)
+        yield problem(ProblemKind.DISK_SLOW, message)
 
 
 def _is_unneeded(context: PlanningContext, disk: Disk) -> bool:
@@ -470,39 +478,36 @@ def volume_problems(
     problem = reporter(SubjectType.VOLUME, volume.id, volume.name)
     if context.failure_domain is FailureDomain.HOST:
         for each in _legs_on_one_host(context, volume):
-            yield problem("copies-together", Severity.WARNING, each)
+            yield problem(ProblemKind.COPIES_TOGETHER, each)
     for each in sector_sizes.problems(context, volume):
-        yield problem("sectors-differ", Severity.WARNING, each)
+        yield problem(ProblemKind.SECTORS_DIFFER, each)
     if has_unsafe_transport(volume):
         change = f"`vastskyctl volume set {volume.name} --transport nbd`"
         message = f"volume {volume.name}: {UNSAFE_TRANSPORT}; run {change}"
-        yield problem("transport-unsafe", Severity.WARNING, message)
+        yield problem(ProblemKind.TRANSPORT_UNSAFE, message)
     for each in space_warnings(context, volume):
-        yield problem("volume-lacks-room", Severity.WARNING, each)
+        yield problem(ProblemKind.VOLUME_LACKS_ROOM, each)
     if (report := service_report(context, volume)) and report.is_nearly_full:
         grow = f"enlarge it with `vastskyctl volume grow {volume.name} SIZE`"
         message = f"the file system of volume {volume.name} is over 90% full; {grow}"
-        yield problem("service-lacks-space", Severity.WARNING, message)
+        yield problem(ProblemKind.SERVICE_LACKS_SPACE, message)
     if report and report.old_acls:
         message = (
             f"share {volume.name} has ACLs from release 0.7.0, so revoking access to a folder may"
             ' not reach its files; follow "Resetting all permissions" in the manual'
         )
-        yield problem("share-acls-outdated", Severity.WARNING, message)
+        yield problem(ProblemKind.SHARE_ACLS_OUTDATED, message)
     yield from (each for each in volume_errors(context, volume) if each.subject == volume.id)
     for each in damage_notes(context, volume):
-        yield problem("leg-damaged", Severity.WARNING, each)
+        yield problem(ProblemKind.LEG_DAMAGED, each)
     if health is not Health.REDUNDANT:
-        severity = Severity.INFO if health is Health.REBUILDING else Severity.WARNING
         message = f"volume {volume.name} is {health}" + (f": {why}" if why else "")
-        worst = Severity.ERROR if health in CRITICAL else severity
         is_unknown, on = health is Health.UNKNOWN, volume.user_attachment()
-        found = problem(f"volume-{health}", worst, "the state of " * is_unknown + message)
         is_down = is_unknown and on and not context.node_status[on.head].online
         hint = f"start its head, or run `vastskyctl volume failover {volume.name} HEAD`"
         if not is_down:
             hint = failure_hint(context, volume) if health is Health.UNAVAILABLE else ""
-        yield msgspec.structs.replace(found, hint=hint)
+        yield problem(_HEALTH_KINDS[health], "the state of " * is_unknown + message, hint)
 
 
 def _legs_on_one_host(context: PlanningContext, volume: Volume) -> list[str]:

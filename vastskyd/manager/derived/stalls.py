@@ -6,9 +6,9 @@ from vastskyd.manager.rules.legs.scrub import overdue_scrubs
 from vastskyd.manager.state.context import PlanningContext, disk_name, retire_command
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.work_history import DROPOUT_WINDOW_S, DROPOUTS_MAX
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
 from vastskyd.model.cluster.jobs import KINDS, Job, JobState, Trait
-from vastskyd.model.cluster.records import Severity
 from vastskyd.model.ids import DiskId
 from vastskyd.model.times import format_duration
 
@@ -34,9 +34,8 @@ def stalled_jobs(context: PlanningContext) -> Iterator[Problem]:
         return
     job, sample = min(stalled, key=lambda each: (each[1].advanced_s, not each[0].extent))
     more = f" and {len(stalled) - 1} more have" if stalled[1:] else " has"
-    yield Problem(
-        kind="job-stalled",
-        severity=Severity.WARNING,
+    yield Problem.of(
+        ProblemKind.JOB_STALLED,
         message=f"job {job.id} ({job.kind} {job.about}){more} made no progress for"
         f" {format_duration(sample.idle_s)}: {sample.progress[1] or 'finishing'}",
         hint="check `journalctl -u vastskyd` and the kernel's log on the hosts involved",
@@ -48,9 +47,8 @@ def unscrubbed_volumes(context: PlanningContext) -> Iterator[Problem]:
     ids = (each for each, from_s in unscrubbed.items() if context.monotonic_s >= from_s)
     if overdue := overdue_scrubs(context, filter(None, map(context.records.volumes.get, ids))):
         names = sorted(volume.name for volume in overdue)
-        yield Problem(
-            kind="scrub-overdue",
-            severity=Severity.WARNING,
+        yield Problem.of(
+            ProblemKind.SCRUB_OVERDUE,
             message=f"no scrub of {join_names(names)} has completed for two intervals",
             hint="`vastskyctl job list` shows running, failed and partial scrubs; if they lack"
             " time, extend scrub.start_hours or scrub.interval_h",
@@ -66,18 +64,14 @@ def unstable_legs(context: PlanningContext) -> Iterator[Problem]:
     for disk_id in sorted(names.keys() & context.records.disks.keys()):
         disk, volumes = context.records.disks[disk_id], names[disk_id]
         more = f" and {len(volumes) - 1} more" if len(volumes) > 1 else ""
-        yield Problem(
-            kind="leg-unstable",
-            severity=Severity.WARNING,
-            subject_type=SubjectType.DISK,
-            subject=disk.id,
-            about=disk_name(disk),
+        yield Problem.of(
+            ProblemKind.LEG_UNSTABLE,
             message=f"disk {disk_name(disk)}: the leg of volume {min(volumes)}{more} has dropped"
             f" out at least {DROPOUTS_MAX} times within an hour",
             hint=f"check the disk, the kernel's log and the data networks of {disk.node}, or move"
             f" its legs: {retire_command(context, disk)}. The warning ends at most an"
             " hour after the last dropout",
-        )
+        ).concerning(SubjectType.DISK, disk.id, disk_name(disk))
 
 
 def _is_series(context: PlanningContext, times_s: list[float]) -> bool:

@@ -12,23 +12,16 @@ from vastskyd.manager.rules.pools.unreadable_clones import copy_error
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.services import mount_problem
 from vastskyd.manager.state.split_brains import second_volumes, split_brain, split_brain_hint
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem, SubjectType
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.ids import VolumeId
 
 _SHOWN_MAX = 8
 
 
-def _error(volume: Volume, kind: str, message: str, hint: str = "") -> Problem:
-    return Problem(
-        kind=kind,
-        severity=Severity.ERROR,
-        message=message,
-        hint=hint,
-        subject_type=SubjectType.VOLUME,
-        subject=volume.id,
-        about=volume.name,
-    )
+def _error(volume: Volume, kind: ProblemKind, message: str, hint: str = "") -> Problem:
+    return Problem.of(kind, message, hint).concerning(SubjectType.VOLUME, volume.id, volume.name)
 
 
 def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]:
@@ -36,18 +29,18 @@ def volume_errors(context: PlanningContext, volume: Volume) -> Iterator[Problem]
     records = context.records
     if volume.attachment is not None and (failure := mount_problem(context, volume)):
         message = f"volume {volume.name} is not served on {volume.attachment.head}: {failure}"
-        yield _error(volume, "service-failed", message, failure_hint(context, volume))
+        yield _error(volume, ProblemKind.SERVICE_FAILED, message, failure_hint(context, volume))
     for other in second_volumes(records, volume):
         hint = split_brain_hint(records, other)
-        yield _error(other, "split-brain", split_brain(records, other), hint)
+        yield _error(other, ProblemKind.SPLIT_BRAIN, split_brain(records, other), hint)
     if volume.lost_ranges:
-        yield _error(volume, "data-lost", lost_note(volume), lost_hint(context, volume))
+        yield _error(volume, ProblemKind.DATA_LOST, lost_note(volume), lost_hint(context, volume))
     for message, hint in blocking_sectors(context, volume):
-        yield _error(volume, "sector-unreadable", message, hint)
+        yield _error(volume, ProblemKind.SECTOR_UNREADABLE, message, hint)
     if error := copy_error(context, volume):
-        yield _error(volume, "data-lost", error.message, error.hint)
+        yield _error(volume, ProblemKind.DATA_LOST, error.message, error.hint)
     if difference := undecided(volume):
-        yield _error(volume, "copies-differ", f"volume {volume.name}: {difference}")
+        yield _error(volume, ProblemKind.COPIES_DIFFER, f"volume {volume.name}: {difference}")
 
 
 def assess(context: PlanningContext, volume: Volume) -> tuple[Health, str, tuple[Problem, ...]]:

@@ -18,6 +18,7 @@ from vastskyd.manager.state.services import lists_own_head
 from vastskyd.manager.state.space.racks import spread
 from vastskyd.model import errors
 from vastskyd.model.api import requests as r
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import PolicyList, Problem, VolumeView
 from vastskyd.model.cluster.labels import changed_labels, selectors
 from vastskyd.model.cluster.policies import NO_POLICY, PolicySetting, VolumePolicy
@@ -72,7 +73,7 @@ def _problems(context: PlanningContext) -> Iterator[Problem]:
         except errors.VastskyError as error:
             message = f"policy {policy.name} cannot be applied: {error.message}"
             hint = f"repeat its options with `vastskyctl policy create {policy.name} --replace`"
-            yield Problem(kind="bad-policy", severity=Severity.WARNING, message=message, hint=hint)
+            yield Problem.of(ProblemKind.BAD_POLICY, message, hint)
 
 
 def _set_standby(context: PlanningContext, volume: Volume, wanted: tuple[NodeId, ...]) -> None:

@@ -19,6 +19,7 @@ from vastskyd.manager.features.backups.times import is_late, is_outdated, next_a
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.identities import owner_of
 from vastskyd.model.api.paging import page
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.requests import ListBackupTargets
 from vastskyd.model.api.views import (
     BackupStatus,
@@ -37,11 +38,11 @@ from vastskyd.model.cluster.backups import (
     Origin,
     lost_head_note,
 )
-from vastskyd.model.cluster.records import Severity, Volume, VolumeState
+from vastskyd.model.cluster.records import Volume, VolumeState
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.times import format_duration, shown_time
 
-_Finding = tuple[str, str, str]  # the kind, message and hint of a problem
+_Finding = tuple[ProblemKind, str, str]  # the kind, message and hint of a problem
 _NAMES_MAX = 100
 _NO_SCHEDULE = BackupSchedule(every_s=0.0, first_s=0.0, due_s=0.0)
 
@@ -166,9 +167,8 @@ def backup_problems(context: PlanningContext) -> Iterator[Problem]:
             *_damage(name, volume_id, plan),
             *(_problems(context, volume, plan) if volume else ()),
         ):
-            yield _problem(
-                volume, kind, message, hint, plan.cause if kind == "backup-failed" else ""
-            )
+            cause = plan.cause if kind is ProblemKind.BACKUP_FAILED else ""
+            yield _problem(volume, kind, message, hint, cause)
     for volume, origin in origins(context):
         yield from (_problem(volume, *each) for each in _origin_problems(context, volume, origin))
 
@@ -179,33 +179,33 @@ def _origin_problems(
     update = f"`vastskyctl backup update {volume.name}{'' if origin.every_s else ' --every 5m'}`"
     if origin.error and not origin.backup:
         error = interrupted(volume)
-        yield "restore-interrupted", error.message, error.hint
+        yield ProblemKind.RESTORE_INTERRUPTED, error.message, error.hint
     elif origin.error:
         message = f"standby volume {volume.name} was not updated: {origin.error}"
-        yield "standby-failed", message, f"to update it: {update}"
+        yield ProblemKind.STANDBY_FAILED, message, f"to update it: {update}"
     if is_outdated(origin, context.wall_s):
         hint = f"check that its original is still backed up to {origin.target}; then {update}"
-        yield "standby-late", _age(context, volume.name, origin.made_s), hint
+        yield ProblemKind.STANDBY_LATE, _age(context, volume.name, origin.made_s), hint
 
 
-def _problem(volume: Volume | None, kind: str, message: str, hint: str, cause: str = "") -> Problem:
-    problem = Problem(kind=kind, severity=Severity.WARNING, message=message, hint=hint, cause=cause)
+def _problem(
+    volume: Volume | None, kind: ProblemKind, message: str, hint: str, cause: str = ""
+) -> Problem:
+    problem = Problem.of(kind, message, hint, cause=cause)
     if volume is None:
         return problem
-    return msgspec.structs.replace(
-        problem, subject_type=SubjectType.VOLUME, subject=volume.id, about=volume.name
-    )
+    return problem.concerning(SubjectType.VOLUME, volume.id, volume.name)
 
 
 def _damage(name: str, volume_id: VolumeId, plan: BackupPlan) -> Iterator[_Finding]:
     message = f"the backups of volume {name} on {plan.target} are damaged"
     if plan.damage:
         hint = f"repair them: `vastskyctl backup verify {name} --from {plan.target} --repair`"
-        yield "backup-damaged", f"{message}: {plan.damage}", hint
+        yield ProblemKind.BACKUP_DAMAGED, f"{message}: {plan.damage}", hint
     elif plan.mismatch:
         backup = f"{volume_id}@{plan.mismatched.partition('@')[2]} --from {plan.target}"
         hint = f"create a backup, and delete this one: `vastskyctl backup delete {backup}`"
-        yield "backup-damaged", f"{message}: {plan.mismatch}", hint
+        yield ProblemKind.BACKUP_DAMAGED, f"{message}: {plan.mismatch}", hint
 
 
 def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Iterator[_Finding]:
@@ -218,19 +218,19 @@ def _problems(context: PlanningContext, volume: Volume, plan: BackupPlan) -> Ite
         hint = (
             f"back up {successor.name}; or turn off the schedule of {volume.name}, or set it again"
         )
-        yield "backup-volume-replaced", message, hint
+        yield ProblemKind.BACKUP_VOLUME_REPLACED, message, hint
     if why := plan.retention_error or plan.prune_error:
         hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
         if plan.retention_error:
             hint = "check the target; the next scheduled backup tries again"
         message = f"the backups of volume {volume.name} on {plan.target} were not pruned"
-        yield "backup-prune-failed", f"{message}: {why}", hint
+        yield ProblemKind.BACKUP_PRUNE_FAILED, f"{message}: {why}", hint
     if plan.failures:
         hint = f"try again: `vastskyctl backup create {volume.name} --to {plan.target}`"
         if plan.schedule is not None:
             hint = f"the next attempt is due at {shown_time(next_attempt_s(plan, context.wall_s))}"
-        yield "backup-failed", f"the last backup of {what} failed: {plan.error}", hint
+        yield ProblemKind.BACKUP_FAILED, f"the last backup of {what} failed: {plan.error}", hint
     elif plan.schedule is not None and is_late(plan, context.wall_s):
         late = format_duration(context.wall_s - plan.schedule.due_s)
         hint = "`vastskyctl job list --running` shows the backups that are running or queued"
-        yield "backup-late", f"the backup of {what} is {late} late", hint
+        yield ProblemKind.BACKUP_LATE, f"the backup of {what} is {late} late", hint

@@ -28,9 +28,10 @@ from vastskyd.manager.state.leg_status import reachable
 from vastskyd.manager.state.services import is_stopped, service_report
 from vastskyd.model.api import views
 from vastskyd.model.api.paging import page
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.requests import ListStores
 from vastskyd.model.cluster.jobs import JobKind
-from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.store_checks import shown_url
 from vastskyd.model.cluster.stores import INDEX, StoreSet
 from vastskyd.model.ids import NodeId
@@ -180,8 +181,8 @@ def _spread_view(context: PlanningContext, store: Store) -> views.SpreadView | N
 def store_problems(context: PlanningContext) -> Iterator[views.Problem]:
     """Yields the stores' problems. One whose volumes are all detached was stopped on purpose."""
 
-    def problem(kind: str, severity: Severity, volume: Volume, message: str) -> views.Problem:
-        return reporter(views.SubjectType.VOLUME, volume.id, volume.name)(kind, severity, message)
+    def problem(kind: ProblemKind, volume: Volume, message: str) -> views.Problem:
+        return reporter(views.SubjectType.VOLUME, volume.id, volume.name)(kind, message)
 
     records = context.records
     for store in all_stores(records):
@@ -190,27 +191,27 @@ def store_problems(context: PlanningContext) -> Iterator[views.Problem]:
         what = f"object store {store.name}"
         if state is views.StoreState.FAILED or (state is views.StoreState.STOPPED and is_partly_up):
             message = f"{what} does not answer: {why}"
-            yield problem("store-failed", Severity.ERROR, store.index, message)
+            yield problem(ProblemKind.STORE_FAILED, store.index, message)
         elif state is views.StoreState.DELETING:
             if not context.running_jobs(JobKind.DELETE, subject=store.id):
                 message = (
                     f"{what} is partly deleted; repeat `vastskyctl objects delete {store.name}`"
                 )
-                yield problem("store-failed", Severity.ERROR, store.index, message)
+                yield problem(ProblemKind.STORE_FAILED, store.index, message)
         elif state is views.StoreState.DEGRADED:
             message = f"{what} is degraded: {why}"
-            yield problem("store-degraded", Severity.ERROR, store.index, message)
+            yield problem(ProblemKind.STORE_DEGRADED, store.index, message)
         for each in () if store.settings.deleting else store.settings.sets:
             if each.deleting and not context.running_jobs(JobKind.DRAIN, subject=each.volume):
                 again = f"vastskyctl objects set remove {store.name} {each.id}"
                 message = f"set {each.id} of {what} is partly deleted; repeat `{again}`"
                 volume = records.volumes.get(each.volume, store.index)
-                yield problem("store-degraded", Severity.ERROR, volume, message)
+                yield problem(ProblemKind.STORE_DEGRADED, volume, message)
     for _, parts in sorted(records.indexes.store_parts.items()):
         for volume in (records.volumes[each] for each in sorted(parts)):
             if store_of(records, volume) is None:
                 message = f"volume {volume.name} is a set of an object store whose index is missing"
-                yield problem("store-failed", Severity.ERROR, volume, message)
+                yield problem(ProblemKind.STORE_FAILED, volume, message)
             elif (report := service_report(context, volume)) and report.lacks_space:
                 message = f"volume {volume.name} is nearly full; enlarge it with `volume grow`"
-                yield problem("store-lacks-space", Severity.WARNING, volume, message)
+                yield problem(ProblemKind.STORE_LACKS_SPACE, volume, message)

@@ -2,8 +2,11 @@
 
 from collections.abc import Container, Mapping
 from enum import StrEnum
-from typing import ClassVar
+from typing import ClassVar, Self
 
+import msgspec
+
+from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.cluster.events import Event
 from vastskyd.model.cluster.jobs import Job
 from vastskyd.model.cluster.records import CacheMode, Encryption, FailureDomain, Severity, Transport
@@ -48,6 +51,17 @@ class Problem(Record):
     cause: str = ""
     """An opaque value that events and problems of one kind share if they have the same cause;
     empty if that is unknown."""
+
+    @classmethod
+    def of(cls, kind: ProblemKind, message: str, hint: str = "", *, cause: str = "") -> Self:
+        """Returns a problem of the whole cluster, with the severity of its kind."""
+        severity = kind.row.severity
+        return cls(kind=kind.value, severity=severity, message=message, hint=hint, cause=cause)
+
+    def concerning(self, subject_type: SubjectType, subject: str, about: str) -> Self:
+        return msgspec.structs.replace(
+            self, subject_type=subject_type, subject=subject, about=about
+        )
 
     def is_among(self, selectors: Container[str]) -> bool:
         names = self.kind, f"{self.kind}:{self.subject}", f"{self.kind}:{self.about}"

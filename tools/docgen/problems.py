@@ -1,0 +1,36 @@
+"""Generates the problems in vastskyd(8) and the troubleshooting index from their table."""
+
+import re
+from pathlib import Path
+
+from tools.docgen.markdown import escaped, item
+from vastskyd.model.api.problems import ProblemKind, Row
+
+_DOCS = Path(__file__).resolve().parents[2] / "docs"
+DAEMON_PAGE = _DOCS / "man/vastskyd.8.md"
+TROUBLESHOOTING_PAGE = _DOCS / "guide/troubleshooting.md"
+_SECTION = re.compile(r"(\n# PROBLEMS\n\n.+?\n\n).*?(\n\n# )", re.S)
+_HEADER = "| Message | Kind | Severity | Remedy |\n|---|---|---|---|\n"
+
+
+def with_problems(page: str) -> str:
+    """Returns the manual page with the list after the first paragraph of PROBLEMS regenerated."""
+    before, introduction, next_title, after = _SECTION.split(page)
+    entries = "\n\n".join(_entry(kind.row) for kind in ProblemKind)
+    return before + introduction + entries + next_title + after
+
+
+def with_index(page: str) -> str:
+    """Returns the troubleshooting guide with its table of messages regenerated."""
+    before, after = re.split(re.escape(_HEADER) + r"(?:\|.*\n)*", page)
+    return before + _HEADER + "".join(_line(kind.row) for kind in ProblemKind) + after
+
+
+def _entry(row: Row) -> str:
+    return item(f"**{row.name}** ({row.severity})", escaped(row.meaning))
+
+
+def _line(row: Row) -> str:
+    phrases = ", ".join(f'"{each}"' for each in row.phrases)
+    anchor = re.sub(r"[^\w -]", "", row.remedy.lower()).replace(" ", "-")
+    return f"| {phrases} | `{row.name}` | {row.severity} | [{row.remedy}](#{anchor}) |\n"
