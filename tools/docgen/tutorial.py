@@ -1,6 +1,6 @@
-"""Runs the tutorial on a simulated cluster and records its output.
+"""Runs the tutorial and the README's example on a simulated cluster, and records their output.
 
-`python -m tools.docgen.tutorial` updates the page. Commands are the `$ ` lines of its `console`
+`python -m tools.docgen.tutorial` updates the pages. Commands are the `$ ` lines of their `console`
 blocks. The comment `<!-- wait until VOLUME is HEALTH -->` stands for the reader's waiting.
 """
 
@@ -15,7 +15,8 @@ from vastskyd.simulator.live.cluster import LiveCluster, shape_of
 from vastskyd.simulator.live.loop import fast_forward
 from vastskyd.simulator.live.session import Session, open_session
 
-TUTORIAL = Path(__file__).resolve().parents[2] / "docs/tutorial.md"
+_TOP = Path(__file__).resolve().parents[2]
+PAGES = (_TOP / "README.md", _TOP / "docs/tutorial.md")
 
 _STEP = re.compile(
     r"^```console\n(?P<block>.*?)^```|^<!-- wait until (?P<volume>\S+) is (?P<health>\S+) -->",
@@ -72,4 +73,5 @@ async def _wait_for(cluster: LiveCluster, volume: str, health: str, sleep: Sleep
 
 
 if __name__ == "__main__":
-    TUTORIAL.write_text(with_output(TUTORIAL.read_text(), real_time=True))
+    for each in PAGES:
+        each.write_text(with_output(each.read_text(), real_time=True))

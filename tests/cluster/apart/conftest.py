@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.apart.readme_fixtures import follow_readme
+from tests.cluster.apart.readme_fixtures import readme_with_plain_mount
 from tools.cluster.cluster import Cluster, make_cluster
 from tools.lab.lab import Lab
 
@@ -20,4 +20,4 @@ def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
 def readme(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
     """The README's hosts, with its volume mounted on the first."""
     with Lab() as lab:
-        yield follow_readme(lab, debs)
+        yield readme_with_plain_mount(lab, debs)

@@ -13,8 +13,23 @@ ROOT = Path(__file__).parents[3]
 HOSTS = ("host1", "host2", "host3")
 FIRST = HOSTS[0]
 VOLUME, DEVICE, FOLDER = "data", "/dev/vastsky/data", "/srv"
+SERVED_FOLDER = "/srv/vastsky/data"
 LIMIT_S = 240
 SETTLED_S = 90
+
+
+def readme_with_plain_mount(
+    lab: Lab, debs: tuple[Path, ...], disk_mib: int = 256, clients: tuple[str, ...] = ()
+) -> Cluster:
+    """Follows the README, and then mounts its volume at FOLDER without standby heads, so that the
+    test decides where the volume runs."""
+    cluster = follow_readme(lab, debs, disk_mib, clients)
+    head = cluster[FIRST]
+    administer(head, f"volume serve {VOLUME} --stop")
+    administer(head, f"volume set {VOLUME} --no-standby")
+    eventually("it is unmounted", lambda: head.run(f"! findmnt --source {DEVICE}"), LIMIT_S)
+    head.run(f"mount {DEVICE} {FOLDER}", LIMIT_S)
+    return cluster
 
 
 def follow_readme(
@@ -36,6 +51,7 @@ def follow_readme(
             token = output.strip()
     cluster = Cluster(lab, hosts)
     assert cluster.await_managers() == FIRST
+    lab[FIRST].run(f"mountpoint {SERVED_FOLDER}")
     return cluster
 
 
@@ -49,11 +65,11 @@ def administer(guest: Guest, words: str, *, succeeds: bool = True) -> str:
     return " ".join(output.split())
 
 
-def write_file(guest: Guest, name: str) -> str:
+def write_file(guest: Guest, name: str, folder: str = FOLDER) -> str:
     """Writes a new file to the mounted volume, and returns the checksums of all its files."""
-    write = f"dd if=/dev/urandom of={FOLDER}/{name}.bin bs=256k count=4 conv=fsync"
-    guest.run(f"mountpoint {FOLDER} && {write} && sync -f {FOLDER}", LIMIT_S)
-    return checksums(guest)
+    write = f"dd if=/dev/urandom of={folder}/{name}.bin bs=256k count=4 conv=fsync"
+    guest.run(f"mountpoint {folder} && {write} && sync -f {folder}", LIMIT_S)
+    return checksums(guest, folder)
 
 
 def checksums(guest: Guest, folder: str = FOLDER) -> str:

@@ -19,7 +19,13 @@ from tests.cluster.apart.client_fixtures import (
 )
 from tests.cluster.apart.move_fixtures import absent_nfs_client, measure_maintenance, unit_property
 from tests.cluster.apart.object_fixtures import MEMORY_MIB, PACKAGES
-from tests.cluster.apart.readme_fixtures import HOSTS, LIMIT_S, ROOT, VOLUME, follow_readme
+from tests.cluster.apart.readme_fixtures import (
+    HOSTS,
+    LIMIT_S,
+    ROOT,
+    VOLUME,
+    readme_with_plain_mount,
+)
 from tests.cluster.releases.upgrade_fixtures import with_objects
 from tests.samples import require_history
 from tools.cluster.shares import finish_writers
@@ -56,7 +62,7 @@ def office(lab, debs, tmp_path_factory, request):
     if test_the_upgrade_from_the_previous_release.__name__ in selected:
         require_history(PREVIOUS)
         debs = history.packages(PREVIOUS)
-    made = Office(follow_readme(lab, with_objects(debs), 1024, (CLIENT,)))
+    made = Office(readme_with_plain_mount(lab, with_objects(debs), 1024, (CLIENT,)))
     with ExitStack() as stack:
         made.start_clients(stack, tmp_path_factory.mktemp("clients"))
         yield made

@@ -3,6 +3,7 @@
 import re
 from concurrent.futures import Future
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -12,13 +13,17 @@ from tests.cluster.apart.readme_fixtures import (
     HOSTS,
     LIMIT_S,
     ROOT,
+    SERVED_FOLDER,
     VOLUME,
     check_whole,
+    checksums,
+    follow_readme,
     mount,
     write_file,
 )
 from tools.cluster.cluster import Cluster, Writer, eventually
 from tools.lab.guest import Result
+from tools.lab.lab import Lab
 from vastskyd.model.api import views
 from vastskyd.model.cluster.jobs import JobKind
 
@@ -27,6 +32,22 @@ pytestmark = pytest.mark.lab
 HEAD = HOSTS[1]
 DECIDED_S = 60
 BUSY = 4  # vastskyctl's exit code
+
+
+def test_the_mount_fails_over(lab_template: None, debs: tuple[Path, ...]) -> None:
+    with Lab() as lab:
+        cluster = follow_readme(lab, debs)
+        cluster.healthy(VOLUME)
+        files = write_file(cluster[FIRST], "before", SERVED_FOLDER)
+        cluster[FIRST].kill()
+
+        def new_heads() -> list[str]:
+            mounted = f"mountpoint {SERVED_FOLDER}"
+            return [name for name in HOSTS[1:] if not cluster[name].run(mounted, check=False).exit]
+
+        (head,) = eventually("another host has mounted the volume", new_heads, LIMIT_S)
+        assert checksums(cluster[head], SERVED_FOLDER) == files
+        assert write_file(cluster[head], "after", SERVED_FOLDER) != files
 
 
 def test_writes_continue_without_the_leader(readme: Cluster) -> None:
@@ -59,7 +80,7 @@ def test_a_rolling_reboot_keeps_three_managers(readme: Cluster) -> None:
     files, changes = write_file(readme[FIRST], "before"), changes_of_managers(readme)
     assert changes
     stopped = readme[HOSTS[-1]].run(f"host={FIRST}; {maintain}", LIMIT_S, check=False)
-    assert stopped.exit == BUSY, stopped  # the README's volume has no standby head
+    assert stopped.exit == BUSY, stopped  # the volume has no standby head
     readme[FIRST].run(f"umount {FOLDER} && vastskyctl volume detach {VOLUME}", LIMIT_S)
     previous = None
     for name in HOSTS:

@@ -4,7 +4,14 @@ import time
 
 import pytest
 
-from tests.cluster.apart.readme_fixtures import DEVICE, FIRST, HOSTS, LIMIT_S, VOLUME, follow_readme
+from tests.cluster.apart.readme_fixtures import (
+    DEVICE,
+    FIRST,
+    HOSTS,
+    LIMIT_S,
+    VOLUME,
+    readme_with_plain_mount,
+)
 from tools.cluster.cluster import eventually
 from tools.lab.lab import Lab
 
@@ -34,7 +41,7 @@ stray unshare -m sh -c 'mount /dev/vastsky/private /opt; echo private | tee /opt
 @pytest.fixture(scope="module")
 def site(lab_template, debs):
     with Lab() as lab:
-        cluster = follow_readme(lab, debs, disk_mib=1024)
+        cluster = readme_with_plain_mount(lab, debs, disk_mib=1024)
         lab[FIRST].run("umount /srv")
         lab.each(lambda guest: guest.run(PERSISTENT_JOURNAL), HOSTS)
         yield cluster
