@@ -15,7 +15,7 @@ _CHANGELOG = Path(__file__).parents[1] / "debian/changelog"
 _CHANGELOG_MARK = "<!-- The HTML manual replaces the rest of this page with the entries. -->"
 _RELEASE = re.compile(r"^vastskyd \((.+?)\).*?\n(.*?)^ -- .*?>  \w+, (\d+ \w+ \d+)", re.M | re.S)
 
-_sections: list[tuple[str, str, str]] = []
+_sections: list[dict[str, str]] = []
 
 
 def on_config(config: Any) -> None:
@@ -61,10 +61,17 @@ def _indent_list_item(found: re.Match[str]) -> str:
 
 
 def on_page_content(content: str, page: Any, **_: Any) -> None:
+    """Indexes each section with the page's own title, and with its label in the navigation."""
     parts = _HEADING.split(content)[1:]
     for anchor, heading, body in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
-        title = page.title if heading == parts[1] else f"{page.title}: {_text(heading)}"
-        _sections.append((f"{page.url}#{anchor}", title, _text(body)))
+        section = {
+            "url": f"{page.url}#{anchor}",
+            "page": _text(parts[1]),
+            "label": page.title,
+            "heading": "" if anchor == parts[0] else _text(heading),
+            "text": _text(body),
+        }
+        _sections.append(section)
 
 
 def _text(markup: str) -> str:

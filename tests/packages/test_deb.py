@@ -18,6 +18,7 @@ from tests.packages.built import (
     all_debs,
     documents,
     documents_named,
+    moved_pages,
     read_deb,
     tool,
 )
@@ -111,7 +112,7 @@ def test_files_are_in_the_expected_packages(packages: dict[str, Package]) -> Non
     assert modules <= packages["python3-vastskyd"].files
     manual = (path.relative_to(ROOT / "docs") for path in (ROOT / "docs").rglob("*.md"))
     pages = {str(path) for path in manual if path.parts[0] != "man"}
-    pages |= {"CONTRIBUTING.md", "README.md"}
+    pages |= {"CONTRIBUTING.md", "README.md", *moved_pages()}
     place = "/usr/share/doc/vastskyd"
     released = {f"{place}/metrics/{name}" for name in ("alerts.yaml", "dashboard.json")}
     assert released <= packages["vastskyd-doc"].files

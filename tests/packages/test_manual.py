@@ -1,14 +1,35 @@
 """The HTML manual in vastskyd-doc, opened from its files."""
 
 import html
+import json
 import os
 import re
 from pathlib import Path
 
 import pytest
 
-from tests.packages.built import ROOT, all_debs, tool
+from tests.packages.built import ROOT, all_debs, moved_pages, tool
 from tests.requirements import require_program
+
+# What operators ask, and the section that answers it.
+QUESTIONS = {
+    "can I run a cluster with two hosts": "guide/planning.html#two-hosts-and-a-tiebreaker",
+    "replace a disk": "guide/disks.html#replacing-a-failed-disk",
+    "upgrade": "guide/upgrading.html#upgrading",
+    "how long does a failover take": "guide/mounting.html#automatic-failover",
+    "which ports must the firewall allow": "guide/planning.html#firewalls",
+    "resize a volume": "guide/volumes.html#growing-a-volume",
+    "the disks are full": "guide/thin-provisioning.html#running-out-of-space",
+    "send email alerts": "guide/monitoring.html#notifications",
+}
+ANSWERS_PAGE = """<script src="{site}/sections.js"></script>
+<script src="{site}/ranking.js"></script>
+<pre id="answers"></pre>
+<script>
+const index = indexOf(SECTIONS);
+const urls = {questions}.map(each => rank(each, index).slice(0, 3).map(section => section.url));
+document.getElementById("answers").textContent = JSON.stringify(urls);
+</script>"""
 
 
 @pytest.fixture(scope="module")
@@ -51,13 +72,35 @@ def test_links_resolve_and_nothing_is_loaded_from_the_network(site: Path) -> Non
             assert not anchor or f'id="{anchor}"' in pages[target], (page, link)
 
 
-def test_search_works_without_a_server(site: Path, tmp_path: Path) -> None:
+def test_former_pages_lead_to_their_successors(site: Path) -> None:
+    for former, page in moved_pages().items():
+        assert not (ROOT / "docs" / former).exists()
+        pointer, redirect = site.parent / former, (site / former).with_suffix(".html")
+        (link,) = re.findall(r"\]\((.+)\)", pointer.read_text())
+        assert (pointer.parent / link).samefile(site.parent / page)
+        (url,) = re.findall(r'"0; url=(.+?)"', redirect.read_text())
+        assert (redirect.parent / url).samefile((site / page).with_suffix(".html"))
+
+
+def rendered(url: str, profile: Path) -> str:
     require_program("chromium", "chromium")
-    shown = tool(
+    return tool(
         "chromium", "--headless", "--disable-gpu", "--disable-quic", "--no-first-run",
         "--disable-background-networking", "--disable-component-update", "--disable-sync",
-        f"--user-data-dir={tmp_path}", *(["--no-sandbox"] if os.geteuid() == 0 else []),
-        "--dump-dom", f"{site.as_uri()}/search.html?q=Rolling+reboot",
+        f"--user-data-dir={profile}", *(["--no-sandbox"] if os.geteuid() == 0 else []),
+        "--dump-dom", url,
     )  # fmt: skip
-    results = re.findall(r'<dt><a href="(.+?)"', shown)
-    assert results[0] == "guide/maintenance.html#rolling-reboots"
+
+
+def test_search_works_without_a_server(site: Path, tmp_path: Path) -> None:
+    shown = rendered(f"{site.as_uri()}/search.html?q=Rolling+reboot", tmp_path)
+    first = re.findall(r'<dt><a href="(.+?)">(.+?)</a>', shown)[0]
+    assert first == ("guide/maintenance.html#rolling-reboots", "Host maintenance: Rolling reboots")
+
+
+def test_questions_are_answered_by_the_first_three_results(site: Path, tmp_path: Path) -> None:
+    page = tmp_path / "answers.html"
+    page.write_text(ANSWERS_PAGE.format(site=site.as_uri(), questions=json.dumps([*QUESTIONS])))
+    (answers,) = re.findall(r'"answers">(.+?)</pre>', rendered(page.as_uri(), tmp_path / "profile"))
+    results = dict(zip(QUESTIONS, json.loads(answers), strict=True))
+    assert not {asked: urls for asked, urls in results.items() if QUESTIONS[asked] not in urls}

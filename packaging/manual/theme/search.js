@@ -1,38 +1,29 @@
-// Lists the sections that contain all words of the query. hooks.py writes SECTIONS.
+// Shows the best sections for the query. hooks.py writes SECTIONS, and ranking.js orders them.
 "use strict";
 
-const RESULTS_MAX = 50;
+const RESULTS_MAX = 30;
+const EXCERPT_LENGTH = 220;
 const query = (new URLSearchParams(location.search).get("q") ?? "").trim();
-const words = query.toLowerCase().split(/\s+/).filter(Boolean);
 
-// Titles count most, then the whole phrase and repetitions. Guides precede the other pages.
-function score([url, title, text]) {
-    const heading = title.toLowerCase();
-    const all = `${heading} ${text.toLowerCase()}`;
-    const counts = words.map(word => all.split(word).length - 1);
-    if (counts.includes(0))
-        return 0;
-    const inTitle = words.filter(word => heading.includes(word)).length;
-    const points = 8 * inTitle + 4 * all.includes(words.join(" ")) + Math.min(4, ...counts);
-    return url.startsWith("guide/") ? 1.5 * points : points;
+// Returns the text from the first sentence that has the most words of the query.
+function excerpt(text) {
+    const wanted = new Set(terms(query));
+    const sentences = text.split(/(?<=\.) /);
+    const hits = sentences.map(sentence => new Set(terms(sentence).filter(term => wanted.has(term))).size);
+    const first = hits.indexOf(Math.max(...hits));
+    const rest = sentences.slice(first).join(" ");
+    return `${first ? "…" : ""}${rest.slice(0, EXCERPT_LENGTH)}${rest.length > EXCERPT_LENGTH ? "…" : ""}`;
 }
 
-function show([url, title, text]) {
+function show({ url, page, heading, text }) {
     const element = (name, properties) => Object.assign(document.createElement(name), properties);
-    const start = text.lastIndexOf(" ", text.toLowerCase().indexOf(words[0]) - 60) + 1;
-    const excerpt = text.slice(start, start + 220);
     const term = element("dt");
-    term.append(element("a", { href: url, textContent: title }));
-    document.getElementById("results").append(term, element("dd", {
-        textContent: `${start ? "…" : ""}${excerpt}${start + excerpt.length < text.length ? "…" : ""}`,
-    }));
+    term.append(element("a", { href: url, textContent: heading ? `${page}: ${heading}` : page }));
+    document.getElementById("results").append(term, element("dd", { textContent: excerpt(text) }));
 }
 
-const found = (words.length ? SECTIONS : [])
-    .map(section => [score(section), section])
-    .filter(([points]) => points > 0)
-    .sort(([one], [other]) => other - one);
+const found = query ? rank(query, indexOf(SECTIONS)) : [];
 document.querySelector("input").value = query;
-document.getElementById("summary").textContent = words.length
-    ? `Sections that contain all words: ${found.length}` : "Enter one or more words.";
-found.slice(0, RESULTS_MAX).forEach(([, section]) => show(section));
+document.getElementById("summary").textContent = !query ? "Enter a few words or a question."
+    : found.length ? "The best matches come first." : "No section matches.";
+found.slice(0, RESULTS_MAX).forEach(show);
