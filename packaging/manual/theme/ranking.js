@@ -54,7 +54,7 @@ const [BM25_K1, BM25_B] = [1.2, 0.5];
 function stem(word) {
     const singular = word.replace(/(?<=..)ies$/, "y").replace(/(?<=..[^su])s$/, "");
     const root = singular.replace(/(?<=.{3})(ing|ed|(?<=.{4})(ment|ation)|(?<=[pt]t)ion|e)$/, "");
-    return root.replace(/(?<=..)(.)\1$/, "$1").replace(/(?<=.{4})e$/, "");
+    return root.replace(/(?<=...)(.)\1$|(?<=..)([^l])\2$/, "$1$2").replace(/(?<=.{4})e$/, "");
 }
 
 function terms(text) {

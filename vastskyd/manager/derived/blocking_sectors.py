@@ -52,6 +52,6 @@ def _remedies(
         elif any(not leg.is_new and leg.extent not in segment.in_sync() for leg in segment.legs):
             yield f"{salvage_command(volume.name)} with `--from` copies it from a stale leg"
     if is_last and is_data and volume.layout_of(segment) is not Layout.RAID1:
-        yield 'as a last resort, see "Giving up a block" in the guide to managing disks'
+        yield 'as a last resort, see "Giving up a block" in the manual'
     else:
         yield "as a last resort, restore a backup to a new volume"
