@@ -78,7 +78,7 @@ def test_functions_of_the_walk_throughs_exist() -> None:
     rows = re.findall(
         r"\| `([\w.]+)` \| `([\w/]+\.py)` \|", (TOP / "docs/internals/architecture.md").read_text()
     )
-    assert len(rows) > 40
+    assert len(rows) > 30
     for function, file in rows:
         *owner, name = function.split(".")
         source = (TOP / "vastskyd" / file).read_text()

@@ -115,7 +115,7 @@ def pattern_of(line: str) -> str:
 # These need two clusters, or commands on particular hosts. tests/backups/test_takeover.py,
 # tests/sim/test_*_guide.py, tests/node/test_reinstallation.py and the guest tests
 # test_recipe_*_lab.py run them.
-ELSEWHERE = ("second-site", "recovery", "troubleshooting", "reinstallation", "applications")
+ELSEWHERE = ("second-site", "recovery", "troubleshooting", "applications")
 PAGES = [p for p in sorted(DOCS.glob("guide/*.md")) if examples(p) and p.stem not in ELSEWHERE]
 
 

@@ -14,7 +14,8 @@ from vastskyd.peers.limits import WireLimits
 
 __all__ = ["site"]
 
-GUIDE = Path(__file__).parents[2] / "docs/guide/reinstallation.md"
+GUIDE = Path(__file__).parents[2] / "docs/guide/recovery.md"
+SECTION = "\n## Recovering from the data disks alone\n"
 
 
 async def test_the_guide_works_as_printed(site: Site) -> None:
@@ -22,7 +23,8 @@ async def test_the_guide_works_as_printed(site: Site) -> None:
     await site.run("host1", "volume attach data host2")
     cluster, token = (await site.status("host1")).cluster, "vsky1-..."
     await site.reinstall(*site.hosts)
-    page = GUIDE.read_text().replace("10.0.1.", "127.0.0.").replace("c0ffee0123456789", cluster)
+    section = GUIDE.read_text().split(SECTION)[1].partition("\n## ")[0]
+    page = section.replace("10.0.1.", "127.0.0.").replace("c0ffee0123456789", cluster)
     steps = re.findall(r"(host\d)# vastskyctl (.*?)\n(.*?)(?=host\d#|```)", page, re.S)
     assert len(steps) == page.count("# vastskyctl") > 0
     for host, command, printed in steps:

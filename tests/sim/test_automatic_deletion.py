@@ -1,5 +1,5 @@
 """No rule deletes or overwrites data on doubtful evidence: each operation that leaves such work to
-the rules meets each disturbance (docs/internals/deletion.md)."""
+the rules meets each disturbance (docs/internals/safety.md)."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

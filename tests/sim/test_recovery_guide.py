@@ -23,7 +23,8 @@ on_three_hosts = simulated(lambda: Site(1, hosts=3))
 
 
 def test_every_section_with_commands_is_followed():
-    assert not GUIDE.unfollowed(__file__)
+    """tests/node/test_reinstallation.py follows the one that needs real certificates."""
+    assert GUIDE.unfollowed(__file__) == {"Recovering from the data disks alone"}
 
 
 async def lose_most_managers(site):

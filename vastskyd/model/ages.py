@@ -1,4 +1,4 @@
-"""Compares the ages of the disks and the database (docs/internals/ages.md).
+"""Compares the ages of the disks and the database (docs/internals/safety.md).
 
 Each stores a counter of the other: the database a disk's metadata generation, and a disk the stamp
 of a commit. A counter is passed on only once it is durable, so a crash never makes its owner look

@@ -1,5 +1,5 @@
 """Compares this host's disks with the manager's database, and advances their generations while
-volumes write to them (docs/internals/ages.md)."""
+volumes write to them (docs/internals/safety.md)."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""Carries what is known about the ages of disks through a rebuild (docs/internals/ages.md)."""
+"""Carries what is known about the ages of disks through a rebuild (docs/internals/safety.md)."""
 
 from collections.abc import Mapping
 from itertools import chain

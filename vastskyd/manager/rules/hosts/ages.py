@@ -1,4 +1,4 @@
-"""Records the generations of disks, and stamps the commits (docs/internals/ages.md)."""
+"""Records the generations of disks, and stamps the commits (docs/internals/safety.md)."""
 
 import heapq
 from collections.abc import Iterable, Iterator
