@@ -279,6 +279,7 @@ class HeadRole:
             self._start("arrays without legs", self._kernel.md.discard_incomplete)
             self._is_first_look = False
         self._uses.begin_pass()
+        self._unmapping.keep_only(self._observer.specs)
         busy = {v: act for v, act in self._acts.items() if not act.task.done()}
         done, self._repathed = self._repathed, set()
         self._acts = {v: msgspec.structs.replace(a, legs=a.legs - done) for v, a in busy.items()}
@@ -433,9 +434,7 @@ class HeadRole:
         plans = {}
         known, self._plan = self._plan, {}
         for spec in desired.volumes:
-            if spec.attached:
-                self._unmapping.users.pop(spec.id, None)
-            users = self._unmapping.users.get(spec.id, ())
+            users = self._unmapping.users_of(spec)
             passed_s = self._assemblies.passed_s(spec.id)
             awaited = self._waits.awaited(spec, observed, connecting, now_s, timeout_s, passed_s)
             plan_spec = self._plan[spec.id] = known.get(spec.id) or Memo(plan_volume)

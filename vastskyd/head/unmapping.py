@@ -1,11 +1,14 @@
 """Removes the devices of volumes and snapshots unless they are in use."""
 
+from collections.abc import Container
+
 from vastskyd.head.planning.actions import UnmapSnapshot, UnmapVolume
 from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.volume_server import VolumeServer
 from vastskyd.model.cluster.backups import SNAPSHOT_PREFIX
 from vastskyd.model.errors import BusyError, LateError, NotFoundError
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.ports.host import Kernel
 
 
@@ -17,6 +20,19 @@ class Unmapping:
         self._server = server
         self.users: dict[VolumeId, tuple[str, ...]] = {}
         self.snapshot_users: dict[VolumeId, tuple[str, ...]] = {}
+
+    def keep_only(self, volumes: Container[VolumeId]) -> None:
+        """Forgets the other volumes. An attempt can end after its volume has left, so each pass
+        calls this."""
+        for table in (self.users, self.snapshot_users):
+            for volume in [each for each in table if each not in volumes]:
+                del table[volume]
+
+    def users_of(self, spec: VolumeSpec) -> tuple[str, ...]:
+        """Returns what prevents the volume's detach. A withdrawn detach leaves nothing behind."""
+        if spec.attached:
+            self.users.pop(spec.id, None)
+        return self.users.get(spec.id, ())
 
     async def release_base(self, volume: VolumeId, action: ReleaseBase) -> bool:
         """Reports a volume whose writes wait as in use. That ends the hand-over, so that they get
