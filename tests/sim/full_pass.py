@@ -104,15 +104,7 @@ def _indexed_wrongly(records: ClusterState) -> list[str]:
         f"the index {name} is\n{kept}\nand not\n{getattr(made, name)}"
         for name, kept in vars(records.indexes).items()
         if name not in lazy and kept != getattr(made, name)
-        if _filled(kept) != _filled(getattr(made, name))
     ]
-
-
-def _filled(index: object) -> object:
-    """Returns the index without empty places, which others leave behind."""
-    if isinstance(index, Mapping):
-        return {key: value for key, value in index.items() if value}
-    return index
 
 
 def _told_wrongly(manager: Manager, told: Mapping[NodeId, NodeDesiredState]) -> list[str]:

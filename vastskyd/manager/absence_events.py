@@ -1,5 +1,7 @@
 """Emits events when nodes or their networks become unreachable or return."""
 
+from collections.abc import Iterator
+
 import msgspec
 
 from vastskyd.manager.state.context import PlanningContext
@@ -23,7 +25,7 @@ def report_absences(context: PlanningContext, reported: ReportedAbsences) -> Rep
 
 
 def _report_nodes(context: PlanningContext, reported: frozenset[NodeId]) -> frozenset[NodeId]:
-    away = set(reported)
+    away = {node for node in reported if node in context.records.nodes}
     for node in context.records.nodes:
         node_status = context.node_status[node]
         away_s = context.monotonic_s - node_status.since_s
@@ -65,3 +67,11 @@ def _report_networks(
             message = f"node {node} is unreachable {where}: its data uses the other networks"
             context.event(Severity.WARNING, "network-down", node, message)
     return down
+
+
+def absent_nodes(context: PlanningContext) -> Iterator[tuple[NodeId, float]]:
+    """Yields the nodes that are known to be offline, each with the time until its event is due."""
+    for node in context.records.nodes:
+        status = context.node_status[node]
+        if not status.online and status.is_tracked:
+            yield node, UNREACHABLE_EVENT_S - (context.monotonic_s - status.since_s)

@@ -59,6 +59,12 @@ class Probes:
     async def stop(self) -> None:
         await cancel_all(*self._probes.values(), *self._pings.values())
 
+    def forget(self, node: NodeId) -> None:
+        self.answered.pop(node, None)
+        for tasks in (self._probes, self._pings):
+            if task := tasks.pop(node, None):
+                task.cancel()
+
     def is_probing(self, node: NodeId) -> bool:
         running = self._probes.get(node)
         return running is not None and not running.done()

@@ -41,9 +41,12 @@ class RestartMonitor:
     async def stop(self) -> None:
         await cancel_all(*self._watches.values())
 
-    def session_changed(self, node: Node) -> None:
-        if watch := self._watches.pop(node.id, None):
+    def forget(self, node: NodeId) -> None:
+        if watch := self._watches.pop(node, None):
             watch.cancel()
+
+    def session_changed(self, node: Node) -> None:
+        self.forget(node.id)
         self._set(node, is_down=False)
         is_absent = Role.HEAD in node.roles and node.id not in self._peers.connected()
         if is_absent and not self._peers.fell_silent(node.id):

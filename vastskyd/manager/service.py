@@ -13,11 +13,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from vastskyd.manager.absence_events import (
-    UNREACHABLE_EVENT_S,
-    ReportedAbsences,
-    report_absences,
-)
+from vastskyd.manager.absence_events import ReportedAbsences, absent_nodes, report_absences
 from vastskyd.manager.age_monitor import AgeMonitor, check_age
 from vastskyd.manager.change_queue import ChangeQueue, EndedError
 from vastskyd.manager.checklists import send_checklists
@@ -268,6 +264,7 @@ class Manager:
         if self._ages.witness:
             await self._commit(self._context())  # this fails if another leader made that commit
             check_age(self._state)
+        self._forget_removed_nodes()
         self._end_first_wait()
         self._recheck()
         self._begin_pass()
@@ -307,6 +304,12 @@ class Manager:
         running = {job.subject for job in jobs}
         in_work = {*map(VolumeId, running), *(volume for volume, _ in self._condition_timers)}
         self._pending.begin_pass(self._state, RestJudge(self._context()).rest_of, in_work)
+
+    def _forget_removed_nodes(self) -> None:
+        for node in self._node_status.take_removed(self._state.nodes):
+            self._last_reports.pop(node, None)
+            for part in (self._sender, self._probes, self._restarts):
+                part.forget(node)
 
     def _end_first_wait(self) -> None:
         """Queues the volumes of hosts whose first report is overdue."""
@@ -364,13 +367,9 @@ class Manager:
         left_s = [self._recheck_s - context.monotonic_s, next_timeout_s(then) - took_s]
         if self._awaited:
             left_s.append(_TICK_S)
-        for node in self._state.nodes:
-            node_status = self._node_status[node]
-            if node_status.online or not node_status.is_tracked:
-                continue
+        for node, event_s in absent_nodes(context):
             if not self._probes.is_probing(node):
                 left_s.append(0.0)
-            event_s = UNREACHABLE_EVENT_S - (context.monotonic_s - node_status.since_s)
             if event_s > -took_s:
                 left_s.append(event_s)
         return max(_IDLE_MIN_S, min(left_s))

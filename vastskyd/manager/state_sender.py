@@ -58,6 +58,11 @@ class StateSender:
         self._unaccepted.pop(node, None)
         self._desired.forget(node)
 
+    def forget(self, node: NodeId) -> None:
+        self.accepted_managers.pop(node, None)
+        if push := self.pushes.pop(node, None):
+            push.cancel()
+
     def push_changes(self) -> None:
         """Gives the desired states that have changed a new revision, and sends them."""
         context = self._context()

@@ -23,7 +23,7 @@ from vastskyd.manager.standby import Standby
 from vastskyd.manager.state.access import access_of, needs_trust
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction, salvage
 from vastskyd.manager.state.context import Policy
-from vastskyd.manager.state.first_reports import FIRST_CONTACT_S
+from vastskyd.manager.state.first_reports import FirstContacts
 from vastskyd.manager.state.node_status import NodeStatus
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.histories import History, latest, next_history
@@ -94,7 +94,7 @@ class ManagerSupervisor:
         self._ended = asyncio.Event()
         self._switching = asyncio.Lock()
         self._started_s = clock.monotonic_s()
-        self._had_session: set[NodeId] = set()
+        self._contacts = FirstContacts(self._started_s)
         self._saved = database.access()
         self._ca = ca
         self._followed_generation = followed_generation
@@ -175,8 +175,7 @@ class ManagerSupervisor:
         all managers, but this one may have just started, or been cut off itself."""
         if not (self._shares and self._most_are_connected()):
             return False
-        running_s = self._clock.monotonic_s() - self._started_s
-        return node in self._had_session or running_s >= FIRST_CONTACT_S
+        return self._contacts.includes(node, self._clock.monotonic_s())
 
     def _recovery_mode(self, why: VastskyError) -> RecoveryMode:
         """Returns recovery mode for a local database that cannot be used."""
@@ -402,7 +401,7 @@ class ManagerSupervisor:
             self._current.set_policy(policy)
 
     def session_changed(self, node: NodeId, up: bool) -> None:
-        self._had_session.add(node)
+        self._contacts.note_session(node, self._clock.monotonic_s())
         self._current.session_changed(node, up)
 
     def is_member(self, node: NodeId) -> bool:

@@ -10,6 +10,7 @@ import contextlib
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass
+from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -101,7 +102,7 @@ class BackgroundZeroing:
         self._work: dict[DiskId, _Work] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         # Held while a chunk is chosen and zeroed, and while progress is recorded.
-        self._turns: dict[DiskId, asyncio.Lock] = {}
+        self._turns = WeakValueDictionary[DiskId, asyncio.Lock]()
 
     def update(self, desired: StorageDesiredState) -> None:
         """Starts the missing tasks. Tasks end by themselves, after their chunk."""

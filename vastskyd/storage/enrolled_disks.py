@@ -475,7 +475,10 @@ class EnrolledDisks:
 
     def retire_unknown(self, specs: tuple[DiskSpec, ...]) -> None:
         """Marks the cluster's disks that the manager does not list as retired."""
-        self._retired = set(self._present) - {spec.id for spec in specs}
+        known = {spec.id for spec in specs}
+        self._retired = set(self._present) - known
+        self._removed &= known
+        self._refused = {disk: error for disk, error in self._refused.items() if disk in known}
 
     def statuses(self, specs: tuple[DiskSpec, ...], *, settled: bool) -> tuple[DiskStatus, ...]:
         """Returns the status of each disk in `specs`, and of retired disks: one may have been moved

@@ -4,6 +4,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
+from weakref import WeakValueDictionary
 
 from vastskyd.model.device_names import parse_extent_uuid
 from vastskyd.model.errors import DeniedError, DeviceError, LateError, NotFoundError
@@ -46,7 +47,7 @@ class ExtentReads:
         self._enrolled = enrolled
         self._disks = disks
         self._clock = clock
-        self._turns = defaultdict[DiskId, asyncio.Lock](asyncio.Lock)
+        self._turns = WeakValueDictionary[DiskId, asyncio.Lock]()
         self._rewriting: set[ExtentId] = set()
 
     async def answer(self, head: NodeId, request: ExtentRequest) -> Record:
@@ -106,7 +107,8 @@ class ExtentReads:
         """Serves one request for each disk at a time."""
         disk, _ = self._granted(head, request)
         try:
-            async with asyncio.timeout(READ_TIMEOUT_S), self._turns[disk.description.disk]:
+            turn = self._turns.setdefault(disk.description.disk, asyncio.Lock())
+            async with asyncio.timeout(READ_TIMEOUT_S), turn:
                 yield self._granted(head, request)
                 if disk.failed:  # nothing else would notice that it has been reused
                     await self._enrolled.verify(disk)

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 from operator import attrgetter, methodcaller
+from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -81,7 +82,7 @@ class Wiper:
         self._failed: dict[ExtentId, str] = {}
         self._retry_s: dict[ExtentId, float] = {}
         # One chunk per disk at a time, so that its timeout does not include the others' chunks.
-        self._turns: dict[DiskId, asyncio.Lock] = {}
+        self._turns = WeakValueDictionary[DiskId, asyncio.Lock]()
         self._rates: dict[DiskId, _Rate] = {}
 
     @property
@@ -108,7 +109,9 @@ class Wiper:
         await cancel_all(*(wipe.task for wipe in self._running.values()))
 
     def keep(self, extents: Collection[str]) -> None:
-        """Forgets the results of all other extents."""
+        """Forgets the results of all other extents, and the speeds of disks that have left."""
+        for disk in self._rates.keys() - self._enrolled.all().keys():
+            del self._rates[disk]
         for extent in self._running.keys() - set(extents):
             if self._running[extent].task.done():
                 del self._running[extent]

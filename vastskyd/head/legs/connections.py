@@ -45,6 +45,8 @@ _ASKED_AT_ONCE = 4
 _LOGINS_AT_ONCE = 4
 # A host is probed when a connection has taken this long. TCP repeats its request after a second.
 _PROBE_AFTER_S, _PROBE_S = 0.4, 1.4
+# A host without a new connection for this long may have left the cluster.
+_FORGET_S = 3600.0
 _CACHE_ID = re.compile(r"[0-9a-f]{16}")
 
 
@@ -205,7 +207,22 @@ class Connections:
             self._latest[server] = self._route(server, leg)
             self._begin_probe(server)
 
+    def _forget_idle_hosts(self) -> None:
+        before_s = self._clock.monotonic_s() - _FORGET_S
+        idle = {
+            server
+            for server, probe in self._probes.items()
+            if probe.done() and self._connected_s.get(server, -math.inf) < before_s
+        }
+        if idle:
+            idle -= {*self._suspects, *(each.server for each in self._attempts.values())}
+        for table in (self._probes, self._latest, self._connected_s, self._asking, self._logins):
+            for server in idle:
+                table.pop(server, None)
+
     def _begin_probe(self, server: NodeId) -> None:
+        if server not in self._probes:
+            self._forget_idle_hosts()
         if server not in self._probes or self._probes[server].done():
             self._probes[server] = asyncio.create_task(self._probe(server))
 

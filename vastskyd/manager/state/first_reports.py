@@ -11,6 +11,22 @@ from vastskyd.model.ids import NodeId
 FIRST_CONTACT_S = 30.0
 
 
+class FirstContacts:
+    """Knows the hosts that have had the chance to connect since this one started at `started_s`."""
+
+    def __init__(self, started_s: float) -> None:
+        self._started_s = started_s
+        self._early: set[NodeId] = set()
+
+    def note_session(self, node: NodeId, now_s: float) -> None:
+        if not self.includes(node, now_s):
+            self._early.add(node)
+
+    def includes(self, node: NodeId, now_s: float) -> bool:
+        running_s = now_s - self._started_s
+        return node in self._early or running_s >= FIRST_CONTACT_S
+
+
 def first_report_left_s(context: PlanningContext, node: NodeId) -> float:
     """Returns how much longer the host's first report is awaited."""
     status, known, policy = context.node_status[node], context.records.nodes[node], context.policy

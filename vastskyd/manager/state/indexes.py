@@ -268,6 +268,8 @@ class Indexes:
             self.deletions += 1
             self.on_disk[extent.disk] = there[:place] + there[place + is_there :]
             self._use(extent, -extent.length_bytes)
+            if not self.on_disk[extent.disk]:  # each clone has a pseudo disk of its own
+                del self.on_disk[extent.disk], self.used_bytes[extent.disk]
         elif not is_there:
             self.on_disk[extent.disk] = (*there[:place], extent.id, *there[place:])
             self._use(extent, extent.length_bytes)

@@ -349,6 +349,13 @@ class NodeStatuses(dict[NodeId, NodeStatus]):
     def extent(self, node: NodeId, extent: ExtentId) -> ExtentStatus | None:
         return self[node].extents.get(extent)
 
+    def take_removed(self, nodes: Mapping[NodeId, object]) -> list[NodeId]:
+        """Deletes and returns the nodes that have left `nodes`, once their sessions have ended."""
+        removed = sorted(node for node in self.keys() - nodes.keys() if not self[node].online)
+        for node in removed:
+            del self[node]
+        return removed
+
 
 def unreachable_hint(node: NodeId) -> str:
     return f"on {node}: `systemctl status vastskyd`, and `journalctl -u vastskyd` if it runs"

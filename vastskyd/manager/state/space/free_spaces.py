@@ -33,14 +33,16 @@ class FreeSpaces:
     def __init__(self) -> None:
         self._known: dict[DiskId, _Known] = {}
 
-    def forget_others(self, disks: Mapping[DiskId, Disk]) -> None:
-        if len(self._known) > len(disks):
+    def _forget_removed(self, disks: Mapping[DiskId, Disk]) -> None:
+        """Runs before a disk is added, so that there are never more entries than disks."""
+        if len(self._known) >= len(disks):
             self._known = {disk: known for disk, known in self._known.items() if disk in disks}
 
     def on(self, records: ClusterState, disk: Disk, zeroed_end_bytes: int) -> FreeSpace:
         """Returns the disk's free space. The result is shared, and callers must not modify it."""
         node, extents = records.nodes[disk.node], records.indexes.on_disk.get(disk.id, ())
-        known = self._known.get(disk.id)
+        if (known := self._known.get(disk.id)) is None:
+            self._forget_removed(records.disks)
         if (
             known is None
             or known.disk is not disk
@@ -100,7 +102,6 @@ class SpaceContext(msgspec.Struct, frozen=True):
         """
         online = self._working_disks()
         if online not in self.usable_disks:
-            self.spaces.forget_others(self.records.disks)
             self.usable_disks[online] = [
                 disk.id
                 for disk in self.records.disks.values()
