@@ -27,7 +27,8 @@ def with_index(page: str) -> str:
 
 
 def _entry(row: Row) -> str:
-    return item(f"**{row.name}** ({row.severity})", escaped(row.meaning))
+    meaning = re.sub(r"\*(vastskyctl .+?)\*", r"**\1**", escaped(row.meaning))  # commands are bold
+    return item(f"**{row.name}** ({row.severity})", meaning)
 
 
 def _line(row: Row) -> str:
