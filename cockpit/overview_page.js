@@ -163,9 +163,15 @@ const swatch = kind => h("span", { class: `swatch ${kind}` });
 
 const needsEveryManager = ({ managers, managers_down: down }) => down?.length > 0 && 2 * (down.length + 1) > managers.length;
 
+const blockingText = status => format(
+    status.nodes < 3
+        ? _("Writes block if $0, the only manager, fails. Three managers need three hosts; one of them can be a tiebreaker without disks.")
+        : _("Writes block if $0, the only manager, fails. Use three managers."),
+    status.blocking_manager);
+
 const clusterTolerance = status => toleranceText(status) && [
     status.blocking_manager
-        ? format(_("Writes block if $0, the only manager, fails. Use three managers."), status.blocking_manager)
+        ? blockingText(status)
         : needsEveryManager(status) ? _("No other manager may fail.") : toleranceText(status),
     status.volumes_single > 0 && [" ", _("Volumes with a single copy are not counted.")]];
 

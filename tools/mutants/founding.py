@@ -4,6 +4,7 @@ from tools.mutants.mutant import mutant
 
 _SIMULATED = "tests/sim/test_reinstallation.py"
 _REAL = "tests/node/test_reinstallation.py"
+_STALE = "tests/sim/test_stale_resumes.py"
 
 MUTANTS = (
     mutant(
@@ -40,5 +41,33 @@ MUTANTS = (
         "vastskyd/manager/founding.py",
         ("if request.survivor and Role.MANAGER in request.roles:", "if False:"),
         f"{_REAL}::test_a_surviving_manager_keeps_the_last_records",
+    ),
+    mutant(
+        "stale-resume-is-silent",
+        "a recovery resumes a fenced head's volume without a warning",
+        "vastskyd/manager/recovery_mode.py",
+        ("yield from self._stale_volumes(rebuilt)", "pass"),
+        f"{_STALE}::test_founding_warns_and_the_writes_return_as_a_second_volume",
+    ),
+    mutant(
+        "stale-resume-trusts-old-records",
+        "outdated records vouch for an attachment that has failed over since",
+        "vastskyd/manager/recovery_mode.py",
+        ("if is_overtaken or not self._are_recent:", "if False:"),
+        f"{_STALE}::test_majority_is_lost_after_a_failover",
+    ),
+    mutant(
+        "stale-readmission-is-silent",
+        "a fenced head returns after a recovery, and resumes without a warning",
+        "vastskyd/manager/rebuild/readmission.py",
+        ("if note := stale_note(self._all, volume, self._hosts):", 'if note := "":'),
+        f"{_STALE}::test_fenced_head_returns_after_the_recovery",
+    ),
+    mutant(
+        "founding-invites-old-manager",
+        "after a founding, status advises to start the old manager",
+        "vastskyd/manager/rebuild/hosts.py",
+        ("outsider=is_unlisted if before is None else before.outsider,", "outsider=False,"),
+        "tests/sim/test_old_manager_advice.py::test_advice_during_and_after_the_founding",
     ),
 )

@@ -16,6 +16,7 @@ from vastskyd.manager.rules.hosts.certificates import note_certificates, revoke_
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
 from vastskyd.manager.state.context import PlanningContext, Policy
+from vastskyd.manager.state.former_managers import old_manager_caution
 from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.identity import Identity
@@ -160,7 +161,8 @@ def _as_founded(rebuilt: Rebuilt, founding: ClusterState, sealed: set[VolumeId])
 
 def _notes(records: ClusterState, without_settings: list[str]) -> Iterator[str]:
     if any(node.unseen for node in records.nodes.values()):
-        yield f"missing hosts have to join, even if they were not reinstalled: {_JOIN}"
+        caution = old_manager_caution(records)
+        yield f"missing hosts have to join, even if they were not reinstalled{caution}: {_JOIN}"
     for name in sorted(without_settings):
         yield (
             f"volume {name} keeps its data, but its settings were sealed with a lost key: set up"

@@ -15,16 +15,19 @@ from vastskyd.manager.age_monitor import OutdatedError, rejoin_error
 from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.hosts import RebuildInput
+from vastskyd.manager.rebuild.inventory_index import InventoryIndex
+from vastskyd.manager.rebuild.stale_volumes import stale_note
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
+from vastskyd.manager.state.former_managers import outsiders
 from vastskyd.manager.state.lost_legs import was_not_found
 from vastskyd.model.api import requests
 from vastskyd.model.api import views as answers
 from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.cluster.identity import Identity
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.records import Encryption
+from vastskyd.model.cluster.records import Encryption, Volume
 from vastskyd.model.errors import (
     ConflictError,
     DeviceError,
@@ -281,7 +284,8 @@ class RecoveryMode:
             notes=(*rebuilt.notes, *self._notes(lost), *self._lost_schedules(rebuilt)),
             lost=lost,
             in_use=tuple(sorted(rebuilt.in_use.values())),
-            warnings=tuple(self._warnings()),
+            warnings=tuple(self._warnings(rebuilt)),
+            outsiders=outsiders(records),
         )
 
     def _notes(self, lost: tuple[str, ...]) -> Iterator[str]:
@@ -309,12 +313,18 @@ class RecoveryMode:
         managers.update(*(cluster.managers for cluster in self._before.cluster.values()))
         return managers - {self._identity.node, *self.managers}
 
-    def _warnings(self) -> Iterator[str]:
+    def _warnings(self, rebuilt: Rebuilt) -> Iterator[str]:
         if absent := ", ".join(sorted(self._left_behind() - self._hosts.keys())):
             yield (
                 f"{absent} must be switched off, not just unreachable: otherwise both sides may"
                 " write to a volume (a split brain)"
             )
+        if absent := " or ".join(outsiders(rebuilt.records)):
+            yield (
+                f"if {absent} was a manager, keep it off until you move its /var/lib/vastsky away:"
+                " otherwise two clusters may serve the same volumes (a split brain)"
+            )
+        yield from self._stale_volumes(rebuilt)
         is_backup = not self._are_recent and bool(self._before.generation)
         if (events := self._before.events) and (is_backup or self._left_behind()):
             time_s = max(events.values(), key=lambda each: each.number).time_s
@@ -324,6 +334,22 @@ class RecoveryMode:
                 f"the last event in {source} is from {shown_time(time_s)} ({age} ago): any later"
                 " backup targets, schedules and policies are lost, even if other managers return"
             )
+
+    def _stale_volumes(self, rebuilt: Rebuilt) -> Iterator[str]:
+        if len(rebuilt.records.nodes) == 1:  # there is no other head
+            return
+        found = InventoryIndex.of(self._hosts)
+        for volume in sorted(rebuilt.records.volumes.values(), key=lambda each: each.name):
+            if not self._confirms(volume) and (note := stale_note(found, volume, self._hosts)):
+                yield note
+
+    def _confirms(self, volume: Volume) -> bool:
+        """Returns whether the old records prove that no other head has had the volume since."""
+        is_overtaken = isinstance(self._why, OutdatedError | SupersededError) or self._left_behind()
+        if is_overtaken or not self._are_recent:
+            return False
+        known = self._before.volumes.get(volume.id)
+        return known is not None and known.epoch == volume.epoch
 
     def starts_history(self, records: ClusterState) -> bool:
         """Returns whether other managers may continue without the rebuilt records, or have."""
@@ -355,6 +381,8 @@ class RecoveryMode:
                 f"the rebuilt records would be incomplete; missing: {'; '.join(rebuilt.missing)}",
                 hint=asked.missing_hint(),
             )
+        for warning in view.warnings:
+            log.warning("%s", warning)
         done = msgspec.structs.replace(view, recovering=False, why="", listens_s=0.0)
         return rebuilt.records, done
 

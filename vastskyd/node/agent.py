@@ -233,6 +233,10 @@ class NodeAgent:
     def volumes(self) -> list[VolumeId]:
         return [] if self._desired is None else [each.id for each in self._desired.head.volumes]
 
+    def are_managers_off(self) -> bool:
+        """Returns whether the managers have announced that they may all be switched off."""
+        return self._desired is not None and self._desired.managers_off
+
     def export_clients(self, default_port: int) -> dict[NodeId, tuple[tuple[str, ...], int]]:
         """Returns the addresses and port of each host that uses this one's extents or shared
         volumes. A manager before 0.9.0 names no ports."""

@@ -21,7 +21,6 @@ from vastskyd.model.cluster.keys import id_of_key
 from vastskyd.model.cluster.maintenance import is_departing
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.cluster.records import Node, Role, with_manager_role
-from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import (
     ConflictError,
     DeniedError,
@@ -395,15 +394,8 @@ class ClusterNode:
         try:
             return await self._manager_client.forward(request)
         except UnreachableError as error:
-            if self._peers.connected().isdisjoint(self.managers.hosts):
-                error.hint = (
-                    f"check vastskyd on {', '.join(self.managers.hosts)}; if this host was removed,"
-                    " or the managers were replaced or renumbered, run `vastskyctl join TOKEN`"
-                    " here; if all managers of"
-                    f" cluster {self.identity.cluster} are lost and it has no backup, run"
-                    f" {FROM_DISKS} on one host, then `vastskyctl join TOKEN` on the others"
-                )
-            self._routes.explain(error)
+            is_planned = self._agent.are_managers_off()
+            self._routes.explain(error, self.identity.cluster, is_planned=is_planned)
             raise
 
     async def _depart(self) -> None:

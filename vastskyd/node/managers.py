@@ -7,8 +7,9 @@ import msgspec
 
 from vastskyd.model.cluster.identity import Identity, ManagerHost
 from vastskyd.model.cluster.records import Node, Role, with_manager_role
+from vastskyd.model.disk_selection import FROM_DISKS
 from vastskyd.model.errors import ConflictError, UnreachableError
-from vastskyd.model.ids import NodeId
+from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.revisions import generation_of
 from vastskyd.model.state.route_faults import Symptom
 from vastskyd.ports.host import Clock, GenerationMemory
@@ -91,6 +92,23 @@ def connection_delay_s(identity: Identity, manager: NodeId) -> float:
     return 0.0 if is_first else _OTHER_FIRST_S
 
 
+def _absence_hint(managers: Managers, cluster: ClusterId, *, is_planned: bool) -> str:
+    names = ", ".join(managers.hosts)
+    hint = (
+        f"check vastskyd on {names}; if this host was removed, or the managers were replaced or"
+        f" renumbered, run `vastskyctl join TOKEN` here; if all managers of cluster {cluster} are"
+        f" lost and it has no backup, run {FROM_DISKS} on one host, then `vastskyctl join TOKEN` on"
+        " the others"
+    )
+    if not is_planned:
+        return hint
+    verb, pronoun = ("are", "them") if managers.are_several else ("is", "it")
+    return (
+        f"{names} {verb} shut down or in maintenance: start {pronoun}, and this host reconnects"
+        f" automatically. Only if that fails, {hint}"
+    )
+
+
 @dataclass(eq=False)
 class ControlRoutes:
     """Has the routes between managers and hosts tested, and explains an unreachable manager.
@@ -121,9 +139,12 @@ class ControlRoutes:
         if host := self.nodes().get(node) or self.managers.hosts.get(node):
             self.monitor.suspect(Route(node, host.addresses, host.port))
 
-    def explain(self, error: UnreachableError) -> None:
-        """Adds a fault on the way to a manager to the hint."""
+    def explain(self, error: UnreachableError, cluster: ClusterId, *, is_planned: bool) -> None:
+        """Says in the hint why no manager may have answered. `is_planned`: they have announced that
+        they are switched off, so their silence does not suggest a fault of the network."""
         is_alone = self.peers.connected().isdisjoint(self.managers.hosts)
+        if is_alone:
+            error.hint = _absence_hint(self.managers, cluster, is_planned=is_planned)
         for fault in self.monitor.faults():
             host = self.managers.hosts.get(fault.target)
             if host is None or host.port != fault.port:
@@ -131,6 +152,6 @@ class ControlRoutes:
             if fault.is_conclusive:
                 error.hint = str(fault)  # advice about lost managers would mislead
                 return
-            if is_alone and fault.symptom is Symptom.SILENT:
+            if is_alone and not is_planned and fault.symptom is Symptom.SILENT:
                 error.hint += f". {fault.message}; if that host is running, {fault.hint}"
                 return

@@ -4,7 +4,12 @@ import hashlib
 from itertools import count
 from typing import Protocol
 
-from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, check_ca_loaded, make_way
+from vastskyd.manager.rules.hosts.managers import (
+    OTHER_MANAGERS_HINT,
+    check_ca_loaded,
+    make_way,
+    with_enough_hosts,
+)
 from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.former_managers import note_departure
@@ -110,7 +115,8 @@ def join(context: PlanningContext, issuer: Issuer, request: Join) -> Joined:
     else:
         _check_roles(context, before, roles)
         if not make_way(context, name) and Role.MANAGER in before.roles and before.key == key:
-            raise ConflictError(f"{name} is one of the managers", hint=OTHER_MANAGERS_HINT)
+            hint = with_enough_hosts(context, OTHER_MANAGERS_HINT)
+            raise ConflictError(f"{name} is one of the managers", hint=hint)
     node = add_node(context, name, roles, request.addresses, request.port, request.rack)
     replaces = before is not None and before.key != key
     if before is None or replaces:

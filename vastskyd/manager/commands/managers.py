@@ -6,10 +6,12 @@ from vastskyd.manager.rules.hosts.managers import (
     has_failed,
     managers_of,
     managers_to_retry,
+    more_hosts_step,
     needs_repair,
     note_obstacle,
     start_change,
     undo_change,
+    with_enough_hosts,
 )
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.former_managers import former_managers
@@ -91,17 +93,20 @@ def retry_change(context: PlanningContext, request: RetryManagers) -> None:
 
 def _check_set(context: PlanningContext, cluster: Cluster, wanted: tuple[NodeId, ...]) -> None:
     if len(wanted) not in _NUMBERS:
-        raise InvalidError(
-            f"a cluster has 1, 3 or 5 managers, not {len(wanted)}",
-            hint="decisions need a majority, so two or four managers tolerate no more failures than"
-            " one or three",
+        hint = (
+            "decisions need a majority, so two or four managers tolerate no more failures than one"
+            " or three"
         )
+        if step := more_hosts_step(context):
+            hint += f"; for three, {step}"
+        raise InvalidError(f"a cluster has 1, 3 or 5 managers, not {len(wanted)}", hint=hint)
     present = managers_of(cluster)
     if set(present).isdisjoint(wanted):
+        hint = "change the managers in two steps, keeping one of them in the first"
         raise ConflictError(
             f"at least one of the current managers ({', '.join(present)}) must remain, so that"
             " hosts that are offline now can find the cluster again",
-            hint="change the managers in two steps, keeping one of them in the first",
+            hint=with_enough_hosts(context, hint),
         )
     offline = [node for node in wanted if not context.node_status[node].online]
     if 2 * len(offline) > len(wanted):

@@ -3,7 +3,12 @@
 import msgspec
 
 from vastskyd.manager.rules.hosts.certificates import warn_of_tokens
-from vastskyd.manager.rules.hosts.managers import OTHER_MANAGERS_HINT, displace, make_way
+from vastskyd.manager.rules.hosts.managers import (
+    OTHER_MANAGERS_HINT,
+    displace,
+    make_way,
+    with_enough_hosts,
+)
 from vastskyd.manager.rules.hosts.nodes import remove
 from vastskyd.manager.rules.hosts.revocation import revoke_key
 from vastskyd.manager.state.absences import waiting_for_nodes
@@ -58,7 +63,7 @@ def set_node(context: PlanningContext, request: SetNode) -> Job:
         check_rack(rack)
     if Role.MANAGER in new - old:
         hint = "name all managers: `vastskyctl cluster set --manager NODE`"
-        raise InvalidError(f"{node.id} is not a manager", hint=hint)
+        raise InvalidError(f"{node.id} is not a manager", hint=with_enough_hosts(context, hint))
     check_reported(context, [node.id])
     for role in sorted(old - new):
         if hint := _role_obstacle(context, node.id, role):
@@ -123,10 +128,13 @@ def remove_node(context: PlanningContext, request: RemoveNode) -> None:
         raise ConflictError(f"{node.id} is one of the managers", hint=OTHER_MANAGERS_HINT)
     elif Role.MANAGER in node.roles:
         others = "remove the other nodes, then " if len(context.records.nodes) > 1 else ""
+        move = (
+            "choose three managers with `vastskyctl cluster set --manager NODE`, then repeat that"
+            f" without {node.id}"
+        )
         raise ConflictError(
             f"{node.id} is the manager; it cannot be removed",
-            hint="choose three managers with `vastskyctl cluster set --manager NODE`, then"
-            f" repeat that without {node.id}; or,"
+            hint=f"{with_enough_hosts(context, move)}; or,"
             f" to dissolve the cluster: {others}on {node.id} {leave_command()}",
         )
     remove(context, node)

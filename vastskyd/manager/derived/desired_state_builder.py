@@ -21,6 +21,7 @@ from vastskyd.manager.derived.standby_servers import standby_heads
 from vastskyd.manager.derived.uses import use_specs
 from vastskyd.manager.rules.attachment.forced_attaches import withheld_volumes
 from vastskyd.manager.rules.hosts.ages import lineage_of, witnesses
+from vastskyd.manager.rules.hosts.managers import managers_of
 from vastskyd.manager.rules.legs.redundancy import admitted_rebuilds
 from vastskyd.manager.rules.legs.scrub import admitted_scrubs
 from vastskyd.manager.state.context import PlanningContext
@@ -56,11 +57,17 @@ class _Sent(msgspec.Struct):
     changed_volumes: set[VolumeId] = set()
 
 
+def _are_managers_off(context: PlanningContext) -> bool:
+    managers = map(context.records.nodes.get, managers_of(context.records.the_cluster()))
+    return all(each is not None and each.maintenance is not None for each in managers)
+
+
 class DesiredStateBuilder:
     def __init__(self) -> None:
         self._sent: dict[NodeId, _Sent] = {}
         self._rebuilds: frozenset[ExtentId] = frozenset()
         self._scrubs: frozenset[VolumeId] = frozenset()
+        self._managers_off = False
 
     def forget(self, node: NodeId) -> None:
         """Drops the node's digests, because its whole desired state must be sent again."""
@@ -77,6 +84,9 @@ class DesiredStateBuilder:
         found.add_volumes((*changes.volumes, *self._admit(context)))
         for sent in self._sent.values() if found.everything or found.hardware else ():
             sent.can_patch = False
+        if self._managers_off != _are_managers_off(context):
+            self._managers_off = not self._managers_off
+            found.nodes.update(context.records.nodes)
         if found.everything:
             return set(context.records.nodes)
         nodes = found.nodes.union(witnesses(context, changes.records))
@@ -180,6 +190,7 @@ class DesiredStateBuilder:
             settings=NodeSettings(rack=node.rack, roles=node.roles) if node.edited else None,
             history=history if history.number else None,
             lineage=lineage_of(records),
+            managers_off=_are_managers_off(context),
         )
 
     def _storage_without_extents(self, context: PlanningContext, node: Node) -> StorageDesiredState:

@@ -51,7 +51,7 @@ from vastskyd.manager.state.context import (
     segment_name,
 )
 from vastskyd.manager.state.encryption import locked_volumes
-from vastskyd.manager.state.former_managers import exposure_warnings
+from vastskyd.manager.state.former_managers import exposure_warnings, old_manager_caution
 from vastskyd.manager.state.kept_legs import (
     discard_command,
     has_kept_legs,
@@ -302,25 +302,8 @@ def _node_problem(
 def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     problem = partial(_node_problem, context, node)
     node_status = context.node_status[node.id]
-    if node.is_expected:
-        hint = (
-            "it rejoins automatically after it starts; if it has not within a minute, run"
-            " `vastskyctl join TOKEN`"
-            " on it, with --replace if it was reinstalled;"
-            f" if it is lost permanently: `vastskyctl node remove {node.id}`"
-        )
-        yield problem(
-            ProblemKind.NODE_UNSEEN, " was offline when the manager's database was rebuilt", hint
-        )
-        return
     if node.unseen:
-        yield problem(
-            ProblemKind.NODE_UNSEEN,
-            " was offline when the manager's database was rebuilt: when it returns, add it with"
-            " `vastskyctl cluster recover --again`; if it was reinstalled, run `vastskyctl join"
-            " TOKEN --replace` on it instead",
-            f"if it is lost permanently: `vastskyctl node remove {node.id}`",
-        )
+        yield problem(ProblemKind.NODE_UNSEEN, *_describe_unseen(node))
         return
     if both := context.duplicates.get(node.id):
         message = f" is claimed by two machines: {both[0]} is connected, and {both[1]} is refused"
@@ -340,6 +323,28 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         yield msgspec.structs.replace(found, reached_by=node_status.reached_by or "")
     elif node_status.online and node_status.report is not None:
         yield from _of_report(context, node, node_status.report)
+
+
+def _describe_unseen(node: Node) -> tuple[str, str]:
+    message = " was offline when the manager's database was rebuilt"
+    remove = f"if it is lost permanently: `vastskyctl node remove {node.id}`"
+    if node.is_expected:
+        return message, (
+            "it rejoins automatically after it starts; if it has not within a minute, run"
+            f" `vastskyctl join TOKEN` on it, with --replace if it was reinstalled; {remove}"
+        )
+    if node.outsider:
+        step = (
+            "if it was a manager, move its /var/lib/vastsky away before it starts, for example in"
+            " rescue mode, or two clusters will serve the same volumes; then run `vastskyctl join"
+            " TOKEN --replace` on it"
+        )
+    else:
+        step = (
+            "when it returns, add it with `vastskyctl cluster recover --again`; if it was"
+            " reinstalled, run `vastskyctl join TOKEN --replace` on it instead"
+        )
+    return f"{message}: {step}", remove
 
 
 def _of_report(
@@ -504,8 +509,10 @@ def volume_problems(
         message = f"volume {volume.name} is {health}" + (f": {why}" if why else "")
         is_unknown, on = health is Health.UNKNOWN, volume.user_attachment()
         is_down = is_unknown and on and not context.node_status[on.head].online
-        hint = f"start its head, or run `vastskyctl volume failover {volume.name} HEAD`"
-        if not is_down:
+        if is_down:
+            start = f"start its head{old_manager_caution(context.records)}"
+            hint = f"{start}, or run `vastskyctl volume failover {volume.name} HEAD`"
+        else:
             hint = failure_hint(context, volume) if health is Health.UNAVAILABLE else ""
         yield problem(_HEALTH_KINDS[health], "the state of " * is_unknown + message, hint)
 

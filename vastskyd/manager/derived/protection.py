@@ -11,7 +11,9 @@ from vastskyd.manager.rules.hosts.managers import (
     candidates,
     choose_managers,
     is_upgrading,
+    more_hosts_step,
     retry_left_s,
+    with_enough_hosts,
 )
 from vastskyd.manager.rules.hosts.switch_off import legs_of, needs_manager, unavailable_without
 from vastskyd.manager.state.absences import is_released, is_restarting
@@ -84,8 +86,12 @@ def manager_notes(context: PlanningContext, blocking: str) -> Iterator[str]:
     lacking = [node for node, report in reports.items() if report and not report.can_manage]
     if blocking:
         risk = f"{blocking} is the only manager and stores legs, so its failure blocks writes"
-        is_pending = cluster.new_managers or cluster.managers_error
-        yield risk if is_pending else f"{risk}; choose three managers: {choose}"
+        if cluster.new_managers or cluster.managers_error:
+            yield risk
+        elif cluster.auto_managers and (step := more_hosts_step(context)):
+            yield f"{risk}; for three managers, {step}"
+        else:
+            yield with_enough_hosts(context, f"{risk}; choose three managers: {choose}")
     if lacking and not cluster.managers and len(hosts) >= AUTO_MANAGERS:
         yield f"for three managers, install etcd (Debian: etcd-server) on {join_names(lacking)}"
     delays_s = {node: status.member_delay_s for node, status in context.node_status.items()}

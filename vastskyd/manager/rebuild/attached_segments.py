@@ -64,6 +64,11 @@ def attached_legs(
     )
 
 
+def newest_record(found: tuple[LocatedExtent, ...]) -> ExtentRecord:
+    """Returns the latest description of a segment among those of its extents."""
+    return max(found, key=lambda f: (f.record.set_revision, bool(f.record.legs))).record
+
+
 def _state_out(inventories: InventoryIndex, location: LegLocation) -> LegState:
     if _is_lost(inventories, location):
         return LegState.FAILED

@@ -258,6 +258,8 @@ class HostRecords:
                 self._transaction.put(msgspec.structs.replace(known, roles=(*known.roles, role)))
             return
         server, before = self._inventories.servers.get(name), self._source.before.nodes.get(name)
+        access = self._source.access
+        is_unlisted = access is not None and name not in access.roles
         self._transaction.put(
             Node(
                 id=name,
@@ -267,5 +269,6 @@ class HostRecords:
                 export_port=self._export_port(name),
                 unseen=True,
                 key="" if before is None else before.key,  # so that a replacement revokes it
+                outsider=is_unlisted if before is None else before.outsider,
             )
         )

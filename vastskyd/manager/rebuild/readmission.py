@@ -18,6 +18,7 @@ from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
 from vastskyd.manager.rebuild.settings import settle_services
 from vastskyd.manager.rebuild.split_clones import move_clones
+from vastskyd.manager.rebuild.stale_volumes import stale_note
 from vastskyd.manager.rebuild.volumes import free_name, rebuild
 from vastskyd.manager.rules.attachment.attach import begin_attachment
 from vastskyd.manager.rules.attachment.forced_attaches import (
@@ -129,7 +130,9 @@ class _Readmission:
         self._affected = {*self._found.volumes, *(each.volume for each in self._expected)}
         self._affected |= self._found.deleted & self._records.volumes.keys()
         self._deleted = {each.volume for each in self._expected} - self._records.volumes.keys()
-        rebuilt = rebuild(self._input(), abandon=lambda _: True)
+        source = self._input()
+        self._all = InventoryIndex.of(source.hosts)
+        rebuilt = rebuild(source, abandon=lambda _: True)
         self._rebuilt, self._notes = rebuilt.records, rebuilt.notes
         self._affected |= {v.id for v in self._rebuilt.volumes.values() if self._has_leg_here(v)}
         # The second volume of an uncopied clone has no leg on a disk.
@@ -343,6 +346,8 @@ class _Readmission:
         # The notes on other volumes are void, because their heads were not asked.
         names = {volume.name, found.name, (found.store or found).name}
         notes = [note for note in self._notes if names & {*re.split(r"[ ,:;`]", note)}]
+        if note := stale_note(self._all, volume, self._hosts):
+            notes.append(note)
         if volume.name != found.name and "name" not in volume.amended:
             notes.append(f"its name {found.name} is in use")
         if volume.store and found.store and volume.store.name != found.store.name:

@@ -31,6 +31,7 @@ from vastskyd.manager.rebuild.attached_segments import (
     attached_legs,
     is_wiping,
     location_of,
+    newest_record,
     reported_segment,
 )
 from vastskyd.manager.rebuild.growth import without_unfinished_growth
@@ -361,7 +362,7 @@ class _Rebuilding:
         found = self._inventories.segment(volume, index)
         if not found:
             return missing_segment(self._source.before.volumes.get(volume), index)
-        config = max(found, key=lambda f: (f.record.set_revision, bool(f.record.legs))).record
+        config = newest_record(found)
         # A leg is wiped only after a commit that took it out of the set.
         wiped = {f.record.id for f in found if is_wiping(f)}
         locations = tuple(each for each in config.legs if each.extent not in wiped)

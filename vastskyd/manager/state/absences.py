@@ -11,10 +11,12 @@ from vastskyd.manager.state.first_reports import (
     first_report_left_s,
     is_about_to_report,
 )
+from vastskyd.manager.state.former_managers import outsiders
 from vastskyd.manager.state.space.placement import FreeSpace
 from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.manager.state.waits import Outage
 from vastskyd.model.cluster.disks import SERVING, DiskState, ExtentState
+from vastskyd.model.cluster.identity import start_caution
 from vastskyd.model.cluster.jobs import JobKind
 from vastskyd.model.cluster.maintenance import NEVER_S, Maintenance
 from vastskyd.model.cluster.records import AttachmentState, Node, Volume
@@ -137,7 +139,8 @@ def describe_absences(context: PlanningContext, nodes: list[NodeId]) -> str:
 def absence_hint(context: PlanningContext, nodes: list[NodeId]) -> str:
     if planned := _in_maintenance(context, nodes):
         return f"wait until the maintenance ends, or end it: `vastskyctl node resume {planned[0]}`"
-    return f"bring {join_names(nodes)} back online"
+    caution = start_caution([each for each in outsiders(context.records) if each in nodes])
+    return f"bring {join_names(nodes)} back online{caution}"
 
 
 def _wipes(context: PlanningContext) -> tuple[int, Counter[DiskId]]:

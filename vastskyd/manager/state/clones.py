@@ -1,6 +1,7 @@
 """Finds the sources of clones that are still being copied, and their state."""
 
 from vastskyd.manager.state.context import PlanningContext, segment_name
+from vastskyd.manager.state.former_managers import old_manager_caution
 from vastskyd.manager.state.leg_status import (
     is_readable,
     is_ready,
@@ -120,8 +121,9 @@ def lost_snapshot_advice(context: PlanningContext, volume: Volume) -> str:
     if not any(is_on_source(context, leg) for each in volume.segments for leg in each.legs):
         return ""
     return (
-        f"its source {source.name} was recovered without its snapshot. Start the missing hosts,"
-        f" or, if there are none, give it up: `vastskyctl volume delete {volume.name}`"
+        f"its source {source.name} was recovered without its snapshot. Start the missing"
+        f" hosts{old_manager_caution(context.records)}, or, if there are none, give it up:"
+        f" `vastskyctl volume delete {volume.name}`"
     )
 
 

@@ -2,8 +2,10 @@
 
 from collections.abc import Iterable
 
+from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.model.ca_change import CaStep
+from vastskyd.model.cluster.identity import start_caution
 from vastskyd.model.cluster.manager_records import STORAGE_ONLY
 from vastskyd.model.cluster.records import Cluster
 from vastskyd.model.ids import NodeId
@@ -31,6 +33,16 @@ def note_departure(context: PlanningContext, node: NodeId) -> None:
         departed = tuple(dict.fromkeys((node, *cluster.departed_managers)))[:_DEPARTED_MAX]
         context.records.update(cluster, former_managers=former, departed_managers=departed)
         context.warnings.extend(exposure_warnings(context))
+
+
+def outsiders(records: ClusterState) -> tuple[NodeId, ...]:
+    """Returns the missing hosts that may be managers of the cluster from whose disks this one was
+    founded. If one starts, both clusters serve the same volumes, and neither notices."""
+    return tuple(sorted(each.id for each in records.nodes.values() if each.outsider))
+
+
+def old_manager_caution(records: ClusterState) -> str:
+    return start_caution(outsiders(records))
 
 
 def exposure_warnings(context: PlanningContext) -> list[str]:

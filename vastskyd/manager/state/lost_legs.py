@@ -3,6 +3,7 @@
 from vastskyd.manager.state.absences import is_expected_back
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
+from vastskyd.manager.state.former_managers import old_manager_caution
 from vastskyd.manager.state.leg_status import (
     extent_status,
     is_outdated,
@@ -25,8 +26,12 @@ from vastskyd.model.state.quorum import (
 )
 from vastskyd.model.state.reported_state import ExtentCondition, VolumeCause, VolumeStatus
 
-_RESTORE = "restore the missing hosts or disks; or, if they are permanently lost,"
 _POWER_OFF = "power off any unreachable head of the volume"
+
+
+def _restore_or(records: ClusterState) -> str:
+    caution = old_manager_caution(records)
+    return f"restore the missing hosts or disks{caution}; or, if they are permanently lost,"
 
 
 def _reachable_legs(context: PlanningContext, segment: Segment) -> int:
@@ -171,7 +176,7 @@ def _last_resort(context: PlanningContext, volume: Volume, on: Attachment) -> st
     if any(is_journal(each.index) for each in short):
         risk = "that data which was being written may be damaged"
     command = f"`vastskyctl volume attach {volume.name} {head} --force`"
-    return f"{_RESTORE} {_POWER_OFF} and accept {risk}: {command}"
+    return f"{_restore_or(context.records)} {_POWER_OFF} and accept {risk}: {command}"
 
 
 def _found_legs(records: ClusterState, segment: Segment) -> int:
@@ -216,9 +221,9 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     """Says why the volume needs disks that a database rebuild has missed; empty if it does not."""
     if was_not_found(context.records, volume) and volume_status(context, volume) is None:
         return (
-            "its data is on disks that the recovery did not find. Start their hosts, or, if they"
-            f" are lost, run {deletion_command(context.records, volume)} and restore it from a"
-            " backup"
+            "its data is on disks that the recovery did not find. Start their"
+            f" hosts{old_manager_caution(context.records)}, or, if they are lost, run"
+            f" {deletion_command(context.records, volume)} and restore it from a backup"
         )
     if not awaits_unseen_legs(context, volume):
         return ""
@@ -227,9 +232,9 @@ def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     on = volume.user_attachment()
     head = on.head if on and context.node_status[on.head].online else "HEAD"
     return (
-        "disks that the recovery did not find may have later writes. Start their hosts, or"
-        f" {_POWER_OFF} and accept the loss of those writes:"
-        f" `vastskyctl volume attach {volume.name} {head} --force`"
+        "disks that the recovery did not find may have later writes. Start their"
+        f" hosts{old_manager_caution(context.records)}, or {_POWER_OFF} and accept the loss of"
+        f" those writes: `vastskyctl volume attach {volume.name} {head} --force`"
     )
 
 
@@ -243,7 +248,10 @@ def waiting_error(context: PlanningContext, volume: Volume) -> ConflictError | N
     """Missing disks may use the numbers of the next segments and thin devices already."""
     if not (is_waiting(context, volume) or was_not_found(context.records, volume)):
         return None
-    attach = f"start their hosts, or attach it first: `vastskyctl volume attach {volume.name} HEAD`"
+    attach = (
+        f"start their hosts{old_manager_caution(context.records)}, or attach it first:"
+        f" `vastskyctl volume attach {volume.name} HEAD`"
+    )
     return ConflictError(
         f"volume {volume.name} is waiting for disks that the recovery did not find",
         hint=unseen_disks_advice(context, volume) or attach,
@@ -259,7 +267,7 @@ def _stale_legs_hint(context: PlanningContext, volume: Volume, on: Attachment) -
     if on.forced or not all(is_readable(context, each) for each in segments):
         return deletion_hint(context.records, volume)
     command = f"`vastskyctl volume attach {volume.name} {on.head} --force`"
-    return f"{_RESTORE} accept the possible loss of the last writes: {command}"
+    return f"{_restore_or(context.records)} accept the possible loss of the last writes: {command}"
 
 
 def blocked_io_hint(context: PlanningContext, volume: Volume) -> str:
@@ -267,11 +275,12 @@ def blocked_io_hint(context: PlanningContext, volume: Volume) -> str:
     if all(is_readable(context, each) for each in volume.segments):
         return ""
     command = f"`vastskyctl volume failover {volume.name} HEAD`"
-    return waiting_advice(context, volume) or f"{_RESTORE} make its I/O fail: {command}"
+    last_resort = f"{_restore_or(context.records)} make its I/O fail: {command}"
+    return waiting_advice(context, volume) or last_resort
 
 
 def deletion_hint(records: ClusterState, volume: Volume) -> str:
-    return f"{_RESTORE} give up the data: {deletion_command(records, volume)}"
+    return f"{_restore_or(records)} give up the data: {deletion_command(records, volume)}"
 
 
 def deletion_command(records: ClusterState, volume: Volume) -> str:

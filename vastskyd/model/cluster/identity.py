@@ -1,12 +1,14 @@
 """Defines what a host stores about itself and its cluster (node.json)."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
 from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.records import Role
 from vastskyd.model.ids import ClusterId, NodeId
 from vastskyd.model.record import Record
+
+_NAMED_MAX = 3
 
 
 class ManagerHost(Record, array_like=True):
@@ -33,6 +35,18 @@ class Identity(Record):
     manager_port: int
     managers: tuple[ManagerHost, ...] = ()
     history: History = History()
+
+
+def start_caution(outsiders: Sequence[str]) -> str:
+    """Returns the remark that must follow any advice to start missing hosts; it may be empty.
+
+    >>> start_caution(["a", "b"])
+    ' (if a or b was a manager, move its /var/lib/vastsky away before it starts)'
+    """
+    if not outsiders:
+        return ""
+    who = " or ".join(outsiders) if len(outsiders) <= _NAMED_MAX else "one of them"
+    return f" (if {who} was a manager, move its /var/lib/vastsky away before it starts)"
 
 
 def leave_command(state: str = "/var/lib/vastsky") -> str:

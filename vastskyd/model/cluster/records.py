@@ -187,6 +187,7 @@ class Node(SparseRecord):
         "maintenance": 1,
         "edited": 3,
         "before_stop": 5,
+        "outsider": 8,
     }
 
     id: NodeId
@@ -218,6 +219,9 @@ class Node(SparseRecord):
     """The roles or the rack were changed after the join, so the desired state carries them."""
     before_stop: Maintenance | None = None
     """While the node is stopped: its earlier maintenance, which continues if the stop fails."""
+    outsider: bool = False
+    """The node is unseen, and has no certificate from this cluster's CA, as after a founding from
+    disks. If it is a manager of the old cluster, it cannot learn of this one."""
 
     @property
     def is_stopped(self) -> bool:

@@ -550,6 +550,7 @@ class NodeDesiredState(SparseRecord):
         "settings": 3,
         "history": 5,
         "lineage": 6,
+        "managers_off": 8,
     }
 
     revision: int
@@ -562,3 +563,5 @@ class NodeDesiredState(SparseRecord):
     settings: NodeSettings | None = None
     history: History | None = None
     lineage: Lineage | None = None
+    managers_off: bool = False
+    """All managers are in maintenance or shutting down, which explains it if none answers."""

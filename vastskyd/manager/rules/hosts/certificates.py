@@ -11,7 +11,7 @@ from vastskyd.manager.rules.hosts.revocation import (
     revoke_key,
 )
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.former_managers import note_departure
+from vastskyd.manager.state.former_managers import note_departure, old_manager_caution
 from vastskyd.model.ca_change import CaChange, CaStep
 from vastskyd.model.cluster.keys import SECRET_DIGITS
 from vastskyd.model.cluster.records import Node, Severity
@@ -121,8 +121,9 @@ def _ca_warning(context: PlanningContext) -> str:
     if ca.step is not CaStep.NONE and ca.waits_for and is_late:
         return (
             f"the cluster's CA is being replaced since {day(ca.since_s)}, and waits for"
-            f" {', '.join(ca.waits_for)}: start these hosts, upgrade vastskyd there if it is older"
-            f" than the manager's, or remove each: `vastskyctl node remove {ca.waits_for[0]}`"
+            f" {', '.join(ca.waits_for)}: start these hosts{old_manager_caution(context.records)},"
+            " upgrade vastskyd there if it is older than the manager's, or remove each:"
+            f" `vastskyctl node remove {ca.waits_for[0]}`"
         )
     if ca.ends_s and context.wall_s >= ca.ends_s - WARNED_S:
         return (

@@ -40,6 +40,21 @@ def managers_of(cluster: Cluster) -> tuple[NodeId, ...]:
     return cluster.managers or (cluster.manager,)
 
 
+def more_hosts_step(context: PlanningContext) -> str:
+    """Says how to get enough hosts for three managers; empty if the cluster has them."""
+    lacking = AUTO_MANAGERS - sum(not node.outsider for node in context.records.nodes.values())
+    if lacking <= 0:
+        return ""
+    hosts = "a third host as a tiebreaker" if lacking == 1 else "a second host, and a tiebreaker"
+    return f"join {hosts}, which needs no disks: `vastskyctl join TOKEN --role head`"
+
+
+def with_enough_hosts(context: PlanningContext, hint: str) -> str:
+    """Completes advice that only a cluster of three hosts can follow."""
+    step = more_hosts_step(context)
+    return f"{hint}; that takes three hosts, so first {step}" if step else hint
+
+
 def start_change(context: PlanningContext, wanted: tuple[NodeId, ...], *leaving: NodeId) -> Job:
     """Starts the change, which manager/manager_changes.py performs."""
     cluster = context.records.the_cluster()

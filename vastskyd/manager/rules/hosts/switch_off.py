@@ -419,8 +419,10 @@ def _consequences(context: PlanningContext, node: Node, plan: Maintenance) -> It
     else:
         return
     blocked = _blocked_without(context, node) - lost
-    writes = f", and writes to {list_names(blocked)} block" if blocked else ""
-    yield f"{cause}: while it is off, cluster commands and failovers do not work{writes}"
+    effects = "cluster commands and failovers do not work"
+    if blocked:  # during a shutdown, it can still tell the heads to drop its legs
+        effects += f", and writes to {list_names(blocked)} block unless it is shut down cleanly"
+    yield f"{cause}: while it is off, {effects}"
 
 
 def _rebuild_cost(context: PlanningContext, node: Node) -> Iterator[str]:

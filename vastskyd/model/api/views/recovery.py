@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import ClassVar
 
+from vastskyd.model.cluster.identity import start_caution
 from vastskyd.model.record import Duration, Record
 
 
@@ -30,7 +31,7 @@ class RecoveredVolume(Record):
 class RecoveryView(Record):
     """What a rebuild of the manager's lost database would find, or has found."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"lost": 5, "in_use": 5, "warnings": 5}
+    ADDED: ClassVar[Mapping[str, int]] = {"lost": 5, "in_use": 5, "warnings": 5, "outsiders": 8}
 
     recovering: bool
     """Whether the manager still has no database."""
@@ -58,6 +59,8 @@ class RecoveryView(Record):
     """The volumes that block the rebuild unless they are abandoned."""
     warnings: tuple[str, ...] = ()
     """What must be true before the rebuild, as sentences."""
+    outsiders: tuple[str, ...] = ()
+    """The missing nodes that have to join, and may be managers of an earlier cluster."""
 
     def command(self) -> str:
         """Returns the command that continues without what is missing."""
@@ -66,12 +69,14 @@ class RecoveryView(Record):
         return f"`{' '.join(('vastskyctl cluster recover', *again, *options))}`"
 
     def blocked_hint(self) -> str:
-        hint = "start the hosts that have these disks, then try again"
+        hint = (
+            f"start the hosts that have these disks{start_caution(self.outsiders)}, then try again"
+        )
         give_up = f"; if they are lost, fail the I/O of {', '.join(self.in_use)}: {self.command()}"
         return hint + give_up * bool(self.in_use)
 
     def missing_hint(self) -> str:
         return (
-            "start any missing hosts and try again, or continue without what is missing:"
-            f" {self.command()}"
+            f"start any missing hosts{start_caution(self.outsiders)} and try again, or continue"
+            f" without what is missing: {self.command()}"
         )

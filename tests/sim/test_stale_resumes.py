@@ -1,0 +1,141 @@
+"""Each way of recovering the database names the attached volumes that may lack later writes."""
+
+import asyncio
+import copy
+
+import pytest
+
+from tests.sim.disaster.images import DatabaseImage
+from tests.sim.disaster.site import Site
+from tests.sim.fixtures.hosts import shut_down
+from tests.sim.fixtures.majorities import (
+    heads_of,
+    power_cut,
+    preview,
+    read,
+    recover_on,
+    rejoined,
+    write,
+    written,
+)
+from tests.sim.fixtures.recovery import RECORDED_S, lose
+from tests.sim.fixtures.reversions import DETECTED_S
+from tests.sim.shapes import simulated
+from vastskyd.model.api import requests
+
+WARNING = "volume db stays attached on n2, but lacks its leg on n1"
+OLD, NEW = 1, 2
+
+on_two_hosts = simulated(lambda: Site(1, hosts=2))
+on_three_hosts = simulated(lambda: Site(1, hosts=3))
+
+
+async def run(site: Site, host: str, command: str) -> str:
+    """Returns what the administrator has read before the last confirmation."""
+    result = await site.run(host, command)
+    assert not result.code, result.output
+    return result.confirmed
+
+
+async def attach_on_n2(site: Site) -> None:
+    await run(site, "n1", "volume create db 8M --attach n2 --standby n1")
+    await write(site, "n2", OLD, "db")
+    await asyncio.sleep(RECORDED_S)
+
+
+async def fail_over_unnoticed(site: Site) -> None:
+    site.world.partition("n2")
+    await site.until("it fails over", 120, lambda: site.attached_on("db") == "n1")
+    await write(site, "n1", NEW, "db")
+
+
+async def found_on_n2(site: Site) -> str:
+    power_cut(site, "n1")
+    await run(site, "n2", "cluster init --from-disks")
+    return await run(site, "n2", "cluster recover --allow-missing")
+
+
+@on_two_hosts
+async def test_founding_warns_and_the_writes_return_as_a_second_volume(site: Site) -> None:
+    await attach_on_n2(site)
+    await fail_over_unnoticed(site)
+    assert WARNING in await found_on_n2(site)
+    await write(site, "n2", OLD, "db")
+    site.reinstall("n1")
+    site.world.heal()
+    token = (await site.run("n2", "cluster token")).output.split()[-1]
+    await run(site, "n1", f"join {token} --replace")
+    await site.until("it has a second volume", 120, lambda: len(site.state().volumes) == 2)
+    (second,) = (each.name for each in site.state().volumes.values() if each.name != "db")
+    await run(site, "n2", f"volume attach {second} n1")
+    assert await read(site, "n1", second) == {NEW}
+
+
+@pytest.mark.parametrize("database", ["lost", "restored", "rolled back"])
+@on_two_hosts
+async def test_manager_loses_its_database_and_its_disk(site: Site, database: str) -> None:
+    await attach_on_n2(site)
+    backup, image = copy.deepcopy(site.records.load()), DatabaseImage(site)
+    await run(site, "n1", "volume create later 8M")  # shows n2 that those records are outdated
+    await asyncio.sleep(DETECTED_S)
+    await fail_over_unnoticed(site)
+    power_cut(site, "n1")
+    site.world.hosts["n1"].media.clear()
+    if database == "rolled back":
+        image.restore()
+    else:
+        site.world.stores["n1"].lose()
+        site.world.stores["n1"].restored = backup if database == "restored" else {}
+    site.world.heal()
+    site.boot("n1")
+    await asyncio.sleep(DETECTED_S)
+    assert WARNING in await run(site, "n1", "cluster recover --allow-missing")
+    assert await read(site, "n2", "db") == {OLD}
+
+
+@on_three_hosts
+async def test_majority_is_lost_after_a_failover(site: Site) -> None:
+    await written(site, "n2", "db", without="n3", standby=("n1",))
+    await fail_over_unnoticed(site)
+    power_cut(site, "n1", "n3")
+    await preview(site, "n2")
+    assert WARNING in await run(site, "n2", "cluster recover --again --allow-missing")
+    assert await read(site, "n2", "db") == {OLD}
+
+
+@on_three_hosts
+async def test_fenced_head_returns_after_the_recovery(site: Site) -> None:
+    await written(site, "n2", "db", without="n3", standby=("n1",))
+    await fail_over_unnoticed(site)
+    power_cut(site, "n1")
+    await recover_on(site, "n3")
+    site.world.heal()
+    await rejoined(site, "n2")
+    assert WARNING in (await site.run("n3", "events --severity warning")).output
+    assert await read(site, "n2", "db") == {OLD}
+
+
+@on_two_hosts
+async def test_no_warning_if_the_missing_leg_was_known_to_be_stale(site: Site) -> None:
+    await attach_on_n2(site)
+    await shut_down(site, ["n1"])
+    assert "stays attached" not in await found_on_n2(site)
+    assert heads_of(site, "db") == ["n2"]
+
+
+@on_two_hosts
+async def test_no_warning_if_all_legs_are_found(site: Site) -> None:
+    await attach_on_n2(site)
+    await lose(site)
+    assert (await preview(site, "n1")).warnings == ()
+
+
+@on_two_hosts
+async def test_no_warning_if_current_records_confirm_the_attachment(site: Site) -> None:
+    await run(site, "n1", "volume create db 8M --attach n1")
+    await write(site, "n1", OLD, "db")
+    await asyncio.sleep(RECORDED_S)
+    power_cut(site, "n2")
+    await site.ask(requests.BeginRecovery())
+    view = await preview(site, "n1")
+    assert ("node n2" in view.missing, view.warnings) == (True, ())
