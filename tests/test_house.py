@@ -7,6 +7,7 @@ import sys
 import tomllib
 from collections import Counter
 from pathlib import Path
+from typing import TypeGuard
 
 import pytest
 
@@ -53,10 +54,18 @@ def test_imports_go_down() -> None:
     check("lint-imports")
 
 
+def is_enumeration(node: ast.stmt) -> TypeGuard[ast.ClassDef]:
+    bases = node.bases if isinstance(node, ast.ClassDef) else []
+    return any(ast.unparse(each).endswith("Enum") for each in bases)
+
+
 def lines_outside_tables(path: Path) -> int:
-    """Counts a module's lines. A table, which is an assignment at module level, counts as one."""
+    """Counts a module's lines. A table, which is an assignment at module level, counts as one. So
+    does each row of a table that is an enumeration."""
     text = path.read_text()
-    tables = (each for each in ast.parse(text).body if isinstance(each, ast.Assign | ast.AnnAssign))
+    top = ast.parse(text).body
+    rows = [row for each in top if is_enumeration(each) for row in each.body]
+    tables = (each for each in (*top, *rows) if isinstance(each, ast.Assign | ast.AnnAssign))
     return text.count("\n") - sum((each.end_lineno or each.lineno) - each.lineno for each in tables)
 
 
