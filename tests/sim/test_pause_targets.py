@@ -1,4 +1,4 @@
-"""The longest write after each common event, as docs/reference/failures.md states it."""
+"""Limits the longest write after each common event of docs/reference/failures.md."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
