@@ -28,12 +28,12 @@ def test_every_released_command_is_compared() -> None:
     assert missing == NOT_COMPARED
 
 
-def test_accepted_changes_are_in_the_upgrade_notes() -> None:
-    notes = (ROOT / "docs/reference/releases.md").read_text()
+def test_accepted_changes_are_in_the_changelog() -> None:
+    changelog = " ".join((ROOT / "packaging/debian/changelog").read_text().split())
     for release, _, subject, wrong_result in (e for each in commands() for e in each.accepted):
         assert wrong_result, subject
-        section = notes.partition(f"## Changes since {release}")[2].partition("\n## ")[0]
-        assert f"\n| {subject} |" in section
+        later_releases, _ = changelog.split(f"vastskyd ({release})")
+        assert subject in later_releases
 
 
 def test_only_incompatible_differences_are_reported() -> None:
