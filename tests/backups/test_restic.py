@@ -1,6 +1,7 @@
 """Tests the checks before restic starts, and the handling of its output, without the real one."""
 
 import os
+import shlex
 import tempfile
 
 import pytest
@@ -14,12 +15,14 @@ from vastskyd.backups.target import Target
 from vastskyd.backups.values import VolumeInfo
 from vastskyd.model.backup_access import BackupAccess
 from vastskyd.model.errors import (
+    BusyError,
     DamagedError,
     DeniedError,
     DeviceError,
     InvalidError,
     NoSpaceError,
     UnreachableError,
+    VastskyError,
 )
 
 
@@ -75,6 +78,119 @@ def test_failed_listing_is_not_an_empty_one(install):
 def test_verification_without_a_result_fails(install):
     with pytest.raises(DeviceError, match="did not complete"):
         install("exit 0").verify(VOLUME_ID)
+
+
+REFUSED = "unable to create lock in backend: "
+RETRIED = "Save(<lock/b9b688269b>) returned error, retrying after 1.2s: "
+INTACT = "echo no errors were found"
+STALE_LOCK = """case "$*" in
+*" list "*) ;;
+*" unlock") echo 'Remove(<lock/1f>) failed: nein' >&2; exit 1 ;;
+*) exit 11 ;;
+esac"""
+
+
+def says(*lines, then="exit 1"):
+    return f"printf '%s\\n' {shlex.join(lines)} >&2; {then}"
+
+
+def verification_error(target):
+    try:
+        target.verify(VOLUME_ID)
+    except VastskyError as error:
+        return error
+    return None
+
+
+@pytest.fixture
+def checking(install, tmp_path):
+    """Installs a restic whose `check` depends on the lock. Each `check` is logged in `runs`."""
+
+    def script(locked, unlocked=INTACT, **options):
+        return install(
+            f"""case "$*" in
+            *" snapshots "*) echo [] ;;
+            *" check "*--no-lock) echo unlocked >>{tmp_path}/runs; {unlocked} ;;
+            *" check "*) echo locked >>{tmp_path}/runs; {locked} ;;
+            *) {locked} ;;
+            esac""",
+            **options,
+        )
+
+    return script
+
+
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        pytest.param(says(REFUSED + "Schreiben verboten"), id="unknown"),
+        pytest.param(says(REFUSED + "Error 17", "invalid access key"), id="several-lines"),
+        pytest.param(says(REFUSED + "OpenFile /locks/1: file does not exist"), id="like-damage"),
+        pytest.param(says("Fatal: no lock today"), id="reworded-by-restic"),
+        pytest.param(says(*3 * [RETRIED + "Failure"], then="exec sleep 600"), id="retried"),
+        pytest.param(STALE_LOCK, id="stale-lock"),
+    ],
+)
+def test_any_refusal_of_the_lock_allows_reading(checking, tmp_path, refusal):
+    assert verification_error(checking(refusal, patience_s=600)) is None
+    assert (tmp_path / "runs").read_text().split() == ["locked", "unlocked"]
+
+
+@pytest.mark.long
+def test_lock_that_is_never_answered_allows_reading(checking):
+    assert verification_error(checking("exec sleep 600", patience_s=2)) is None
+
+
+@pytest.mark.parametrize(
+    ("failure", "kind"),
+    [
+        (says("Fatal: repository contains errors"), DamagedError),
+        (says("Load(<data/1f>, 5, 0) failed: nein"), DeviceError),
+        ("exit 12", DeniedError),
+        ('case "$*" in *" check "*) exit 11 ;; esac', BusyError),
+    ],
+    ids=["damage", "read-error", "password", "live-lock"],
+)
+def test_other_failures_do_not_drop_the_lock(checking, tmp_path, failure, kind):
+    with pytest.raises(kind):
+        checking(failure).verify(VOLUME_ID)
+    assert "unlocked" not in (tmp_path / "runs").read_text()
+
+
+def test_damage_without_a_lock_counts_only_if_it_is_found_twice(checking, tmp_path):
+    refusal, damage = says(REFUSED + "nein"), says("Fatal: repository contains errors")
+    once = f"if mkdir {tmp_path}/pruned; then {damage}; else {INTACT}; fi"
+    assert verification_error(checking(refusal, once)) is None
+    with pytest.raises(DamagedError):
+        checking(refusal, damage).verify(VOLUME_ID)
+
+
+def test_writer_waits_longer_for_its_lock(install):
+    retries = says(*3 * [RETRIED + "Failure"], then="exit 0")
+    install(f'case "$*" in *" prune "*) {retries} ;; *) echo [] ;; esac').prune(VOLUME_ID)
+
+
+def test_prune_frees_space_after_any_refusal_of_a_pack(install, tmp_path):
+    script = f"""case "$*" in
+    *--max-repack-size=0) touch {tmp_path}/freed ;;
+    *" prune "*) {says("Save(<data/1f>) failed: storage cap reached")} ;;
+    *) echo [] ;;
+    esac"""
+    install(script).prune(VOLUME_ID)
+    assert (tmp_path / "freed").exists()
+
+
+@pytest.mark.parametrize(
+    ("words", "state"),
+    [
+        ("The access key is read-only.", "is read-only"),
+        ("User: reader is not authorized to perform: s3:PutObject", "is read-only"),
+        ("Error response code QuotaExceeded.", "is full"),
+        ("The Access Key Id you provided does not exist", "rejected the credentials"),
+    ],
+)
+def test_known_refusals_are_named(words, state):
+    assert f"{SFTP.url} {state}" in explain(SFTP, 1, [REFUSED + words]).message
 
 
 def test_errors_name_the_folder(install, tmp_path):

@@ -28,6 +28,20 @@ MUTANTS = (
         "tests/backups/test_restic.py::test_confined_restic_has_only_one_capability",
     ),
     mutant(
+        "restore-needs-known-refusal",
+        "a restore fails if the target refuses the lock in unknown words",
+        _RESTIC,
+        ("not may_be_about_locking(error)", "not is_about_locking(error)"),
+        "tests/backups/test_restic.py::test_any_refusal_of_the_lock_allows_reading",
+    ),
+    mutant(
+        "prune-mistaken-for-damage",
+        "data that another cluster's prune has moved is reported as damaged",
+        _RESTIC,
+        ("with suppress(DamagedError):", "with suppress():"),
+        "tests/backups/test_restic.py::test_damage_without_a_lock_counts_only_if_it_is_found_twice",
+    ),
+    mutant(
         "restore-trusts-restic",
         "a piece that a backup lacks is restored as zeros",
         "vastskyd/backups/sink.py",

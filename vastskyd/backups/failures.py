@@ -1,4 +1,8 @@
-"""Translates restic's exit status and messages into errors that name the next step."""
+"""Translates restic's exit status and messages into errors that name the next step.
+
+restic passes on a server's free text instead of its error code. That text selects the message, but
+what is tried next depends on the request that failed, which restic names itself.
+"""
 
 import re
 from collections.abc import Sequence
@@ -21,8 +25,12 @@ from vastskyd.model.errors import (
 )
 
 NO_REPOSITORY_STATUS: Final = 10
+_LOCKED_STATUS: Final = 11
 NOT_REMOVED: Final = r"unable to remove \S+ from the repository"
 _DETAIL_LENGTH_MAX: Final = 400
+# The reports of internal/backend/retry, such as "Save(<data/1f>) failed" and "List(lock) failed".
+_FAILED_REQUEST: Final = re.compile(r"(\w+)\(<?([a-z]+).*?\) (?:returned error|failed:)")
+_NO_LOCK: Final = re.compile(r"unable to create lock|invalid lock file|to refresh (stale )?lock")
 
 
 class NoRepositoryError(NotFoundError):
@@ -35,6 +43,20 @@ class NotWritableError(DeniedError):
 
 class DamagedLockError(BusyError):
     """restic cannot read a lock, which then blocks all others and never expires."""
+
+
+class _RunError(Exception):
+    """What failed in a run of restic. It is the `__cause__` of the error that explains the run."""
+
+    def __init__(self, status: int | None, lines: Sequence[str]) -> None:
+        super().__init__(f"restic's exit status: {status}")
+        self.is_specific = status not in (None, 1)
+        self.requests = {found.groups() for found in map(_FAILED_REQUEST.match, lines) if found}
+        self.is_about_locking = (
+            status == _LOCKED_STATUS
+            or any(kind == "lock" for _, kind in self.requests)
+            or any(map(_NO_LOCK.search, lines))
+        )
 
 
 class _Cause(NamedTuple):
@@ -63,7 +85,7 @@ _PERMANENT: Final = (
         "free space in this host's temporary directory",
     ),
     _Cause(
-        r"no space left|quota exceeded|insufficient storage|minimum free drive|storage ?full",
+        r"no space left|quota ?exceeded|insufficient storage|minimum free drive|storage ?full",
         NoSpaceError,
         "is full",
         "add space, or delete backups and prune the target",
@@ -82,13 +104,14 @@ _PERMANENT: Final = (
     ),
     _Cause(
         r"permission denied \(|load key |signature we calculated|signature ?does ?not ?match"
-        r"|access ?key|\(401\)|<config/>.*400 Bad Request",
+        r"|access ?key(?! is read-only)|\(401\)|<config/>.*400 Bad Request",
         DeniedError,
         "rejected the credentials",
         "add the target again with valid credentials",
     ),
     _Cause(
-        r"read-only file system|permission denied|operation not permitted|access ?denied|\(403\)",
+        r"read-only file system|key is read-only|permission denied|operation not permitted"
+        r"|access ?denied|not authorized to perform|\(403\)",
         NotWritableError,
         "is read-only or denies access",
         "check its permissions, credentials and mount options",
@@ -116,7 +139,12 @@ _OTHERS: Final = (
         "has a repository without its config file",
         "restore that file, or move the repository's folder away to start a new one",
     ),
-    _Cause(r"no matching ID found", NotFoundError, "no longer has this backup", "list the backups"),
+    _Cause(
+        r"no matching ID found|failed to find snapshot.*(does not exist|no such file)",
+        NotFoundError,
+        "no longer has this backup",
+        "list the backups",
+    ),
     _UNREACHABLE,
     _Cause(NOT_REMOVED, NotWritableError, "did not delete a file", "check if it is append-only"),
     _DAMAGED,
@@ -129,7 +157,7 @@ _BY_STATUS: Final = {
         "has no backup catalog",
         "if it is a folder, mount its file system; otherwise check the URL",
     ),
-    11: _Cause(
+    _LOCKED_STATUS: _Cause(
         "already locked",
         BusyError,
         "is locked by another operation on this volume's backups",
@@ -147,14 +175,33 @@ def is_permanent(access: BackupAccess, line: str) -> bool:
 
 def is_about_locking(error: VastskyError) -> bool:
     """Whether restic could not create, refresh or remove its lock."""
-    return bool(
-        re.search(r"<lock/|unable to create lock|is locked by another|damaged lock", error.message)
-    )
+    return isinstance(run := error.__cause__, _RunError) and run.is_about_locking
+
+
+def may_be_about_locking(error: VastskyError) -> bool:
+    """Whether restic failed, and nothing shows that it would also fail without a lock. A server
+    that blocks writes, for example, causes no message at all."""
+    if not isinstance(run := error.__cause__, _RunError):
+        return False
+    is_about_data = isinstance(error, DamagedError | NotFoundError)
+    return run.is_about_locking or not (run.is_specific or run.requests or is_about_data)
+
+
+def may_be_full(error: VastskyError) -> bool:
+    """Whether the target is full, or refused a pack file for any reason."""
+    refused = isinstance(run := error.__cause__, _RunError) and ("Save", "data") in run.requests
+    return refused or isinstance(error, NoSpaceError)
 
 
 def explain(access: BackupAccess, status: int | None, lines: Sequence[str]) -> VastskyError:
     """Returns the error for a failed run. `status` is None if restic was stopped because it made no
     progress or kept retrying."""
+    error = _describe(access, status, lines)
+    error.__cause__ = _RunError(status, lines)
+    return error
+
+
+def _describe(access: BackupAccess, status: int | None, lines: Sequence[str]) -> VastskyError:
     if status in _BY_STATUS:
         cause = _BY_STATUS[status]
         return _error(access, cause, _matching(access, cause, lines) if cause.pattern else "")

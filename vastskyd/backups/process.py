@@ -33,6 +33,10 @@ _ACTIVE_BYTES: Final = 64 * KIB
 _ACTIVE_CPU_SHARE: Final = 0.02
 # On a slow link, a single retry can take longer than the time limit.
 _ATTEMPTS_MIN: Final = 5
+# restic retries most refusals of a lock like any other request. Three attempts take about 3 s.
+_OPTIONAL_LOCK_ATTEMPTS: Final = 3
+# restic first refreshes its lock after 5 minutes. By then, starting again costs more than waiting.
+_FIRST_LOCK_S: Final = 240.0
 # The reports of internal/backend/retry.
 _RETRY: Final = re.compile(r"(\w+\(.*?\)) (returned error, retrying|operation successful|failed:)")
 # After such an error, `restic restore --json` would fetch all other files before it fails.
@@ -72,6 +76,7 @@ class Process(io.RawIOBase):
         waits_for_source: Callable[[], bool],
         ssh_log: str,
         location: str,
+        lock_is_optional: bool,
     ) -> None:
         assert child.stdout and child.stderr  # noqa: S101, PT018 - for mypy
         self._child = child
@@ -80,6 +85,7 @@ class Process(io.RawIOBase):
         self._waits_for_source = waits_for_source
         self._ssh_log = ssh_log
         self._location = location
+        self._lock_is_optional = lock_is_optional
         self._output, self._errors = child.stdout.fileno(), child.stderr.fileno()
         with suppress(OSError):
             fcntl.fcntl(self._output, fcntl.F_SETPIPE_SZ, MIB)
@@ -92,7 +98,7 @@ class Process(io.RawIOBase):
         self._failures: dict[str, tuple[float, int]] = {}
         self._piped_bytes = 0
         self._usage = _Usage(0, 0, 0)
-        self._active_s = self._checked_s = time.monotonic()
+        self._started_s = self._active_s = self._checked_s = time.monotonic()
 
     def readable(self) -> bool:
         return True
@@ -173,7 +179,7 @@ class Process(io.RawIOBase):
             if is_permanent(self._access, line):
                 raise explain(self._access, None, [line])
             first_s, count = self._failures.pop(operation, (time.monotonic(), 0))
-            if count + 1 >= _ATTEMPTS_MIN and time.monotonic() - first_s > self._limits.patience_s:
+            if self._gives_up(operation, count + 1, first_s):
                 raise self._failure(None)
             if len(self._failures) < _LINES_MAX:
                 self._failures[operation] = (first_s, count + 1)
@@ -182,6 +188,13 @@ class Process(io.RawIOBase):
         if outcome == "operation successful":  # its errors must not explain a later failure
             others = [each for each in self.messages if not each.startswith(operation)]
             self.messages = deque(others, maxlen=_LINES_MAX)
+
+    def _gives_up(self, operation: str, attempts: int, first_s: float) -> bool:
+        now_s = time.monotonic()
+        is_first_lock = "(<lock/" in operation and now_s - self._started_s < _FIRST_LOCK_S
+        if self._lock_is_optional and is_first_lock:
+            return attempts >= _OPTIONAL_LOCK_ATTEMPTS
+        return attempts >= _ATTEMPTS_MIN and now_s - first_s > self._limits.patience_s
 
     def _check_progress(self) -> None:
         now_s, patience_s = time.monotonic(), self._limits.patience_s

@@ -17,7 +17,12 @@ from typing import Final, TypeVar
 import msgspec
 
 from vastskyd.backups import sandbox
-from vastskyd.backups.failures import DamagedLockError, NotWritableError, explain, is_about_locking
+from vastskyd.backups.failures import (
+    DamagedLockError,
+    explain,
+    is_about_locking,
+    may_be_about_locking,
+)
 from vastskyd.backups.folder import hold, on_folder
 from vastskyd.backups.listing import Snapshot, decode_snapshots
 from vastskyd.backups.process import Limits, Process
@@ -27,8 +32,8 @@ from vastskyd.model.errors import (
     BusyError,
     DamagedError,
     DeviceError,
-    NoSpaceError,
     NotFoundError,
+    VastskyError,
 )
 from vastskyd.model.record import Record
 from vastskyd.model.units import MIB
@@ -89,6 +94,7 @@ class Repository:
         cwd: str = "/",
         writes_cwd: bool = False,
         waits_for_source: Callable[[], bool] = bool,
+        lock_is_optional: bool = False,
     ) -> Iterator[Process]:
         """Starts a command. It is stopped when the context exits or the calling thread dies."""
         self._limits.check_cancelled()
@@ -122,9 +128,8 @@ class Repository:
                 )
             except (OSError, subprocess.SubprocessError) as error:
                 raise DeviceError(f"cannot start restic: {error}") from None
-            yield files.enter_context(
-                Process(child, self._access, self._limits, waits_for_source, ssh_log, location)
-            )
+            supervision = (waits_for_source, ssh_log, location, lock_is_optional)
+            yield files.enter_context(Process(child, self._access, self._limits, *supervision))
 
     def run(self, *arguments: str, limit_bytes: int = OUTPUT_MAX_BYTES, cwd: str = "/") -> bytes:
         with self.start(*arguments, cwd=cwd) as process:
@@ -156,18 +161,25 @@ class Repository:
                     raise
         return action()
 
-    def reading(self, action: Callable[[Sequence[str]], T]) -> T:
+    def reading(self, action: Callable[[Sequence[str]], T], despite_locks: bool = False) -> T:
         """Runs an action with a lock, which keeps a prune from moving its data, or without one if
-        the target is read-only or full. The action receives restic's options."""
+        the target does not store it. `despite_locks` also ignores the locks of other operations.
+        The action receives restic's options, and starts from the beginning each time."""
         try:
             return self.locking(lambda: action(()))
-        except (NotWritableError, NoSpaceError) as error:
-            if not is_about_locking(error):
+        except VastskyError as error:
+            is_respected = isinstance(error, BusyError) and not despite_locks
+            if is_respected or not may_be_about_locking(error):
                 raise
+        # restic verifies all data that it returns, so a prune can only make data seem missing.
+        # Unlike damage, that is gone once restic has loaded the new index.
+        with suppress(DamagedError):
+            return action(("--no-lock",))
         return action(("--no-lock",))
 
     def _unlock(self, error: BusyError) -> bool:
-        """Returns whether another attempt may succeed.
+        """Returns whether another attempt may succeed. Raises the target's refusal to remove a
+        lock, because waiting does not help then.
 
         `restic unlock` tests whether a local lock's process exists by sending it SIGHUP
         (internal/restic/lock_unix.go). After a reboot, another program may have that PID."""
@@ -183,17 +195,18 @@ class Repository:
                 continue
             if lock.hostname == socket.gethostname() and _would_signal_stranger(lock):
                 return False
-        try:
-            self.run("unlock")
-            # restic has tried to read it for 35 s, so it is not still being written. While it
-            # exists, no other process can acquire a lock.
-            if isinstance(error, DamagedLockError):
-                if not self.ids("locks") <= damaged:
-                    return False
-                self.run("unlock", "--remove-all")
-        except NotWritableError:
-            return False
+        self._remove_locks()
+        # restic has tried to read it for 35 s, so it is not still being written. While it exists,
+        # no other process can acquire a lock.
+        if isinstance(error, DamagedLockError):
+            if not self.ids("locks") <= damaged:
+                return False
+            self._remove_locks("--remove-all")
         return True
+
+    def _remove_locks(self, *options: str) -> None:
+        with self.start("unlock", *options, lock_is_optional=True) as process:
+            process.finish()
 
     def _sandbox(
         self, files: _Files, program: str, cwd: str, folder: int | None, writes_cwd: bool

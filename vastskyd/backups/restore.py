@@ -1,4 +1,7 @@
-"""Reads a whole backup, either in order with `restic dump`, or faster with `restic restore`."""
+"""Reads a whole backup, either in order with `restic dump`, or faster with `restic restore`.
+
+Neither waits for a lock, which may be that of a destroyed cluster.
+"""
 
 import io
 import subprocess
@@ -9,13 +12,12 @@ from typing import Final
 import msgspec
 
 from vastskyd.backups.archive import CHUNK_BYTES, read_pieces
-from vastskyd.backups.failures import is_about_locking
 from vastskyd.backups.process import POLL_MS, Limits
 from vastskyd.backups.restic import Repository, read_lines
 from vastskyd.backups.sink import FOLDER
 from vastskyd.backups.values import Backup, Progress
 from vastskyd.backups.view import Server, start_server
-from vastskyd.model.errors import DECODE_ERRORS, BusyError, DamagedError, DeviceError, VastskyError
+from vastskyd.model.errors import DECODE_ERRORS, DamagedError, DeviceError, VastskyError
 from vastskyd.model.units import TIB
 from vastskyd.stream.device_writer import VolumeWriter
 
@@ -32,7 +34,8 @@ def read_in_order(
     """Passes the data to `write`, except for zeros. Each piece takes at least one round trip."""
 
     def dump(options: Sequence[str]) -> None:
-        with repository.start("dump", *options, *_DUMP_OPTIONS, backup.id, "/") as run:
+        command = ("dump", *options, *_DUMP_OPTIONS, backup.id, "/")
+        with repository.start(*command, lock_is_optional=True) as run:
             reader = io.BufferedReader(run)
             done_bytes = 0
 
@@ -49,7 +52,7 @@ def read_in_order(
                 progress(done_bytes, backup.data_bytes)
             run.finish()
 
-    _reading(repository, dump)
+    repository.reading(dump, despite_locks=True)
 
 
 def write_device(
@@ -123,7 +126,12 @@ def _restore_to_sink(
     def fill(sink: _SinkServer, path: str, options: Sequence[str]) -> None:
         command = ("restore", "--json", "--exclude-xattr=*", f"--target={FOLDER}", *options)
         with repository.start(
-            *command, backup.id, cwd=path, writes_cwd=True, waits_for_source=sink.is_blocked
+            *command,
+            backup.id,
+            cwd=path,
+            writes_cwd=True,
+            waits_for_source=sink.is_blocked,
+            lock_is_optional=True,
         ) as run:
             for line in read_lines(run):
                 match _decoded(line):
@@ -131,18 +139,7 @@ def _restore_to_sink(
                         progress(min(done_bytes, backup.data_bytes), backup.data_bytes)
             run.finish()
 
-    _reading(repository, attempt)
-
-
-def _reading(repository: Repository, action: Callable[[Sequence[str]], None]) -> None:
-    try:
-        repository.reading(action)
-    except BusyError as error:
-        if not is_about_locking(error):
-            raise
-        # The lock may be that of a destroyed cluster. If it is a prune in progress, the restore
-        # can fail, but restic verifies all data that it returns.
-        action(["--no-lock"])
+    repository.reading(attempt, despite_locks=True)
 
 
 def _decoded(line: bytes) -> object:

@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from vastskyd.backups import folder
-from vastskyd.backups.failures import NoRepositoryError, NotWritableError
+from vastskyd.backups.failures import NoRepositoryError, NotWritableError, may_be_full
 from vastskyd.backups.image_file import new_image
 from vastskyd.backups.listing import (
     CatalogEntry,
@@ -58,7 +58,6 @@ from vastskyd.model.errors import (
     DamagedError,
     DeviceError,
     InvalidError,
-    NoSpaceError,
     NotFoundError,
     UnreachableError,
     VastskyError,
@@ -236,7 +235,10 @@ class Target:
             repository.locking(lambda: repository.run("prune", "--quiet"))
         except NoRepositoryError:
             self.check()
-        except NoSpaceError:  # delete only the packs that need no copying
+        except VastskyError as error:
+            if not may_be_full(error):
+                raise
+            # This deletes only the packs that need no copying.
             repository.locking(lambda: repository.run("prune", "--quiet", "--max-repack-size=0"))
 
     def verify(
@@ -249,7 +251,8 @@ class Target:
         repository = self._repository(volume_id)
 
         def check(options: Sequence[str]) -> None:
-            with repository.start("check", f"--read-data-subset={part}/{parts}", *options) as run:
+            command = ("check", f"--read-data-subset={part}/{parts}", *options)
+            with repository.start(*command, lock_is_optional=True) as run:
                 is_intact = False
                 for line in read_lines(run):
                     is_intact |= b"no errors were found" in line
@@ -289,7 +292,8 @@ class Target:
         self, backup: Backup, write: Callable[[int, bytes], None], progress: Progress | None = None
     ) -> None:
         """Passes the backup's data to `write` with its offsets, in ascending order. Zeros are
-        skipped, so the destination must read as zeros beforehand."""
+        skipped, so the destination must read as zeros beforehand. After a failure of the lock,
+        the same data is passed again from the beginning."""
         repository = self._repository(backup.volume_id)
         read_in_order(repository, backup, write, progress or _ignore_progress)
 
