@@ -41,10 +41,43 @@ def test_ranges_of_some_kinds_are_read() -> None:
     assert read_output(io.BytesIO(OUTPUT), (b"same",), BLOCK)[0] == (blocks(9, 1),)
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        b'<different begin="3" length="2" />',
+        b'<different length="2" begin="3"/>',
+        b'<changed begin="3" length="2"/>',
+        b'warning: slow disk<different begin="3" length="2"/>',
+        b"<different>",
+    ],
+)
+def test_range_in_an_unknown_form_is_not_skipped(line: bytes) -> None:
+    output = OUTPUT.replace(b'<different begin="3" length="2"/>', line)
+    with pytest.raises(DeviceError, match="unexpected output of thin_delta"):
+        read_output(io.BytesIO(output), (b"different",), BLOCK)
+
+
+@pytest.mark.parametrize("output", ["", "different 3 2"])
+def test_output_without_a_comparison_does_not_mean_no_changes(output: str) -> None:
+    with pytest.raises(DeviceError, match="unexpected output of thin_delta"):
+        pool_changes._run(NAME, ("echo", output), (b"different",), BLOCK)
+
+
+@pytest.mark.parametrize("between", ["", "\n"])
+def test_empty_comparison_means_no_changes(between: str) -> None:
+    output = f'<superblock uuid="">\n<diff left="1" right="2">{between}</diff>\n</superblock>'
+    assert pool_changes._run(NAME, ("echo", output), (b"different",), BLOCK) == ()
+
+
+def test_tool_that_is_killed_within_a_line_is_reported_as_killed() -> None:
+    with pytest.raises(DeviceError, match="its volume was detached"):
+        pool_changes._run(NAME, ("sh", "-c", "printf '<same beg'; kill $$"), (), BLOCK)
+
+
 def test_kept_messages_are_bounded() -> None:
     said = b"no current metadata snap\n" + b"x" * 100_000 + b"\n" + 50 * b"more\n"
     found, messages = read_output(io.BytesIO(said), (b"same",), BLOCK)
-    assert (found, messages[0], len(messages)) == ((), "no current metadata snap", 4)
+    assert (found, messages[0], len(messages)) == (None, "no current metadata snap", 4)
 
 
 def test_tool_that_makes_progress_outlasts_the_timeout(
@@ -59,7 +92,7 @@ def test_tool_that_makes_progress_outlasts_the_timeout(
 
     monkeypatch.setattr(pool_changes, "STALL_TIMEOUT_S", 0.01)
     monkeypatch.setattr(pool_changes, "_activity", activity)
-    script = f"""until [ -e {tmp_path}/done ]; do :; done; echo '<same begin="9" length="1"/>'"""
+    script = f"""until [ -e {tmp_path}/done ]; do :; done; echo '{OUTPUT.decode()}'"""
     try:
         found = pool_changes._run(NAME, ("sh", "-c", script), (b"same",), BLOCK)
     except DeviceError as error:

@@ -17,6 +17,13 @@ MUTANTS = (
         "tests/sim/test_standby_volumes.py::test_an_interrupted_update_never_shows[none]",
     ),
     mutant(
+        "unknown-range-skipped",
+        "a backup omits a changed range that thin_delta prints in an unknown form",
+        "vastskyd/kernel/devicemapper/pool_changes.py",
+        ('if line.endswith(b"\\n"):', "if False:"),
+        "tests/kernel/test_pool_changes.py::test_range_in_an_unknown_form_is_not_skipped",
+    ),
+    mutant(
         "standby-misses-older-version",
         "an update keeps a piece that has returned to an older version",
         "vastskyd/backups/target.py",

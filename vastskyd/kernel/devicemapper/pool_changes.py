@@ -32,7 +32,10 @@ _MESSAGES_MAX = 4
 # Blocks that were discarded or first written between the two points in time are in one device only.
 _DIFFERENT = (b"different", b"left_only", b"right_only")
 _SAME = (b"same",)
-_RANGE = re.compile(rb'\s*<(\w+) begin="(\d+)" length="(\d+)"/>')
+_KINDS = (*_DIFFERENT, *_SAME)
+_RANGE = re.compile(rb'\s*<(\w+) begin="(\d+)" length="(\d+)"/>\s*')
+# All other elements that thin_delta 0.9 to 1.3 prints (src/thin/delta_visitor.rs).
+_FRAME = re.compile(rb"(\s*</?(superblock|diff)\b[^<>]*>)+\s*")
 
 _compared: set[PoolName] = set()
 _ended = threading.Condition()
@@ -188,6 +191,8 @@ def _run(
     if process.returncode:
         why = "; ".join(messages) or "it made no progress, or its volume was detached"
         raise DeviceError(f"{argv[0]} failed with status {process.returncode}: {why}")
+    if found is None:
+        raise _unexpected("; ".join(messages) or "nothing")
     return found
 
 
@@ -206,15 +211,29 @@ def _activity(pid: int) -> object:
 
 def read_output(
     output: IO[bytes], kinds: tuple[bytes, ...], block_bytes: int
-) -> tuple[tuple[ChangedRange, ...], list[str]]:
-    """Returns the ranges of these kinds, and the lines that are not XML."""
-    ranges, messages = RangeCollector(), list[str]()
+) -> tuple[tuple[ChangedRange, ...] | None, list[str]]:
+    """Returns the ranges of these kinds, or None if the comparison is incomplete, and the lines
+    that are not XML. Refuses unknown XML, since a backup would omit a range that is skipped."""
+    ranges, messages, is_complete = RangeCollector(), list[str](), False
     while line := output.readline(_LINE_MAX_BYTES):
-        match = _RANGE.match(line)
-        if match is None:
-            if not line.lstrip().startswith(b"<") and len(messages) < _MESSAGES_MAX:
-                messages.append(line.decode(errors="replace").strip())
-        elif match[1] in kinds:
+        match = _RANGE.fullmatch(line)
+        if match and match[1] in kinds:
             begin = int(match[2])
             ranges.add(begin, begin + int(match[3]))
-    return ranges.ranges(block_bytes), messages
+        elif match and match[1] in _KINDS:
+            continue
+        elif _FRAME.fullmatch(line):
+            is_complete |= b"</diff>" in line
+        elif line.lstrip().startswith(b"<") or b"/>" in line:
+            if line.endswith(b"\n"):  # otherwise it was killed, which is the better explanation
+                raise _unexpected(line.decode(errors="replace").strip())
+        elif len(messages) < _MESSAGES_MAX:
+            messages.append(line.decode(errors="replace").strip())
+    return ranges.ranges(block_bytes) if is_complete else None, messages
+
+
+def _unexpected(text: str) -> DeviceError:
+    return DeviceError(
+        f"unexpected output of thin_delta: {text[:200]}",
+        hint="check the version of thin-provisioning-tools",
+    )
