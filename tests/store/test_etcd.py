@@ -292,7 +292,10 @@ async def test_a_full_database_takes_commits_again(tmp_path: Path) -> None:
         records.close()
 
 
-async def test_commit_that_is_applied_despite_the_quota_succeeds(tmp_path: Path) -> None:
+@pytest.mark.parametrize("words", ["database space exceeded", "reworded"])
+async def test_commit_that_is_applied_despite_the_quota_succeeds(
+    tmp_path: Path, words: str
+) -> None:
     """etcd checks its quota before proposing a commit, and again while applying it. A commit that
     only fails the second check is applied nevertheless."""
 
@@ -302,7 +305,7 @@ async def test_commit_that_is_applied_despite_the_quota_succeeds(tmp_path: Path)
         def full_while_applying(method, *arguments):
             answer = call(method, *arguments)
             if method == "kv/txn":
-                raise ConflictError("etcd: etcdserver: mvcc: database space exceeded")
+                raise ConflictError(f"etcd: etcdserver: mvcc: {words}")
             return answer
 
         gateway.call = full_while_applying
@@ -311,6 +314,17 @@ async def test_commit_that_is_applied_despite_the_quota_succeeds(tmp_path: Path)
         for content in (b"first", b"second"):
             await store.commit_in_thread((("volumes", "v", content),), ())
             assert list(store.rows()) == [("volumes", "v", content)]
+        records.close()
+
+
+async def test_commit_that_is_refused_in_unknown_words_fails_with_them(tmp_path: Path) -> None:
+    with one_member(tmp_path, "--max-request-bytes", "1000") as gateway:
+        records = EtcdRecords(NodeId("m"), gateway, tmp_path / "manager.db")
+        store = await records.open()
+        with pytest.raises(ConflictError, match="too large"):
+            await store.commit_in_thread((("volumes", "v", bytes(2000)),), ())
+        await store.commit_in_thread((("volumes", "v", b"small"),), ())
+        assert list(store.rows()) == [("volumes", "v", b"small")]
         records.close()
 
 

@@ -189,7 +189,7 @@ class EtcdStore:
         while True:
             try:
                 answer = self._transact(request)
-                if answer and answer.get("succeeded"):
+                if not isinstance(answer, ConflictError) and answer.get("succeeded"):
                     return str(answer["header"]["revision"])
                 head = self._gateway.call("kv/range", {"key": encoded(HEAD)})["kvs"][0]
             except UnreachableError:
@@ -198,22 +198,25 @@ class EtcdStore:
                 continue
             if decoded(head["value"]) == mark:
                 return str(head["mod_revision"])
-            if answer is None:
-                raise NoSpaceError(
-                    "etcd's database is full",
-                    hint="it is being compacted; if this lasts for minutes, see"
-                    " `journalctl -u vastskyd`",
-                )
+            if isinstance(answer, ConflictError):
+                raise _explained(answer)
             raise NotLeadingError("another manager is now the leader")
 
-    def _transact(self, request: Json) -> Json | None:
-        """Returns None if etcd reports that its database is full."""
+    def _transact(self, request: Json) -> Json | ConflictError:
+        """Returns etcd's answer, or its refusal."""
         try:
             return self._gateway.call("kv/txn", request)
         except ConflictError as error:
-            if _FULL in error.message:
-                return None
-            raise
+            return error
+
+
+def _explained(refusal: ConflictError) -> ConflictError | NoSpaceError:
+    if _FULL not in refusal.message:
+        return refusal
+    return NoSpaceError(
+        "etcd's database is full",
+        hint="it is being compacted; if this lasts for minutes, see `journalctl -u vastskyd`",
+    )
 
 
 def _commit_request(head: str, mark: bytes, puts: Puts, deletes: Deletes) -> Json:
