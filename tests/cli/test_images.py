@@ -286,15 +286,24 @@ def fake_qemu_img(monkeypatch: pytest.MonkeyPatch, on_convert: str) -> None:
     monkeypatch.setenv("PATH", f"{fake.parent}:{os.environ['PATH']}")
 
 
-@pytest.mark.default_cases("memory")
+def test_warning_does_not_fail_a_copy(
+    run: Run, devices: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fake_qemu_img(monkeypatch, "echo qemu-img: warning: no OFD locks >&2")
+    done = run("volume", "import", "data", "disk", "--format", "raw", "--yes")
+    assert done.exit_code == 0, done.output
+
+
+@pytest.mark.default_cases("memory", "reworded")
 @pytest.mark.parametrize(
     ("script", "why"),
     [
         ("ulimit -d >&2; exit 1", f"convert failed: {images.MEMORY_MAX_BYTES // KIB}"),
         ("exec tail -f /dev/null", "convert took more than 3 s"),
         ("echo Failed to flush the cache >&2; exit 0", "convert failed: Failed to flush"),
+        ("echo qemu-img: Cache not written >&2; exit 0", "convert failed: Cache not written"),
     ],
-    ids=["memory", "time", "flush"],
+    ids=["memory", "time", "flush", "reworded"],
 )
 def test_failed_copy_leaves_nothing_that_looks_complete(
     run: Run, cluster: FakeCluster, devices: Path, monkeypatch: pytest.MonkeyPatch, script: str,

@@ -33,6 +33,8 @@ _DIRECT = ("-t", "none", "-W", "-S", str(POOL_BLOCK_BYTES))
 _QCOW2 = struct.Struct(">4xIQ16xI36xQ")  # version, backing file, encryption, incompatible features
 _VMDK = struct.Struct("<4s8xQ8xQ")  # magic, capacity, the descriptor's sector
 _VMDK_DESCRIPTOR = slice(512, 21 * 512)
+# error_report in QEMU's util/error-report.c. Old releases omit the program's name.
+_ERROR = re.compile(r"^qemu-img: (?!warning: |info: )|Failed to flush", re.MULTILINE)
 
 
 class Image(NamedTuple):
@@ -139,7 +141,8 @@ def _run(arguments: list[str], images: list[Image], work_bytes: int = 0, allowed
     except OSError as error:
         raise FailedError(f"cannot run {command[0]}: {error.strerror}", hint=hint) from None
     # A failure to write a qcow2 image's metadata on closing does not change the exit status.
-    if done.returncode not in (0, allowed) or "Failed to flush" in done.stderr:
+    writes = arguments[0] in ("create", "convert")
+    if done.returncode not in (0, allowed) or (writes and _ERROR.search(done.stderr)):
         why = re.sub(r"'json:.*}': |qemu-img: ", "", done.stderr.strip().partition("\n")[0])
         raise FailedError(f"qemu-img {arguments[0]} failed: {why or done.returncode}", hint=hint)
     return done.stdout
