@@ -23,8 +23,8 @@ async def output(site: Site, command: str, host: str = "n2") -> str:
     return (await site.run(host, command)).output
 
 
-async def attach_on_n2(site: Site) -> None:
-    await output(site, "volume create db 8M --attach n2")
+async def attach_on_n2(site: Site, options: str = "") -> None:
+    await output(site, f"volume create db 8M --attach n2 {options}")
     await write(site, "n2", 1, "db")
     await asyncio.sleep(RECORDED_S)
 
@@ -59,9 +59,10 @@ async def test_following_the_note_gives_three_managers(site: Site, is_chosen: bo
     assert "only manager" not in await output(site, "status")
 
 
+@pytest.mark.parametrize("options", ["", "--layout mirror", "--cache write-back", "--thin"])
 @on_two_hosts
-async def test_orderly_shutdown_of_the_only_manager(site: Site) -> None:
-    await attach_on_n2(site)
+async def test_orderly_shutdown_of_the_only_manager(site: Site, options: str) -> None:
+    await attach_on_n2(site, options)
     promise = await output(site, "node maintain n1 --until-online")
     assert "writes to db block unless it is shut down cleanly" in promise
     await shut_down(site, ["n1"])
