@@ -13,14 +13,23 @@ from tests.requirements import require_program
 
 # What operators ask, and the section that answers it.
 QUESTIONS = {
+    "which kernel do I need": "guide/planning.html#choosing-a-kernel",
     "can I run a cluster with two hosts": "guide/planning.html#two-hosts-and-a-tiebreaker",
     "replace a disk": "guide/disks.html#replacing-a-failed-disk",
+    "make a mount fail over": "guide/mounting.html#a-mount-that-fails-over",
     "upgrade": "guide/upgrading.html#upgrading",
-    "how long does a failover take": "guide/mounting.html#automatic-failover",
+    "remove a host": "guide/maintenance.html#removing-a-host",
+    "silent corruption": "guide/damaged-data.html#silent-corruption",
+    "troubleshooting": "guide/troubleshooting.html#troubleshooting",
+    "hardware requirements": "guide/planning.html#hardware-requirements",
+    "how long does a failover take": "reference/failures.html#pauses-and-failover-times",
+    "how much RAM does a node need": "guide/planning.html#hardware-requirements",
     "which ports must the firewall allow": "guide/planning.html#firewalls",
     "resize a volume": "guide/volumes.html#growing-a-volume",
-    "the disks are full": "guide/thin-provisioning.html#running-out-of-space",
+    "the disks are full": "guide/thin-provisioning.html#when-the-disks-are-full",
     "send email alerts": "guide/monitoring.html#notifications",
+    "a host won't join": "guide/cluster-setup.html#if-a-host-cannot-join",
+    "faults of other software": "reference/upstream-faults.html#faults-of-other-software",
 }
 ANSWERS_PAGE = """<script src="{site}/sections.js"></script>
 <script src="{site}/ranking.js"></script>

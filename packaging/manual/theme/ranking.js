@@ -4,7 +4,7 @@
 const STOP_WORDS = new Set(`a about an and any are as at be by can could do does for from get happen
     happens has have how i if in into is it its make many me much my of on one or our should so that
     the their there this to use want was we what when where which while who why will with would you
-    your`.split(/\s+/));
+    your work works`.split(/\s+/));
 
 // A query's word also finds the other words of its line, which count less.
 const SYNONYMS = `host node server machine
@@ -17,14 +17,19 @@ const SYNONYMS = `host node server machine
     shrink smaller reduce
     fail failure die dead crash broken lost down
     upgrade update
-    downgrade rollback revert
+    verify test check
+    benchmark measure
+    trim discard fstrim
+    console ui gui dashboard cockpit
+    health status
     restore recover recovery undo
     requirement need require prerequisite minimum
     memory ram
     cpu processor core
     corruption corrupt damaged rot bitrot mismatch
     hang hung stall stuck block frozen freeze
-    pause downtime outage long
+    pause downtime long
+    cut outage loss
     performance speed fast slow throughput latency iops
     full space capacity
     firewall port
@@ -36,6 +41,8 @@ const SYNONYMS = `host node server machine
     vm guest libvirt kvm
     smb samba cifs windows
     kubernetes k8s csi
+    class tier
+    rotate renew
     troubleshooting problem error
     two 2
     three 3`;
@@ -61,7 +68,7 @@ function terms(text) {
     const joined = text.toLowerCase().replace(/\bfail(?:s|ed|ing)?[ -]over\b/g, "failover")
         .replace(/\bback(?:s|ed|ing)? up\b/g, "backup").replace(/\bshut(?:s|ting)? down\b/g, "shutdown")
         .replace(/\broll(?:s|ed|ing)? back\b/g, "rollback").replace(/\braid ([156])\b/g, "raid$1")
-        .replace(/'s\b/g, "");
+        .replace(/\b\w+n't\b/g, "cannot").replace(/'s\b/g, "");
     return (joined.match(/[a-z0-9]+/g) ?? []).filter(word => !STOP_WORDS.has(word)).map(stem);
 }
 
