@@ -11,6 +11,7 @@ from vastskyd import __version__
 from vastskyd.head.gateways import query_gateway
 from vastskyd.head.share_sessions import find_sessions
 from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.maintenance import JointStage
 from vastskyd.model.errors import InvalidError, VastskyError
 from vastskyd.model.ids import NodeId, VolumeId
 from vastskyd.model.protocol import peer_requests
@@ -226,6 +227,9 @@ class NodeAgent:
 
     def _revision(self) -> int:
         return 0 if self._desired is None else self._desired.revision
+
+    def joint_stage(self) -> JointStage:
+        return JointStage.NONE if self._desired is None else self._desired.joint
 
     def extents(self) -> tuple[ExtentSpec, ...]:
         return () if self._desired is None else self._desired.storage.extents

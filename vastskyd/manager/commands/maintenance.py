@@ -2,6 +2,7 @@
 
 import msgspec
 
+from vastskyd.manager.rules.hosts.joint_shutdown import update_joint_stages
 from vastskyd.manager.rules.hosts.maintenance import bytes_on, end_maintenance
 from vastskyd.manager.rules.hosts.managers import has_substitute, make_way, managers_of
 from vastskyd.manager.rules.hosts.switch_off import only_copies, overloaded
@@ -45,6 +46,7 @@ def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     if request.shutting_down and (plan := context.records.nodes[node.id].maintenance):
         plan = msgspec.structs.replace(plan, departs_until_s=context.wall_s + DEPARTURE_S)
         context.records.update(node, maintenance=_with_volumes_closed(context, plan))
+        update_joint_stages(context)  # heads may get this commit before the next pass
     for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
         return job
     if request.shutting_down and is_departing(node.maintenance):  # the notice is repeated

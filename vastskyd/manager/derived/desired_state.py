@@ -27,7 +27,7 @@ from vastskyd.model.clone_sources import source_disk, source_volume
 from vastskyd.model.cluster.backups import RESTORE_PREFIX, SNAPSHOT_PREFIX
 from vastskyd.model.cluster.disks import Disk, DiskState, Extent, ExtentState
 from vastskyd.model.cluster.layouts import LAYOUTS
-from vastskyd.model.cluster.maintenance import is_departing
+from vastskyd.model.cluster.maintenance import gives_up_legs
 from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.pools import CloneSource, Snapshot
 from vastskyd.model.cluster.records import (
@@ -404,7 +404,7 @@ def _leg_spec(
     local = own and not is_looped_back(context, volume, segment, leg, disk)
     transport = _NBD if own else leg.transport
     # Even a head that shuts down too must know it, because its programs may outlast that host.
-    departing = is_departing(node.maintenance) and node.id != head.id
+    departing = _should_leave(node, segment, leg) and node.id != head.id
     ready = _is_ready(status, attachment, None if local else (head.id, transport))
     returned = leg.state is _BEHIND and ready and node_status.online and not departing
     ready = ready and ((is_admitted and not departing) or _is_needed(context, volume, segment, leg))
@@ -445,6 +445,13 @@ def _leg_spec(
         disk=extent.disk,
         returned=returned and not disk.hung,
     )
+
+
+def _should_leave(node: Node, segment: Segment, leg: Leg) -> bool:
+    """A parity leg would need a full rebuild, which a shutdown of all hosts cannot wait for."""
+    plan = node.maintenance
+    is_kept = plan and plan.keeps_parity and segment.parity and leg.state is _IN_SYNC
+    return gives_up_legs(plan) and not is_kept
 
 
 def _is_readable_directly(volume: Volume, segment: Segment, leg: Leg, disk: Disk) -> bool:

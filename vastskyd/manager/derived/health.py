@@ -33,6 +33,7 @@ from vastskyd.manager.state.leg_status import (
     volume_status,
 )
 from vastskyd.manager.state.lost_legs import (
+    absent_hosts_note,
     assembly_message,
     lost_legs_hint,
     reverted_disks_advice,
@@ -233,7 +234,8 @@ def _segment_health(
     good = _good_legs(context, segment, statuses)
     missing = [extent for extent in of_segment if extent not in good]
     if not good:
-        return Health.UNAVAILABLE, f"{where}: no in-sync leg is reachable"
+        hosts = absent_hosts_note(context, [segment])
+        return Health.UNAVAILABLE, f"{where}: no in-sync leg is reachable{hosts}"
     if len(good) < (needed := needed_legs(segment)):
         without = f"; {_describe_missing(context, segment, missing, own)}" if missing else ""
         has = f"{len(good)} of {volume.copies_of(segment)} legs, and it needs {needed}"

@@ -29,7 +29,7 @@ def _use_spec(context: PlanningContext, volume: Volume, use: Use) -> UseSpec:
     on = volume.attachment
     runs = on is not None and on.state is AttachmentState.ATTACHED and not on.mending
     head = context.records.nodes.get(on.head) if on is not None and runs else None
-    is_stopped = context.records.nodes[use.node].is_stopped
+    is_stopped = context.records.nodes[use.node].stops_volumes
     return UseSpec(
         volume=volume.id,
         number=use.number,

@@ -21,6 +21,7 @@ from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, fo
 from vastskyd.manager.rules.creation import finish_creations, record_headers
 from vastskyd.manager.rules.hosts.disk_discovery import follow_candidates
 from vastskyd.manager.rules.hosts.disks import follow_disks, follow_extents, follow_moved_disks
+from vastskyd.manager.rules.hosts.joint_shutdown import follow_joint_shutdown
 from vastskyd.manager.rules.hosts.maintenance import follow_maintenance
 from vastskyd.manager.rules.hosts.managers import add_managers, finish_manager_changes
 from vastskyd.manager.rules.hosts.nodes import clear_returned_nodes
@@ -182,6 +183,7 @@ _RULES: _Table = {
         fail_over,
         fence_blocking_heads,
         follow_maintenance,
+        follow_joint_shutdown,
         accept_outdated_legs,
         follow_attachments,
         follow_moves,

@@ -1,5 +1,7 @@
 """Says how to continue with a volume that cannot be assembled from its reachable legs."""
 
+from collections.abc import Iterable
+
 from vastskyd.manager.state.absences import is_expected_back
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name
@@ -13,6 +15,7 @@ from vastskyd.manager.state.leg_status import (
     required_segments,
     volume_status,
 )
+from vastskyd.manager.state.space.shortage import join_names
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, AttachmentState, LegState, Segment, Volume
@@ -124,11 +127,20 @@ def waiting_advice(context: PlanningContext, volume: Volume) -> str:
     return node and f"wait for {node}; if it will not return: `vastskyctl node fail {node}`"
 
 
+def absent_hosts_note(context: PlanningContext, segments: Iterable[Segment]) -> str:
+    """Returns a suffix that names the offline hosts with in-sync legs of these segments."""
+    disks = (context.records.disk_of(leg) for each in segments for leg in recovery_set(each))
+    nodes = {disk.node for disk in disks if disk and disk.state in SERVING}
+    absent = sorted(node for node in nodes if not context.node_status[node].online)
+    return f"; it waits for {join_names(absent)}" if absent else ""
+
+
 def stale_leg_advice(context: PlanningContext, volume: Volume, note: str) -> str:
     """Appends the next step to a `stale_leg_note`."""
     if advice := waiting_advice(context, volume):
         return f"{note}; {advice}"
     on = volume.user_attachment()
+    note += absent_hosts_note(context, required_segments(volume))
     return (
         f"{note}. Restore the other legs, or accept the possible loss of the last writes:"
         f" `vastskyctl volume attach {volume.name} {on.head if on else 'HEAD'} --force`"
@@ -138,7 +150,8 @@ def stale_leg_advice(context: PlanningContext, volume: Volume, note: str) -> str
 def assembly_message(context: PlanningContext, volume: Volume, status: VolumeStatus) -> str:
     """Returns the head's message with advice. A head cannot tell a lost leg from a late one."""
     if not status.has_cause(VolumeCause.STALE_LEG):
-        return status.message
+        short = (each for each in required_segments(volume) if _lacks_quorum(context, each))
+        return status.message and status.message + absent_hosts_note(context, short)
     legs = (leg for segment in required_segments(volume) for leg in segment.in_sync())
     if all(_can_connect(context, leg) for leg in legs):
         return f"{status.message}; waiting for the other legs, whose hosts are online"

@@ -1,6 +1,7 @@
 """Defines the record of a host's planned downtime."""
 
 from collections.abc import Mapping
+from enum import StrEnum
 from typing import ClassVar
 
 from vastskyd.model.ids import NodeId, VolumeId
@@ -10,6 +11,24 @@ SHUTDOWN_S = 1800.0  # a server with a lot of memory takes minutes to reboot
 DEPARTURE_S = 30.0  # the host repeats its notice well within this time
 MAINTENANCE_MAX_S = 30 * 86_400.0
 NEVER_S = 1e10  # in the year 2286
+
+
+class JointStage(StrEnum):
+    """The progress of a shutdown that includes other hosts, as it concerns one host."""
+
+    NONE = "none"
+    EXPECTED = "expected"  # another host shuts down too, and the remaining ones may follow
+    CLOSING = "closing"  # all hosts shut down, and programs are still running
+    STOPPING = "stopping"  # the volumes are being detached
+    STOPPED = "stopped"  # the host may go
+
+    @property
+    def keeps_hosts(self) -> bool:
+        return self in (JointStage.CLOSING, JointStage.STOPPING)
+
+    @property
+    def stops_volumes(self) -> bool:
+        return self in (JointStage.STOPPING, JointStage.STOPPED)
 
 
 class Maintenance(SparseRecord):
@@ -22,6 +41,8 @@ class Maintenance(SparseRecord):
         "began_offline": 3,
         **dict.fromkeys(("departs_until_s", "stopped", "replacing", "successor", "manager"), 4),
         "for_s": 7,
+        "joint": 8,
+        "keeps_parity": 8,
     }
 
     until_s: PointInTime
@@ -58,7 +79,19 @@ class Maintenance(SparseRecord):
     """The node that becomes the only manager in its place."""
     for_s: Duration = MAINTENANCE_MAX_S
     """Its whole duration, which limits it if `until_s` was taken from a wrong clock."""
+    joint: JointStage = JointStage.NONE
+    keeps_parity: bool = False
+    """Heads do not drop the departing host's parity legs yet, because all hosts may follow."""
 
 
 def is_departing(plan: Maintenance | None) -> bool:
     return plan is not None and plan.departs_until_s > 0
+
+
+def joint_stage(plan: Maintenance | None) -> JointStage:
+    return JointStage.NONE if plan is None else plan.joint
+
+
+def gives_up_legs(plan: Maintenance | None) -> bool:
+    """Returns whether heads should do without the host, because it leaves before they stop."""
+    return is_departing(plan) and not joint_stage(plan).keeps_hosts

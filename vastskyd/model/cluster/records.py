@@ -228,6 +228,12 @@ class Node(SparseRecord):
         return self.maintenance is not None and self.maintenance.stopped
 
     @property
+    def stops_volumes(self) -> bool:
+        """Its volumes go offline for `cluster stop`, or for the shutdown of all hosts."""
+        plan = self.maintenance
+        return plan is not None and (plan.stopped or plan.joint.stops_volumes)
+
+    @property
     def is_expected(self) -> bool:
         """Whether it is unseen, and is readmitted automatically. A node without a port is known
         only from other hosts' disks, which prove neither its membership nor its roles."""

@@ -14,6 +14,7 @@ from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.histories import History
 from vastskyd.model.cluster.identity import ManagerHost
 from vastskyd.model.cluster.lost_ranges import SalvageOrder, SegmentHolders
+from vastskyd.model.cluster.maintenance import JointStage
 from vastskyd.model.cluster.object_services import ObjectService
 from vastskyd.model.cluster.parity import Parity
 from vastskyd.model.cluster.pools import POOL_BLOCK_BYTES, GroupMember, Pool, PoolStep
@@ -551,6 +552,7 @@ class NodeDesiredState(SparseRecord):
         "history": 5,
         "lineage": 6,
         "managers_off": 8,
+        "joint": 8,
     }
 
     revision: int
@@ -565,3 +567,4 @@ class NodeDesiredState(SparseRecord):
     lineage: Lineage | None = None
     managers_off: bool = False
     """All managers are in maintenance or shutting down, which explains it if none answers."""
+    joint: JointStage = JointStage.NONE

@@ -22,6 +22,7 @@ from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
 from vastskyd.model.record import Duration, PointInTime, SparseRecord
 from vastskyd.model.state.backup_state import BackupsReportedState
 from vastskyd.model.state.needs import ReadinessReport
+from vastskyd.model.state.reliance import Stage
 from vastskyd.model.state.route_faults import RouteFault
 from vastskyd.model.state.use_state import UseStatus
 
@@ -523,6 +524,8 @@ class NodeReportedState(SparseRecord):
         "low_space": 5,
         "route_faults": 5,
         "readiness": 7,
+        "shutdown": 8,
+        "keeps_parity": 8,
     }
 
     boot_id: str
@@ -560,3 +563,7 @@ class NodeReportedState(SparseRecord):
     route_faults: tuple[RouteFault, ...] = ()
     readiness: ReadinessReport | None = None
     """Set by every head from 0.9.0 on."""
+    shutdown: Stage = Stage.RUNNING
+    """Unless it is RUNNING, the node is shutting down, and will stay up if all others do so too."""
+    keeps_parity: bool = False
+    """Its shutdown has only just begun, and does not wait yet for its legs to be dropped."""

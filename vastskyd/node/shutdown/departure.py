@@ -24,6 +24,7 @@ from vastskyd.model.state.reliance import Reliance, Stage
 from vastskyd.node.agent import NodeAgent
 from vastskyd.node.manager_client import ManagerClient
 from vastskyd.node.shutdown.dependent_heads import DependentHeads
+from vastskyd.node.shutdown.joint_stop import JointStop
 from vastskyd.ports.host import Clock, Kernel
 from vastskyd.ports.shutdown import ShutdownPhase
 from vastskyd.ports.unexpected_errors import as_vastsky_error
@@ -121,6 +122,7 @@ class Departure:
         self._dependents = dependents
         self._kernel = kernel
         self._clock = clock
+        self._joint = JointStop(agent, client, dependents, clock)
         self._due = asyncio.Event()
         self._noticed_s: float | None = None
         self._volumes: list[VolumeId] = []
@@ -129,6 +131,7 @@ class Departure:
         """Gives up the leadership with `hand_over`, and then repeats the notice until cancelled.
         In the opposite order, writes and moves would wait for the new leader."""
         log.info("the host is shutting down")
+        self._joint.begin()
         self._volumes = self._agent.volumes()
         try:
             async with asyncio.timeout(_HAND_OVER_S):
@@ -190,8 +193,11 @@ class Departure:
             await (closing := Closing(self._kernel, self._clock)).run()
             if closing.phase is ShutdownPhase.NONE and await self._is_cancelled():
                 return
+        self._joint.give_up_parity()
         await self._await_takeover()
+        closed_s = self._clock.monotonic_s()
         await self._dependents.await_programs()
+        await self._joint.wait(closed_s)
         if self._dependents.is_joint() and not await self._is_cancelled():
             # vastsky-let-go.service would find the other hosts' disks gone.
             if self._head is not None:
@@ -213,7 +219,7 @@ class Departure:
         now_s, least = asyncio.get_running_loop().time, (math.inf, math.inf)
         try:
             async with asyncio.timeout(FINISH_MAX_S), asyncio.timeout(STALLED_S) as stalled:
-                while any(least) and not self._client.lacks_majority():
+                while any(least) and self._has_successors():
                     if (left := await self._work_left()) < least:
                         least = left
                         stalled.reschedule(now_s() + (MOVE_S if left[0] else STALLED_S))
@@ -221,6 +227,9 @@ class Departure:
                     await self._clock.sleep(_POLL_S)
         except TimeoutError:
             log.warning("other hosts have not taken over all volumes and legs")
+
+    def _has_successors(self) -> bool:
+        return not (self._client.lacks_majority() or self._joint.has_all_hosts)
 
     async def _work_left(self) -> tuple[float, float]:
         """Counts the detaches and attaches that may follow, and the legs that heads can drop."""

@@ -61,6 +61,9 @@ class DependentHeads:
     def departing(self) -> set[NodeId]:
         return {node for node, head in self._heads().items() if head.stage is not Stage.RUNNING}
 
+    def has_closing_head(self) -> bool:
+        return any(head.stage is Stage.CLOSING for head in self._heads().values())
+
     async def await_programs(self) -> None:
         """Waits until no program on another host needs this one, or until each limit has passed."""
         began_s, logged = self._clock.monotonic_s(), set[NodeId]()

@@ -221,7 +221,8 @@ class FakeVolumeTarget:
             kernel.initiators.pop(volume.volume, None)
             if served.serving.mount is not None:
                 self._check_idle(served)
-                await kernel.call("unmount", _unmount(steps.opened[0][0]), JOB_TIMEOUT_S)
+                for block, _ in steps.opened[:1]:  # a shutdown may have unmounted it already
+                    await kernel.call("unmount", _unmount(block), JOB_TIMEOUT_S)
             self._close(steps)
             del kernel.served[volume.volume], kernel.steps[volume.volume]
 

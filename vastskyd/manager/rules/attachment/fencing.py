@@ -4,7 +4,7 @@ from vastskyd.manager.state.context import PlanningContext, segment_name
 from vastskyd.manager.state.leg_status import required_segments
 from vastskyd.manager.state.lost_legs import waiting_advice
 from vastskyd.model.cluster.disks import SERVING
-from vastskyd.model.cluster.maintenance import is_departing
+from vastskyd.model.cluster.maintenance import gives_up_legs
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import Attachment, Segment, Volume
 from vastskyd.model.ids import ExtentId
@@ -49,7 +49,7 @@ def dispensable_legs(
     quorum. A new head would only have to drop them again."""
     legs, nodes = set(recovery_set(segment)), context.records.nodes
     hosts = ((leg, context.node_of(leg)) for leg in legs)
-    leaving = {leg for leg, host in hosts if host and is_departing(nodes[host].maintenance)}
+    leaving = {leg for leg, host in hosts if host and gives_up_legs(nodes[host].maintenance)}
     if not leaving:
         return leaving
     need = recovery_quorum(len(legs), segment.parity, in_doubt=segment.in_doubt)

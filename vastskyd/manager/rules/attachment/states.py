@@ -50,7 +50,7 @@ from vastskyd.manager.state.support import unsupported
 from vastskyd.manager.state.uses import has_devices, knows_refusals
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import needs_alignment_check
-from vastskyd.model.cluster.maintenance import is_departing
+from vastskyd.model.cluster.maintenance import gives_up_legs, joint_stage
 from vastskyd.model.cluster.records import (
     Attachment,
     AttachmentState,
@@ -144,7 +144,7 @@ def is_omitted(
     on, node = volume.attachment, context.node_of(extent)
     if on is None or on.state is not AttachmentState.ATTACHING or node is None:
         return False
-    is_leaving = node != on.head and is_departing(context.records.nodes[node].maintenance)
+    is_leaving = node != on.head and gives_up_legs(context.records.nodes[node].maintenance)
     if is_leaving and dispensable_legs(context, segment, fenced_legs(context, segment, on.epoch)):
         return True
     status = context.node_status[node]
@@ -173,6 +173,14 @@ def _has_restarting_host(context: PlanningContext, volume: Volume) -> bool:
     )
 
 
+def _awaits_joint_start(context: PlanningContext, volume: Volume, attachment: Attachment) -> bool:
+    """Returns whether the head has stopped with all other hosts, and has not returned. The hosts of
+    the legs boot with it, and a short wait for them saves a resync."""
+    nodes = context.records.nodes
+    hosts = {attachment.head, *_in_sync_hosts(context, volume).intersection(awaited_hosts(context))}
+    return any(joint_stage(nodes[host].maintenance).stops_volumes for host in hosts & nodes.keys())
+
+
 def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
     """Describes a segment whose fenced legs may all lack an acknowledged write; empty if there is
     none."""
@@ -187,7 +195,7 @@ def _only_suspect_legs(context: PlanningContext, volume: Volume, attachment: Att
 
 def _fencing(context: PlanningContext, volume: Volume, attachment: Attachment) -> None:
     """Lets the new head assemble the volume once the old one is fenced."""
-    if stopped_nodes(context):
+    if stopped_nodes(context) or _awaits_joint_start(context, volume, attachment):
         return
     head = context.node_status[attachment.head]
     # A head that rebooted into a kernel without the alignment check keeps its volumes.

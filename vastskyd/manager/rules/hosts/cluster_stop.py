@@ -21,10 +21,10 @@ def follow_stop(context: PlanningContext, stopped: list[Node]) -> None:
     """Advances the stop. Its job does not depend on the host that is its subject."""
     live = [node for node in stopped if not context.is_gone(node.id)]
     running = [v for node in live for v in attached_to(context, node) if is_running(v)]
-    used = {volume.id: users for volume in running if (users := [*_users(context, volume)])}
+    used = {volume.id: users for volume in running if (users := [*users_of(context, volume)])}
     jobs = [j for node in stopped for j in context.running_jobs(JobKind.MAINTAIN, subject=node.id)]
     if not (used and jobs):
-        _stop_volumes(context, [volume for volume in running if volume.id not in used])
+        stop_volumes(context, [volume for volume in running if volume.id not in used])
     for job in jobs:
         if not running:
             context.end_job(job, f"cluster {job.about} is stopped; shut its hosts down")
@@ -33,7 +33,7 @@ def follow_stop(context: PlanningContext, stopped: list[Node]) -> None:
             return
 
 
-def _stop_volumes(context: PlanningContext, running: list[Volume]) -> None:
+def stop_volumes(context: PlanningContext, running: list[Volume]) -> None:
     """Moves the volumes to their own head, where attachment/states.py holds them until the cluster
     starts. No leg can miss a write meanwhile. Services stop last, so that a volume in use does not
     interrupt them."""
@@ -58,7 +58,7 @@ def _remaining_uses(context: PlanningContext, volume: Volume) -> dict[NodeId, st
     found = {}
     for use in volume.uses:
         node = context.records.nodes.get(use.node)
-        if not (use.has_access and node and node.is_stopped) or context.is_gone(use.node):
+        if not (use.has_access and node and node.stops_volumes) or context.is_gone(use.node):
             continue
         status = use_status(context, volume, use) if context.node_status[use.node].current else None
         if status is None or status.condition is not UseCondition.GONE:
@@ -66,7 +66,7 @@ def _remaining_uses(context: PlanningContext, volume: Volume) -> dict[NodeId, st
     return found
 
 
-def _users(context: PlanningContext, volume: Volume) -> Iterator[str]:
+def users_of(context: PlanningContext, volume: Volume) -> Iterator[str]:
     found = [*_remaining_uses(context, volume).items()]
     if (on := volume.attachment) and (plan := context.records.nodes[on.head].maintenance):
         found.append((on.head, plan.stays.get(volume.id, "")))

@@ -27,6 +27,7 @@ from vastskyd.manager.state.work_history import DROPOUTS_MAX
 from vastskyd.model.cluster.disks import DiskState, ExtentState
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.layouts import LAYOUTS
+from vastskyd.model.cluster.maintenance import joint_stage
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Leg, LegState, Segment, Severity, Volume
 from vastskyd.model.errors import ConflictError, DeviceError
@@ -459,6 +460,7 @@ def admitted_rebuilds(context: PlanningContext) -> dict[ExtentId, set[DiskId]]:
         if volume.attachment is not None
         and _can_be_rebuilt(context, leg)
         and not segment.unreadable
+        and not (segment.parity and _stops_with_all_hosts(context, volume.attachment.head))
         and not mirror_obstacle(context, volume, segment)
     }
     if not waiting:
@@ -473,6 +475,12 @@ def admitted_rebuilds(context: PlanningContext) -> dict[ExtentId, set[DiskId]]:
     budget = CopyBudget(context)
     queue = ((extent, waiting[extent][-1]) for extent in sorted(waiting, key=order))
     return {extent: disks for extent, disks in queue if budget.take(disks)}
+
+
+def _stops_with_all_hosts(context: PlanningContext, head: NodeId) -> bool:
+    """Such a head cannot rebuild parity, which would only take the copy budget from the resyncs."""
+    node = context.records.nodes.get(head)
+    return node is not None and joint_stage(node.maintenance).keeps_hosts
 
 
 def _can_be_rebuilt(context: PlanningContext, leg: Leg) -> bool:

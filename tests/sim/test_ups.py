@@ -1,0 +1,246 @@
+"""After all hosts have shut down on a UPS, any two of three start the volumes."""
+
+import asyncio
+from itertools import permutations
+
+import pytest
+
+from tests.sim.fixtures.hosts import begin_shutdown
+from tests.sim.fixtures.pauses import KINDS
+from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three
+from tests.sim.fixtures.releases import run_older
+from tests.sim.fixtures.ups import (
+    add_volumes,
+    power_all_off,
+    power_off,
+    start_without,
+    verify_with,
+)
+from tests.sim.served import kernel_of, mounted, until_state
+from tests.tiers import long_except
+from vastskyd.head.blocked_volumes import BLOCKED_S
+from vastskyd.model.api import requests
+from vastskyd.model.cluster.maintenance import JointStage
+from vastskyd.model.state.reliance import JOINT_STOP_S, SIGNALS_S
+from vastskyd.node.shutdown.departure import REPEAT_S
+from vastskyd.node.shutdown.joint_stop import JointStop
+
+# n1 is the leader.
+ORDERS = list(map("".join, permutations("123")))
+MIRRORED = [kind for kind in KINDS if kind != "raid5"]
+
+
+def simulate(body, *, compared=False):
+    on_three(body, [], "n1", compared=compared)
+
+
+async def restart(writers, late):
+    assert await start_without(writers, late) == {}
+    await verify_with(writers, [late])
+
+
+def assert_named(waiting, late):
+    assert all(f"waits for {late}" in why or f"wait for {late}" in why for why in waiting.values())
+
+
+@pytest.mark.default_cases("n2-None")
+@pytest.mark.parametrize("stop_s", [None, 0, 20])
+@pytest.mark.parametrize("late", HOSTS)
+def test_simultaneous_signals_keep_all_legs_of_every_layout(late, stop_s):
+    async def body(writers, cluster):
+        await add_volumes(writers, *KINDS)
+        assert max(await power_all_off(cluster, "123", 0, stop_s)) < (stop_s or 0) + 5
+        await restart(writers, late)
+
+    simulate(body)
+
+
+@pytest.mark.default_cases("123-2.5-n2")
+@pytest.mark.parametrize("late", HOSTS)
+@pytest.mark.parametrize("apart_s", [1, 2.5, 5])
+@pytest.mark.parametrize("order", ["123", "321"])
+def test_written_volumes_keep_their_legs_if_the_first_host_is_still_up(order, apart_s, late):
+    """Parity cannot be resynced, so it also needs all signals to arrive before its legs leave."""
+
+    async def body(writers, cluster):
+        kinds = KINDS if 2 * apart_s < SIGNALS_S else MIRRORED
+        await add_volumes(writers, *kinds, standby=False)
+        assert max(await power_all_off(cluster, order, apart_s, stop_s=12)) < 2 * apart_s + 22
+        await restart(writers, late)
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("late", long_except(HOSTS, "n3"))
+@pytest.mark.parametrize("apart_s", long_except([0, 1], 1))
+def test_mounted_and_served_volumes_start_without_a_host(apart_s, late):
+    async def body(writers, cluster):
+        await add_volumes(writers, "two")
+        for host, name in zip(HOSTS, writers.names, strict=True):
+            cluster.world.hosts[host].mount(name)
+        await mounted(cluster, "n1", units=())
+        await power_all_off(cluster, "123", apart_s)
+        assert await start_without(writers, late) == {}
+        await until_state(cluster, "serving")
+        await verify_with(writers, [late])
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("boots_apart_s", long_except([0, 10], 10))
+def test_volumes_return_to_their_heads_without_a_resync(boots_apart_s):
+    async def body(writers, cluster):
+        await add_volumes(writers, "raid5", standby=False)
+        await power_all_off(cluster, "123", 0)
+        for host in HOSTS:
+            cluster.power_on(host)
+            await asyncio.sleep(boots_apart_s)
+        await verify_with(writers, [])
+        assert all(is_on(cluster, *each) for each in zip(writers.names, HOSTS, strict=True))
+        assert not await writers.lost_legs()
+        assert not any(node.maintenance for node in cluster.state().nodes.values())
+
+    simulate(body, compared=True)
+
+
+# --- the cost for other shutdowns -----------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("host", "stop_s", "released_s"),
+    long_except(
+        [
+            ("n1", None, 1.56),
+            ("n2", None, 1.56),
+            ("n1", 2, 4.05),
+            ("n2", 2, 4.05),
+            ("n2", 20, 22.06),
+        ],
+        ("n1", 2, 4.05),
+    ),
+)
+def test_a_single_reboot_takes_no_longer_than_in_0_9_0(host, stop_s, released_s):
+    """`released_s` is what this test measures on that release. The margin is for the simulated
+    latencies, and is a tenth of the host's polling interval."""
+
+    async def body(writers, cluster):
+        await add_volumes(writers, "two", "three", "raid5")
+        assert await power_off(cluster, host, stop_s=stop_s) < released_s + 0.05
+        await verify_with(writers, [host])
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("apart_s", long_except([0, 3], 0))
+def test_two_hosts_wait_briefly_and_leave_the_volumes_to_the_third(apart_s):
+    async def body(writers, cluster):
+        await add_volumes(writers, "three")
+        assert max(await power_all_off(cluster, "12", apart_s)) < SIGNALS_S + 6
+        for name in writers.names:
+            assert await asyncio.wait_for(cluster.checker.write("n3", name, 2), 1)
+        await verify_with(writers, ["n1", "n2"])
+
+    simulate(body)
+
+
+# --- shutdowns that go wrong ----------------------------------------------------------------
+
+
+@pytest.mark.default_cases("123-n3-7.63")
+@pytest.mark.parametrize("cut_s", [0.5, 2.1, 2.4, 7.55, 7.63, 8])
+@pytest.mark.parametrize(
+    ("victims", "late"), [("123", "n3"), ("123", "n2"), ("1", "n2"), ("3", "n3"), ("3", "n1")]
+)
+def test_a_power_cut_during_the_shutdown_loses_no_write(victims, late, cut_s):
+    async def body(writers, cluster):
+        await add_volumes(writers, "two", "three")
+        shutdowns = {
+            host: asyncio.ensure_future(
+                power_off(cluster, host, after_s=turn, stop_s=5, may_fail=True)
+            )
+            for turn, host in enumerate(HOSTS)
+        }
+        await asyncio.sleep(cut_s)
+        for number in victims:
+            shutdowns.pop(f"n{number}").cancel()
+            cluster.world.power_cut(f"n{number}")
+        await asyncio.wait_for(asyncio.gather(*shutdowns.values()), 2 * BLOCKED_S + JOINT_STOP_S)
+        assert_named(await start_without(writers, late), late)
+        await verify_with(writers, [late])
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("host", long_except(["n1", "n3"], "n3"))
+def test_a_cancelled_shutdown_releases_the_other_hosts(host):
+    async def body(writers, cluster):
+        await add_volumes(writers, "three", standby=False)
+        name, others = writers.names[HOSTS.index(host)], sorted(set(HOSTS) - {host})
+        begin_shutdown(cluster, host)
+        shutdowns = asyncio.gather(*(power_off(cluster, each) for each in others))
+        await asyncio.sleep(5)
+        assert cluster.state().node(host).maintenance.joint is JointStage.CLOSING
+        kernel_of(cluster, host).is_shutting_down = False
+        assert max(await shutdowns) < 3 * REPEAT_S
+        assert await asyncio.wait_for(cluster.checker.write(host, name, 2), 1)
+        await verify_with(writers, others)
+        assert not any(node.maintenance for node in cluster.state().nodes.values())
+
+    simulate(body)
+
+
+def test_a_volume_that_cannot_be_closed_does_not_hold_up_the_others():
+    async def body(writers, cluster):
+        await add_volumes(writers, "two", "two", standby=False)
+        device(cluster, "n1", "two-0").open("the kernel")
+        assert max(await power_all_off(cluster, "123", 0)) < JOINT_STOP_S
+        waiting = await start_without(writers, "n2")
+        assert "two-1" not in waiting
+        await verify_with(writers, ["n2"])
+
+    simulate(body)
+
+
+def test_hosts_leave_without_a_manager():
+    async def body(writers, cluster):
+        await add_volumes(writers, "two")
+        begin_shutdown(cluster, "n3")
+        cluster.world.power_cut("n1")
+        cluster.world.power_cut("n2")
+        assert await power_off(cluster, "n3") < JOINT_STOP_S
+        await verify_with(writers, HOSTS)
+
+    simulate(body)
+
+
+def test_the_hosts_of_a_stopped_cluster_do_not_wait():
+    async def body(writers, cluster):
+        await add_volumes(writers, "two")
+        await cluster.do(requests.StopCluster())
+        assert max(await power_all_off(cluster, "123", 1)) < SIGNALS_S
+        await verify_with(writers, HOSTS)
+
+    simulate(body)
+
+
+@pytest.mark.default_cases("n1-n2")
+@pytest.mark.parametrize("late", HOSTS)
+@pytest.mark.parametrize("older", ["n1", "n3"])
+def test_a_host_of_the_previous_release_is_not_waited_for(older, late, monkeypatch):
+    """It reports no stage, and leaves as soon as no head needs it."""
+
+    class EarlierStop(JointStop):
+        has_all_hosts = False
+
+        async def wait(self, closed_s):
+            self._report = lambda _stage: None
+
+    async def body(writers, cluster):
+        await add_volumes(writers, "two", "three")
+        cluster.members[older].departure._joint.__class__ = EarlierStop
+        assert max(await power_all_off(cluster, "123", 0, stop_s=2)) < 15
+        assert_named(await start_without(writers, late), late)
+        await verify_with(writers, [late])
+
+    run_older(monkeypatch, [older], "0.9.0")
+    simulate(body)
