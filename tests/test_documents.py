@@ -106,6 +106,30 @@ def test_settings_commands_and_variables_exist() -> None:
     assert not [variable for variable in variables if not re.search(rf"{variable}\b", known)]
 
 
+def test_sections_that_messages_quote_exist() -> None:
+    titles = {title for page in PAGES for title in re.findall(r"^#+ (.+)$", page.read_text(), re.M)}
+    sources = [
+        *TOP.glob("vastskyd/**/*.py"),
+        *TOP.glob("cockpit/*.js"),
+        *TOP.glob("docs/man/*.md"),
+        *TOP.glob("packaging/debian/*inst"),
+    ]
+    text = "\n".join(source.read_text() for source in sources)
+    quoted = set(re.findall(r'"([A-Z][^"\n]+)" in the (?:manual|\w+ guide)', text))
+    assert len(quoted) >= 5
+    assert quoted <= titles
+
+
+def test_pages_that_sources_name_exist() -> None:
+    folders = ("vastskyd", "cockpit", "units", "rules.d", "packaging", "tools", "tests")
+    suffixes = (".py", ".js", ".bash", ".pm", ".service", ".rules", ".spec", ".txt")
+    sources = (path for each in folders for path in (TOP / each).rglob("*"))
+    text = "\n".join(path.read_text() for path in sources if path.suffix in suffixes)
+    named = set(re.findall(r"/((?:guide|reference|internals)/[\w-]+\.md)", text))
+    assert named
+    assert not [name for name in named if not (TOP / "docs" / name).exists()]
+
+
 def test_index_lists_every_page_once() -> None:
     listed = [INDEX, *(INDEX.parent / link for link in links(INDEX))]
     assert sorted(listed) == [page for page in PAGES if page.parent != TOP]
