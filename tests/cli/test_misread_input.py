@@ -1,9 +1,15 @@
 """Input that a person may mean differently is accepted, refused with an example, or warned of."""
 
+import json
+
+import click
 import pytest
 
 from tests.cli.conftest import Run
 from tests.dbus.fake_cluster import FakeCluster
+from tools.releases.samples.interfaces import all_commands
+from vastskyd.cli.main import main
+from vastskyd.cli.options import Option
 from vastskyd.model.api import requests
 
 
@@ -25,6 +31,50 @@ def test_released_meaning_is_kept_with_a_warning(run: Run, command: str, warning
     assert done.exit_code == 0, done.output
     assert done.stderr.count("warning") == bool(warning)
     assert warning in done.stderr
+
+
+@pytest.mark.usefixtures("attended")
+@pytest.mark.parametrize(
+    ("label", "warning"),
+    [
+        ("namespace==shop", "begins with ="),
+        ('namespace="shop"', "includes the quotes"),
+        ("claim=da*", "not a pattern"),
+        ("claim=data?", "not a pattern"),
+        ("claim=data[12]", "not a pattern"),
+        ("claim=data|mail", "not a pattern"),
+        ("claim=~da.+", "not a pattern"),
+        ("claim", ""),
+        ("digest=c2hvcA==", ""),
+        ("url=https://example.org/~ann?page=2", ""),
+    ],
+)
+def test_another_programs_selector_gets_a_warning(run: Run, label: str, warning: str) -> None:
+    done = run("volume", "list", "--label", label)
+    assert (done.exit_code, done.stderr.count("warning")) == (0, bool(warning)), done.output
+    assert warning in done.stderr
+
+
+@pytest.mark.parametrize("label", ["env!=prod", "!env", "env in (prod)", "env:prod", "e*=prod"])
+def test_other_selectors_are_not_labels(run: Run, label: str) -> None:
+    done = run("backup", "list", "--label", label)
+    assert (done.exit_code, "is not a label" in done.stderr) == (2, True), done.output
+
+
+@pytest.mark.parametrize("options", ["--dry-run --label a==b --json", "--json --label a==b"])
+def test_a_script_finds_the_warning_about_a_selector_in_json(run: Run, options: str) -> None:
+    done = run("policy", "create", "shop", "--protect", *options.split())
+    assert (done.exit_code, done.stderr) == (0, "")
+    (warning,) = json.loads(done.stdout)["warnings"]
+    assert "begins with =" in warning
+
+
+def test_every_label_option_can_warn() -> None:
+    commands: dict[str, click.Command] = all_commands(main, "vastskyctl")
+    options = [p for each in commands.values() for p in each.params if "label" in p.opts[0]]
+    assert {(type(each), each.metavar, each.multiple) for each in options} == {
+        (Option, "LABEL", True)
+    }
 
 
 @pytest.mark.parametrize(

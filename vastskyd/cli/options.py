@@ -11,10 +11,12 @@ import click
 import msgspec
 from click.core import ParameterSource
 
+from vastskyd.cli import notices
 from vastskyd.cli.field_docs import option_text
 from vastskyd.cli.outcome import outcome
 from vastskyd.cli.output.text import require_terminal, say
 from vastskyd.model.api.requests import ChangeRequest
+from vastskyd.model.cluster.labels import foreign_syntax
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.units import UNGROUPED_HINT, may_be_grouped, parse_duration_s, parse_size
 
@@ -24,6 +26,7 @@ N = TypeVar("N", int, float)
 S = TypeVar("S", str, str | None, tuple[str, ...])
 
 NETWORK = "NETWORK[,OPTION]..."
+_SHOWN_MAX = 40
 _WITH_COMMAS = ("LABEL", NETWORK)
 _CREATING = ("create", "add", "adopt", "clone", "restore", "snapshot", "init", "join")
 _DELETING = ("delete", "remove", "retire")
@@ -69,6 +72,10 @@ class Option(click.Option):
             value = value.lower()
         if not ctx.resilient_parsing and (doubt := self._doubt(ctx, value)):
             say(f"warning: {self.opts[0]} {doubt}", err=True)
+        if self.metavar == "LABEL" and isinstance(value, list) and not ctx.resilient_parsing:
+            for label in value:
+                if misreading := foreign_syntax(label):
+                    notices.warn(f"{self.opts[0]} {label[:_SHOWN_MAX]!r} {misreading}")
         return super().type_cast_value(ctx, value)
 
     def _doubt(self, ctx: click.Context, value: Any) -> str:
@@ -173,7 +180,9 @@ def json_option(command: F) -> F:
         if "yes" not in command.__annotations__:
             flag("-y", "--yes", help="Ignored: this command never asks for confirmation.")(command)
     text = "Print the result as JSON; with --json-errors, also an error."
-    return flag("--json", "--json-errors", "as_json", callback=_note, help=text)(command)
+    # It is eager, because the format decides where a warning about another option goes.
+    as_json = flag("--json", "--json-errors", "as_json", callback=_note, is_eager=True, help=text)
+    return as_json(command)
 
 
 def _note(ctx: click.Context, param: click.Parameter, value: bool) -> None:

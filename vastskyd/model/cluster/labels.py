@@ -14,6 +14,15 @@ INCOMPLETE_IMPORT: Final = "vastsky/incomplete-import"
 
 _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}(=[!-~]{1,255})?")
 _SHOWN_MAX = 40
+_FOREIGN_VALUES = (
+    (re.compile("=.*"), "has a value that begins with =: write KEY=VALUE"),
+    (re.compile(r"(['\"]).*\1"), "has a value that includes the quotes"),
+    (
+        re.compile(r"~.*|.*[*|].*|.*\?|.*\[.+\].*"),
+        "means exactly this value, and is not a pattern: KEY alone matches every value",
+    ),
+)
+"""What selectors of kubectl, Prometheus and the shell leave after the first =."""
 
 
 def _key(label: str) -> str:
@@ -29,6 +38,12 @@ def check_labels(labels: Iterable[str]) -> None:
                 " starts with a letter or digit; a value has 1 to 255 ASCII characters, without"
                 " spaces",
             )
+
+
+def foreign_syntax(label: str) -> str:
+    """Explains a valid label that other programs would read differently; otherwise returns ""."""
+    value = label.partition("=")[2] if _LABEL.fullmatch(label) else ""
+    return next((text for pattern, text in _FOREIGN_VALUES if pattern.fullmatch(value)), "")
 
 
 def changed_labels(
