@@ -62,12 +62,14 @@ def _run_daemon(config: Path | None, *, check_only: bool) -> None:
     from vastskyd.model.errors import InvalidError  # noqa: PLC0415
 
     read = partial(load, config or DEFAULT_PATH, needed=config is not None)
+    warnings: list[str] = []
     try:
-        loaded = read()
+        loaded = read(warn=warnings.append)
     except InvalidError as error:
         sys.stderr.write(f"{error.message}\n")
         sys.exit(2)
-    if check_only:
+    if check_only:  # scripts may take any text on standard error for a failure
+        sys.stdout.writelines(f"warning: {each}\n" for each in warnings)
         return
     if os.geteuid() != 0:
         hint = start_hint("use `systemctl start vastskyd`")
@@ -75,7 +77,7 @@ def _run_daemon(config: Path | None, *, check_only: bool) -> None:
         sys.exit(1)
     from vastskyd import program  # noqa: PLC0415 — see main
 
-    program.run(loaded, read)
+    program.run(loaded, warnings, partial(read, warn=program.log_warning))
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -6,7 +6,7 @@ import logging
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from vastskyd.config.settings import Config
 from vastskyd.dbus.server import keep_serving
@@ -36,10 +36,16 @@ def let_volumes_go() -> None:
     asyncio.run(_let_go(CallClient(call_worker.start())))
 
 
-def run(loaded: Config, read: Callable[[], Config]) -> None:
-    """Runs the daemon. `read` reads the configuration again at a reload. Exits with status 1 if
-    the daemon failed."""
+def log_warning(warning: str) -> None:
+    log.warning("%s", warning)
+
+
+def run(loaded: Config, warnings: Iterable[str], read: Callable[[], Config]) -> None:
+    """Runs the daemon. `warnings` concern the configuration, which `read` reads again at a reload.
+    Exits with status 1 if the daemon failed."""
     _log_to_journal(loaded)
+    for warning in warnings:
+        log_warning(warning)
     faulthandler.enable()  # logs a traceback when systemd's watchdog aborts vastskyd
     for refused in hold_memory():
         log.warning("under memory pressure, volume I/O may wait for vastskyd: %s", refused)

@@ -81,3 +81,12 @@ def test_errors_match_the_daemons(file: Path) -> None:
     assert said[2].startswith(f"{file}:2: port cannot be 0")
     assert "--check-config" in said[3]
     assert run("--config", file.with_name("none.toml")).exit_code == 2
+
+
+def test_a_value_without_effect_gets_a_warning_on_a_terminal(
+    file: Path, request: pytest.FixtureRequest
+) -> None:
+    file.write_text('backup.unlimited_targets = ["*"]')
+    assert run("--config", file).stderr == ""
+    request.getfixturevalue("attended")
+    assert run("--config", file).stderr.startswith(f'warning: {file}:1: "*" in backup.')

@@ -361,3 +361,19 @@ def test_check_config_prints_file_and_line(tmp_path: Path) -> None:
     done = check_config("--config", path)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
     assert check_config("--config", tmp_path / "none.toml").returncode == 2
+
+
+@pytest.mark.parametrize("name", ["nas, local", "/mnt/nas", "nas ", "*", ""])
+def test_an_impossible_target_name_is_accepted_with_a_warning(tmp_path: Path, name: str) -> None:
+    path = written_files(tmp_path, f'[backup]\nunlimited_targets = ["unknown", "{name}"]')
+    warnings: list[str] = []
+    assert load(path, warn=warnings.append).backup.unlimited_targets == ("unknown", name)
+    (warning,) = warnings
+    assert warning.startswith(f'{path}:2: "{name}" in backup.unlimited_targets is not a name')
+
+
+def test_check_config_prints_warnings_on_standard_output(tmp_path: Path) -> None:
+    path = written_files(tmp_path, 'backup.unlimited_targets = ["/mnt/nas"]')
+    done = check_config("--config", path)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert done.stdout.startswith(f"warning: {path}:1: ")

@@ -2,6 +2,7 @@
 
 import logging
 from pathlib import Path
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from tests.config.settings_fixtures import EVERYTHING
 from tests.fakes.addresses import FakeAddresses
 from tests.kernel.calls_here import CallsHere
+from vastskyd.command_line import _run_daemon
 from vastskyd.config.files import load, read
 from vastskyd.config.settings import EFFECTS, Config, Effect
 from vastskyd.manager.state.cluster_state import load as load_state
@@ -105,6 +107,20 @@ def test_invalid_configuration_keeps_the_previous_settings(
     _reload(host.reconfigure, lambda: load(path))
     assert told == [read(path).config]
     assert root.level == logging.ERROR
+
+
+def test_a_reload_logs_warnings_about_the_new_settings(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    path = tmp_path / "vastskyd.toml"
+    path.write_text('backup.unlimited_targets = ["first name"]')
+    with patch("vastskyd.program.run") as run, patch("os.geteuid", return_value=0):
+        _run_daemon(path, check_only=False)
+    _, (at_start,), read_again = run.call_args.args
+    assert at_start.startswith(f'{path}:1: "first name"')
+    path.write_text('backup.unlimited_targets = ["second name"]')
+    assert read_again().backup.unlimited_targets == ("second name",)
+    assert caplog.messages == [at_start.replace("first", "second")]
 
 
 def test_systemd_is_notified_after_any_reload(

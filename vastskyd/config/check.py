@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from vastskyd.config.pasted import plain
-from vastskyd.config.settings import ALLOWED_VALUES, CHECKS, TABLES, Config, config_of
+from vastskyd.config.settings import ALLOWED_VALUES, CHECKS, NAME_CHECKS, TABLES, Config, config_of
 from vastskyd.config.toml_format import printable, written, written_key
 from vastskyd.model.errors import InvalidError
 
@@ -75,6 +75,16 @@ def check_text(file: Path, text: str) -> Iterator[Setting | Mistake]:
             yield Setting(key, value, place)
         else:
             yield from _wrong_values(place, key, value)
+
+
+def impossible_names(setting: Setting) -> Iterator[str]:
+    """Yields a warning for each element of the setting that nothing can have as its name."""
+    for name in setting.value if setting.key in NAME_CHECKS else ():
+        try:
+            NAME_CHECKS[setting.key](name)
+        except InvalidError as error:
+            wrong = f"{_shortened(written(name))} in {setting.key} is not a name, and is ignored"
+            yield f"{setting.place}: {wrong}; {error.hint}"
 
 
 def _settings(text: str) -> list[tuple[int, str, Any]]:

@@ -5,12 +5,12 @@ any file has a mistake, none of them is used.
 """
 
 import errno
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import msgspec
 
-from vastskyd.config.check import Mistake, Place, Setting, check_text
+from vastskyd.config.check import Mistake, Place, Setting, check_text, impossible_names
 from vastskyd.config.settings import Config, config_of, conflicts
 from vastskyd.config.toml_format import written
 from vastskyd.model.errors import InvalidError
@@ -21,20 +21,25 @@ _SIZE_MAX_BYTES = 128 * 1024  # ten times all settings with their comments
 
 class Reading(msgspec.Struct, frozen=True):
     """The settings in the configuration's `files`, and the place where each of them was set. If
-    there are `mistakes`, `config` must not be used."""
+    there are `mistakes`, `config` must not be used. `warnings` concern values without effect."""
 
     files: tuple[Path, ...]
     config: Config
     origins: dict[str, Place]
     mistakes: tuple[Mistake, ...]
+    warnings: tuple[str, ...]
 
 
-def load(path: Path, *, needed: bool = False) -> Config:
+def load(
+    path: Path, *, needed: bool = False, warn: Callable[[str], object] = lambda _: None
+) -> Config:
     """Returns the configuration in `path` and its drop-ins. A missing file is a mistake only if it
     is `needed`. Raises InvalidError with a line for each mistake."""
     reading = read(path, needed=needed)
     if reading.mistakes:
         raise InvalidError("\n".join(map(str, reading.mistakes)))
+    for warning in reading.warnings:
+        warn(warning)
     return reading.config
 
 
@@ -63,6 +68,7 @@ def read(path: Path, *, needed: bool = False) -> Reading:
         config=config,
         origins=origins,
         mistakes=(*mistakes, *_conflicts(config, origins, {each.key for each in mistakes})),
+        warnings=tuple(line for each in settings.values() for line in impossible_names(each)),
     )
 
 

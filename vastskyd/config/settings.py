@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 
 import msgspec
 
+from vastskyd.model.cluster.backups import target_name
 from vastskyd.model.cluster.network import ADDRESSES_MAX, PORT_MAX, own_address, parse_network
 from vastskyd.model.cluster.records import Encryption, Role
 from vastskyd.model.cluster.serving import UNIT_PATTERN
@@ -272,6 +273,11 @@ CHECKS: dict[str, Callable[[Config], bool]] = {
         [parse_network(each) for each in config.metrics.allow]
     ),
 }
+
+
+NAME_CHECKS: dict[str, Callable[[str], object]] = {"backup.unlimited_targets": target_name}
+"""The lists whose impossible names get only a warning, because a release has accepted them. Each
+function raises InvalidError."""
 
 
 def _are_different(values: Sequence[object]) -> bool:

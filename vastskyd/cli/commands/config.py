@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from vastskyd.cli import notices
 from vastskyd.cli.aliases import group
 from vastskyd.cli.completion import setting_keys
 from vastskyd.cli.options import json_option, option
@@ -59,6 +60,8 @@ def _view(file: Path | None, keys: tuple[str, ...]) -> "ConfigView":
             "\n".join(("the configuration has errors:", *map(str, reading.mistakes))),
             hint="correct these lines; `vastskyd --check-config` checks them again",
         )
+    for warning in reading.warnings:
+        notices.warn(warning)
     everything = view(reading)
     for key in keys:
         if not any(_matches(each, key) for each in everything.settings):
