@@ -32,10 +32,14 @@ def format_duration(duration_s: float) -> str:
 
 
 def format_interval(duration_s: float) -> str:
-    """Formats a duration exactly, in the syntax that options accept."""
+    """Formats a duration exactly, in the syntax that options accept.
+
+    >>> [format_interval(s) for s in (90, 7200, 0.5, 1_234_567, 86_400_060)]
+    ['90s', '2h', '0.5s', '1234567s', '1440001m']
+    """
     units = {"d": 86400, "h": 3600, "m": 60}
     name, unit_s = next(((n, u) for n, u in units.items() if duration_s % u == 0), ("s", 1))
-    return f"{duration_s / unit_s:g}{name}"
+    return f"{duration_s / unit_s:.15g}{name}"
 
 
 def shown_time(time_s: float) -> str:

@@ -22,16 +22,26 @@ from vastskyd.model.cluster.records import Node, Severity
 from vastskyd.model.errors import CancelledError, ConflictError, InvalidError
 from vastskyd.model.times import format_duration
 
+_QUOTED_MAX_S = 1e12
+
+
+def _check_duration(for_s: float) -> None:
+    """A D-Bus client can send any number, and rounding can hide a small excess."""
+    limit = format_duration(MAINTENANCE_MAX_S)
+    hint = f"at most {limit}, which you can extend later"
+    if not for_s > 0:
+        raise InvalidError("maintenance needs a duration above 0", hint=hint)
+    if for_s > MAINTENANCE_MAX_S:
+        shown = format_duration(for_s) if for_s < _QUOTED_MAX_S else limit
+        length = f"longer than {limit}" if shown == limit else shown
+        raise InvalidError(f"maintenance cannot last {length}", hint=hint)
+
 
 def maintain_node(context: PlanningContext, request: MaintainNode) -> Job:
     """Starts the maintenance, or changes it, and returns the job that ends when the host can be
     switched off."""
     node = context.records.node(request.node)
-    if not 0 < request.for_s <= MAINTENANCE_MAX_S:
-        raise InvalidError(
-            f"maintenance cannot last {request.for_s:g} s",
-            hint=f"at most {format_duration(MAINTENANCE_MAX_S)}, which you can extend later",
-        )
+    _check_duration(request.for_s)
     status = context.node_status[node.id]
     if request.shutting_down and context.may_wait and status.online and status.report is None:
         raise NotYetError  # without the boot id, its first report would count as its return
