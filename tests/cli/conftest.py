@@ -14,7 +14,10 @@ from tests.dbus.fake_cluster import FakeCluster
 from tests.dbus.private_bus import private_bus
 from tests.waiting import HANG_LIMIT_S
 from vastskyd.cli.main import main
+from vastskyd.dbus.job_objects import JobTracker
 from vastskyd.dbus.server import serve
+from vastskyd.model.api import requests, views
+from vastskyd.model.cluster.jobs import Job
 
 Run = Callable[..., Result]
 START_S = HANG_LIMIT_S
@@ -66,9 +69,20 @@ def answering(bus_address: str) -> Iterator[FakeCluster]:
 
 
 @pytest.fixture
-def cluster(bus_address: str) -> Iterator[FakeCluster]:
-    """Starts the service and returns its fake cluster, which tests may modify."""
+def cluster(bus_address: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
+    """Starts the service and returns its fake cluster, which tests may modify. However slow
+    vastskyctl is, it gets each of the job's `steps`."""
+    show, shown = JobTracker.show, list[Job]()
+
+    async def show_and_note(tracker: JobTracker, request: requests.ShowJob) -> views.JobList:
+        shown.extend(filter(None, [request.seen]))
+        answer = await show(tracker, request)
+        shown.extend(answer.jobs)
+        return answer
+
+    monkeypatch.setattr(JobTracker, "show", show_and_note)
     with answering(bus_address) as fake:
+        fake.shown_to_client = shown
         yield fake
 
 

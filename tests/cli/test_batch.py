@@ -228,13 +228,14 @@ def test_interrupted_wait_says_how_to_cancel(
 
 
 @pytest.mark.usefixtures("attended")
-def test_hint_of_a_running_job_is_printed_once(run: Run, cluster: FakeCluster) -> None:
+@pytest.mark.parametrize("as_json", [False, True])
+def test_hint_of_a_running_job_is_printed_once(
+    run: Run, cluster: FakeCluster, as_json: bool
+) -> None:
     steps = [job(hint=f"it takes {left} h", done_bytes=9 - left) for left in (4, 3, 2, 1)]
     cluster.steps = [*steps, job(state=JobState.DONE)]
-    done = run("volume", "create", "new", "1T")
-    assert (done.exit_code, done.stderr.count("hint: it takes")) == (0, 1)
-    cluster.steps = [*steps, job(state=JobState.DONE)]
-    assert run("volume", "create", "new", "1T", "--json").stderr == ""
+    done = run("volume", "create", "new", "1T", *["--json"] * as_json)
+    assert (done.exit_code, done.stderr) == (0, "" if as_json else "hint: it takes 3 h\n")
 
 
 def test_enrolling_an_enrolled_disk_succeeds(run: Run, cluster: FakeCluster) -> None:

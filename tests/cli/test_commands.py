@@ -6,6 +6,8 @@ import re
 import shlex
 import subprocess
 import sys
+import time
+from typing import Any
 
 import msgspec
 import pytest
@@ -24,9 +26,10 @@ from tests.dbus.fake_cluster import (
     FakeCluster,
     job,
 )
-from vastskyd.cli import client
+from vastskyd.cli import client, job_wait
 from vastskyd.cli.main import main
 from vastskyd.config.system_paths import start_hint
+from vastskyd.dbus import job_objects
 from vastskyd.dbus.blocking_connection import BlockingConnection
 from vastskyd.dbus.errors import ProtocolError
 from vastskyd.dbus.message_bus import Message
@@ -502,6 +505,24 @@ def test_commands_wait_for_their_job(run: Run, cluster: FakeCluster) -> None:
     assert done.stdout == "create data: done\n"  # without a terminal, no progress bar
     seen = [each.seen for each in cluster.asked if isinstance(each, requests.ShowJob)]
     assert seen == [job(), *(job(done_bytes=n, total_bytes=9) for n in range(9))]
+
+
+def test_the_fake_holds_each_step_for_a_slow_client(
+    run: Run, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The tests of progress, hints and reasons rely on this when the machine is busy."""
+    steps = [*(job(done_bytes=n, total_bytes=3) for n in range(3)), job(state=JobState.DONE)]
+    ask, received = job_wait._next, list[Job]()
+
+    def ask_late(*arguments: Any) -> Job:
+        time.sleep(10 * job_objects.PAUSE_S)
+        received.append(ask(*arguments))
+        return received[-1]
+
+    monkeypatch.setattr(job_wait, "_next", ask_late)
+    cluster.steps = list(steps)
+    assert run("volume", "create", "data", "1G").exit_code == 0
+    assert list(dict.fromkeys([steps[0], *received])) == steps  # the start returns the first
 
 
 def test_no_wait_returns_at_once(run: Run, cluster: FakeCluster) -> None:

@@ -1,6 +1,5 @@
 """Tests `vastskyctl volume take` and `leave`, which vastsky-attach@.service runs."""
 
-import asyncio
 import time
 from collections.abc import Callable
 
@@ -9,7 +8,7 @@ import pytest
 
 from tests.cli.conftest import Run
 from tests.dbus.fake_cluster import LOCAL_VOLUME, VIEW, VOLUMES, FakeCluster, job
-from tests.waiting import HANG_LIMIT_S
+from tests.waiting import HANG_LIMIT_S, until
 from vastskyd.cli.commands.volume import local_attach
 from vastskyd.cli.connect import connect
 from vastskyd.model.api import requests
@@ -263,17 +262,17 @@ def test_take_waits_for_a_recovery_of_the_manager(
     done = run("volume", "take", "data", "--within", "0.1s")
     assert (done.exit_code, "in time: the manager has no records" in done.stderr) == (5, True)
     cluster.fault = None
-    ask, begun = cluster.forward, 0
+    ask, begun, shown = cluster.forward, 0, 0
 
     async def forgotten(request: Record) -> Record:
-        nonlocal begun
+        nonlocal begun, shown
         if isinstance(request, requests.ShowJob):
-            if request.wait_s:
-                await asyncio.sleep(0.2)  # the host asks for the job, too
+            if request.wait_s:  # the host follows the job, which the command must find first
+                await until(lambda: len(cluster.shown_to_client) > shown)
             raise NotFoundError("there is no such job")
         answer = await ask(request)
         if isinstance(request, requests.AttachVolume):
-            begun += 1
+            begun, shown = begun + 1, len(cluster.shown_to_client)
             if begun == 2:
                 is_here(cluster)
         return answer

@@ -7,7 +7,7 @@ from typing import TypeVar
 import msgspec
 
 from tests.dbus.fake_backups import FIRST, NAS, SECOND
-from tests.waiting import HANG_LIMIT_S
+from tests.waiting import HANG_LIMIT_S, until
 from vastskyd.model.api import requests, views
 from vastskyd.model.api.paging import page
 from vastskyd.model.api.statistics import ShowStatistics, VolumeStatistics
@@ -315,7 +315,9 @@ class FakeCluster:
     """Records all requests in `asked`.
 
     Raises `fault` for every request if it is set, and what `refuse` returns for a request. The job
-    j1 goes through `steps`, one step for each request that has seen the one before.
+    j1 goes through `steps`, one step for each request that has seen the one before. The service
+    follows a job by itself, so a slow client can miss steps, unless `shown_to_client` is a list.
+    Then a step lasts until it is in that list.
     """
 
     def __init__(self) -> None:
@@ -324,6 +326,7 @@ class FakeCluster:
         self.refuse: Callable[[Record], BaseException | None] = lambda request: None
         self.wrong_answer: Record | None = None
         self.steps: list[Job] = [job(state=JobState.DONE)]
+        self.shown_to_client: list[Job] | None = None
         self.events = EVENTS
         self.volumes: tuple[views.VolumeView, ...] = VOLUMES
         self.nodes: tuple[views.NodeView, ...] = NODES
@@ -346,6 +349,8 @@ class FakeCluster:
             request = msgspec.structs.replace(request, limit=min(request.limit, PAGE_MAX))
         if self.gate is not None:
             await self.gate.wait()
+        if isinstance(request, requests.ShowJob):
+            await until(lambda: not self._awaits_client(request), "the client sees the job's step")
         if self.fault is not None:
             raise self.fault
         if (refusal := self.refuse(request)) is not None:
@@ -358,6 +363,11 @@ class FakeCluster:
                 return requests.JobStarted(job=job(name=""))
             return requests.JobStarted(job=self._started)
         return self._answer(request)
+
+    def _awaits_client(self, request: requests.ShowJob) -> bool:
+        if self.shown_to_client is None or len(self.steps) < 2 or request.seen != self.steps[0]:
+            return False
+        return not any(request.seen.goes_on_as(each) for each in self.shown_to_client)
 
     @property
     def wanted(self) -> list[Record]:

@@ -8,6 +8,7 @@ from contextlib import nullcontext
 
 import pytest
 
+from tests.waiting import HANG_LIMIT_S
 from vastskyd.kernel.devicemapper import pool_changes, pool_mappings
 from vastskyd.model.device_names import PoolName
 from vastskyd.model.errors import BusyError, DeviceError
@@ -84,7 +85,7 @@ def test_search_gives_way_to_a_comparison(monkeypatch: pytest.MonkeyPatch) -> No
 
     def read(_device: str, offset: int, length: int) -> bytes:
         began.set()
-        pool_changes._scans[NAME].wait(5)
+        pool_changes._scans[NAME].wait(HANG_LIMIT_S)
         return metadata.read(offset, length)
 
     monkeypatch.setattr(pool_changes, "_metadata_device", lambda _: "")

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.waiting import until
+from tests.waiting import process_state, until
 from vastskyd.kernel.process_timeout import EXTENSIONS_MAX, _is_runnable, process_timeout
 
 
@@ -20,7 +20,7 @@ async def test_only_a_runnable_process_gets_more_time(script, checks, monkeypatc
     )
     with subprocess.Popen(["sh", "-c", script], stdin=subprocess.PIPE) as process:  # noqa: ASYNC220
         try:
-            await until(lambda: _is_runnable(process.pid) is (checks > 1))
+            await until(lambda: process_state(process.pid) == ("R" if checks > 1 else "S"))
             with pytest.raises(TimeoutError):
                 async with process_timeout(0.01, lambda: process.pid):
                     await asyncio.Event().wait()
