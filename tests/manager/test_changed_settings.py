@@ -4,8 +4,8 @@ import inspect
 import re
 
 from vastskyd.manager.commands import changed_settings
-from vastskyd.model.cluster.records import VOLUME_FIELDS, Kept
 from vastskyd.model.cluster.serving import NfsNetwork, Serving, Share, ShareUser
+from vastskyd.model.volume_fields import VOLUME_FIELDS, Kept
 
 # The size is described as `usable_bytes`. The others are state, which users do not set.
 NOT_DESCRIBED = {

@@ -8,7 +8,7 @@ import pytest
 from vastskyd.backups.job import _described, _info
 from vastskyd.model.cluster.backups import BackedUpVolume, Origin
 from vastskyd.model.cluster.pools import SnapshotSchedule
-from vastskyd.model.cluster.records import VOLUME_FIELDS, Kept, Layout, Volume, VolumeState
+from vastskyd.model.cluster.records import Layout, Volume, VolumeState
 from vastskyd.model.cluster.uses import Use, UseState
 from vastskyd.model.cluster.volume_settings import (
     BACKED_UP,
@@ -16,6 +16,7 @@ from vastskyd.model.cluster.volume_settings import (
     settings_of,
 )
 from vastskyd.model.ids import NodeId, VolumeId
+from vastskyd.model.volume_fields import VOLUME_FIELDS, Kept
 
 PLAIN = Volume(
     id=VolumeId("1" * 24),

@@ -34,9 +34,10 @@ from vastskyd.manager.rebuild.settings import settle_identities
 from vastskyd.manager.state.identities import inherited_plans
 from vastskyd.manager.state.node_status import NodeStatuses
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.records import VOLUME_FIELDS, AttachmentState, CacheMode, Kept
+from vastskyd.model.cluster.records import AttachmentState, CacheMode
 from vastskyd.model.errors import BusyError, ConflictError, InvalidError
 from vastskyd.model.units import MIB
+from vastskyd.model.volume_fields import VOLUME_FIELDS, Kept
 
 STANDBY = requests.RestoreBackup(backup="v", name="s", every_s=86400.0)
 UPDATE = requests.UpdateStandby(volume="s")

@@ -1,11 +1,11 @@
 """After all hosts have shut down on a UPS, any two of three start the volumes."""
 
 import asyncio
-from itertools import permutations
+from itertools import permutations, product
 
 import pytest
 
-from tests.sim.fixtures.hosts import begin_shutdown
+from tests.sim.fixtures.hosts import SlowStep, begin_shutdown
 from tests.sim.fixtures.pauses import KINDS
 from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three
 from tests.sim.fixtures.releases import run_older
@@ -19,8 +19,9 @@ from tests.sim.fixtures.ups import (
 from tests.sim.served import kernel_of, mounted, until_state
 from tests.tiers import long_except
 from vastskyd.head.blocked_volumes import BLOCKED_S
+from vastskyd.manager.rules.legs.departed_legs import departed_leg
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.maintenance import JointStage
+from vastskyd.model.cluster.maintenance import SHUTDOWN_S, JointStage
 from vastskyd.model.state.reliance import JOINT_STOP_S, SIGNALS_S
 from vastskyd.node.shutdown.departure import REPEAT_S
 from vastskyd.node.shutdown.joint_stop import JointStop
@@ -87,20 +88,101 @@ def test_mounted_and_served_volumes_start_without_a_host(apart_s, late):
     simulate(body)
 
 
-@pytest.mark.parametrize("boots_apart_s", long_except([0, 10], 10))
-def test_volumes_return_to_their_heads_without_a_resync(boots_apart_s):
+@pytest.mark.parametrize("order", long_except(["123", "321"], "321"))
+@pytest.mark.parametrize("off_s", long_except([0, 2 * SHUTDOWN_S], 2 * SHUTDOWN_S))
+def test_volumes_return_to_their_heads_without_a_resync(order, off_s):
     async def body(writers, cluster):
         await add_volumes(writers, "raid5", standby=False)
         await power_all_off(cluster, "123", 0)
-        for host in HOSTS:
-            cluster.power_on(host)
-            await asyncio.sleep(boots_apart_s)
+        await asyncio.sleep(off_s)
+        for number in order:
+            cluster.power_on(f"n{number}")
+            await asyncio.sleep(15)
         await verify_with(writers, [])
         assert all(is_on(cluster, *each) for each in zip(writers.names, HOSTS, strict=True))
         assert not await writers.lost_legs()
         assert not any(node.maintenance for node in cluster.state().nodes.values())
 
     simulate(body, compared=True)
+
+
+# --- the first host is gone before the second signal ----------------------------------------
+
+
+@pytest.mark.default_cases("123-5-n3-True", "321-5-n2-False")
+@pytest.mark.parametrize("standby", [True, False])
+@pytest.mark.parametrize("late", HOSTS)
+@pytest.mark.parametrize(("order", "apart_s"), [*product(ORDERS, [1, 5]), ("123", 2)])
+def test_idle_volumes_start_without_any_host(order, apart_s, late, standby):
+    async def body(writers, cluster):
+        await add_volumes(writers, "two", "three", standby=standby)
+        assert max(await power_all_off(cluster, order, apart_s)) < 2 * SIGNALS_S
+        await restart(writers, late)
+
+    simulate(body, compared=True)
+
+
+@pytest.mark.default_cases("n2-5")
+@pytest.mark.parametrize("apart_s", [5, 20, 120])
+@pytest.mark.parametrize("late", HOSTS)
+def test_a_leg_that_has_missed_a_write_is_never_used(late, apart_s):
+    """Half of the volumes are written after n1 has left. The others look the same to the hosts."""
+
+    async def body(writers, cluster):
+        await add_volumes(writers, "two", "two")
+        await power_off(cluster, "n1")
+        needs_late = set()
+        for name in writers.names[::2]:
+            assert await cluster.checker.write(cluster.attached_on(name), name, 0)
+            if late != "n1" and set(writers.hosts_of(name)) == {"n1", late}:
+                needs_late.add(name)
+        await power_all_off(cluster, "23", apart_s)
+        waiting = await start_without(writers, late)
+        assert needs_late == waiting.keys() if apart_s < SIGNALS_S else needs_late <= waiting.keys()
+        assert needs_late or late == "n1"
+        assert_named(waiting, late)
+        await verify_with(writers, [late])
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("is_stale", [False, True])
+def test_the_first_hosts_own_leg_is_trusted_unless_md_has_dropped_it(is_stale):
+    async def body(writers, cluster):
+        name = await writers.add("two")
+        (late,) = set(writers.hosts_of(name)) - {"n1"}
+        assert await cluster.checker.write("n1", name, 0)
+        begin_shutdown(cluster, "n1")
+        await asyncio.sleep(2)
+        cluster.world.kill_daemon("n1", down_s=3600)
+        (disk,) = cluster.world.hosts["n1"].media
+        disk.fails_writes = is_stale
+        assert await cluster.checker.write("n1", name, 0)
+        cluster.world.power_cut("n1")
+        disk.fails_writes = False
+        await asyncio.sleep(5)
+        await power_all_off(cluster, "23", 0)
+        waiting = await start_without(writers, late)
+        assert list(waiting) == [name] * is_stale
+        assert_named(waiting, late)
+        await verify_with(writers, [late])
+
+    simulate(body, compared=True)
+
+
+def test_a_leg_whose_resync_has_begun_must_complete_it():
+    async def body(writers, cluster):
+        name = await writers.add("two")
+        (host,) = set(writers.hosts_of(name)) - {"n1"}
+        await power_off(cluster, host)
+        assert departed_leg(cluster.state_of(name).segments[0])
+        cluster.world.plan = slow = SlowStep("n1", "md.add")
+        cluster.power_on(host)
+        await cluster.until("the resync begins", 30, lambda: slow.hits)
+        assert not departed_leg(cluster.state_of(name).segments[0])
+        await verify_with(writers, [])
+
+    simulate(body)
 
 
 # --- the cost for other shutdowns -----------------------------------------------------------

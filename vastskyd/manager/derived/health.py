@@ -51,7 +51,14 @@ from vastskyd.model.api.problems import ProblemKind
 from vastskyd.model.api.views import Problem
 from vastskyd.model.cluster.disks import SERVING, Disk, DiskState
 from vastskyd.model.cluster.pools import PoolCondition
-from vastskyd.model.cluster.records import AttachmentState, FailureDomain, LegState, Segment, Volume
+from vastskyd.model.cluster.records import (
+    Attachment,
+    AttachmentState,
+    FailureDomain,
+    LegState,
+    Segment,
+    Volume,
+)
 from vastskyd.model.cluster.smart import SmartHealth
 from vastskyd.model.ids import ExtentId, VolumeId
 from vastskyd.model.state.quorum import has_all_writes, stale_leg_note
@@ -90,6 +97,8 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
     if attachment is not None and attachment.state is AttachmentState.UNFENCED:
         why = f"its last head {attachment.head} is not fenced and may still write to it"
         return Health.UNKNOWN, why
+    if attachment is not None and _awaits_own_head(context, volume, attachment):
+        return Health.UNKNOWN, f"its head {attachment.head} is unreachable"
     if attachment is not None and attachment.state is not AttachmentState.FENCING:
         head = context.node_status[attachment.head]
         if not head.online:
@@ -134,6 +143,13 @@ def volume_health(context: PlanningContext, volume: Volume) -> tuple[Health, str
         worst, why = Health.UNAVAILABLE, f"{move}; {why}" if why else move
     repair = detached_repair.repair_note(context, volume)
     return worst, "; ".join(filter(None, (str(why), repair)))
+
+
+def _awaits_own_head(context: PlanningContext, volume: Volume, on: Attachment) -> bool:
+    """Returns whether the volume was stopped for a shutdown, from which its head is not back."""
+    is_stopped = on.state is AttachmentState.FENCING and on.origin == on.head
+    is_absent = not context.node_status[on.head].online
+    return is_stopped and is_absent and not awaits_start(context, volume)
 
 
 def _unfinished_move(context: PlanningContext, volume: Volume) -> str:

@@ -6,10 +6,11 @@ from typing import Any, Final
 
 import msgspec
 
-from vastskyd.model.cluster.records import VOLUME_FIELDS, Kept, Volume
+from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.uses import UseState
 from vastskyd.model.errors import ConflictError, VastskyError
 from vastskyd.model.record import Record, SparseRecord
+from vastskyd.model.volume_fields import VOLUME_FIELDS, Kept
 
 STORED: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.stored)
 INHERITED: Final = tuple(name for name, field in VOLUME_FIELDS.items() if field.inherited)

@@ -57,6 +57,9 @@ def follow_maintenance(context: PlanningContext) -> None:
         restarts = bool(plan.life and context.all_running_jobs(JobKind.MANAGE))
         if restarts and report and report.boot_id == plan.boot_id and report.life != plan.life:
             _put(context, node, plan := msgspec.structs.replace(plan, life=report.life))
+        # However long the power was off, the volumes wait briefly for the hosts that boot last.
+        if plan.joint.stops_volumes and not online and first_report_left_s(context, node.id):
+            continue
         if _has_expired(context, node, plan):
             end_maintenance(context, node, "its time limit has expired")
         elif plan.until_back and online and _has_returned(context, node, plan):
@@ -69,7 +72,7 @@ def follow_maintenance(context: PlanningContext) -> None:
         elif plan.until_back and report and online and not (plan.life or plan.shutting_down):
             known = msgspec.structs.replace(plan, boot_id=report.boot_id, life=report.life)
             _put(context, node, known)
-        elif not (online or plan.left or restarts or first_report_left_s(context, node.id)):
+        elif not (online or plan.left or restarts or _may_be_booting(context, node, plan)):
             _put(context, node, msgspec.structs.replace(plan, left=True))
         elif plan.stopped:
             continue
@@ -81,6 +84,11 @@ def follow_maintenance(context: PlanningContext) -> None:
         elif plan.forced and not plan.empty and context.is_dead(node.id):
             for job in context.running_jobs(JobKind.MAINTAIN, subject=node.id):
                 context.end_job(job, f"{node.id} is unreachable, and its rebuild is postponed")
+
+
+def _may_be_booting(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
+    """A host that has stopped with all others also starts with them, under the next manager."""
+    return plan.joint.stops_volumes or first_report_left_s(context, node.id) > 0
 
 
 def _has_expired(context: PlanningContext, node: Node, plan: Maintenance) -> bool:
