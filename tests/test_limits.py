@@ -57,7 +57,7 @@ from vastskyd.model.state.desired_state import (
     RecoveryMetadata,
     SegmentSpec,
 )
-from vastskyd.model.state.reliance import CLOSING_HEAD_S, RUNNING_HEAD_S
+from vastskyd.model.state.reliance import CLOSING_HEAD_S, JOINT_STOP_S, RUNNING_HEAD_S, SIGNALS_S
 from vastskyd.model.times import format_duration
 from vastskyd.model.units import GIB, format_size
 from vastskyd.node import bootstrap
@@ -142,6 +142,8 @@ EXPECTED = {
     "a shutdown waits for other hosts to take over": format_duration(FINISH_MAX_S),
     "a shutdown waits for the host's own programs": format_duration(CLOSE_MAX_S),
     "a shutdown waits for a head that is shutting down too": format_duration(CLOSING_HEAD_S),
+    "two hosts that shut down wait for the others' signals": format_duration(SIGNALS_S),
+    "a shutdown of all hosts waits for the volumes to be detached": format_duration(JOINT_STOP_S),
     "a shutdown waits for a running head": format_duration(RUNNING_HEAD_S),
     "its volumes fail over": f"{format_duration(TIMES.failover_delay_s)} later",
     "its volumes fail over if only vastskyd has exited": format_duration(RESTART_S),
