@@ -193,6 +193,26 @@ async def test_a_suspended_leg_still_queues(world: World, end: str) -> None:
     assert not (await device_of(world, LEG.dm_name())).suspended
 
 
+async def test_a_parked_leg_frees_its_path_and_still_queues(world: World) -> None:
+    (path,) = await world.make_legs(1, SIZE)
+    dm = world.kernel.dm
+    leg = await dm.ensure_leg(LEG, (path,), SIZE)
+    await dm.hold_leg(LEG)
+    write = asyncio.ensure_future(world.write(leg, 0, BLOCK))
+    assert await held(write)
+    for _ in range(2):
+        await dm.park_leg(LEG)
+        await dm.suspend_leg(LEG)
+    shown, status = await device_of(world, LEG.dm_name()), await dm.leg_status(LEG)
+    assert (shown.slaves, shown.suspended) == ((), True)
+    assert (status.paths, status.queues_io) == ((), True)
+    assert await held(write)
+    await dm.replace_with_error(LEG.dm_name())
+    await asyncio.wait([write], timeout=10)
+    assert isinstance(write.exception(), OSError)
+    assert await world.read(path, 0, len(BLOCK)) != BLOCK
+
+
 async def test_unchanged_paths_keep_io_queued(world: World) -> None:
     (bad,) = await world.make_legs(1, SIZE)
     dm = world.kernel.dm

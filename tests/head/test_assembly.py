@@ -26,6 +26,7 @@ from vastskyd.head.planning.actions import (
     EndWriters,
     FailLegIo,
     FailMember,
+    HoldLegIo,
     MakeWritable,
     MapVolume,
     RemoveMember,
@@ -47,6 +48,7 @@ from vastskyd.model.cluster.records import LegState
 from vastskyd.model.device_names import LegName, PathName, volume_dm_name
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.reported_state import LegCondition, VolumeCondition
+from vastskyd.ports.devicemapper import AtRisk
 from vastskyd.ports.transport import LegPath
 
 # --- the quorum rule --------------------------------------------------------------------------
@@ -249,9 +251,11 @@ def test_a_stack_of_an_older_epoch_is_taken_down_before_anything_else() -> None:
     plan = stack.plan()
     assert [type(action) for action in plan.actions] == [
         DisconnectInitiators,
-        FailLegIo,
-        FailLegIo,
+        HoldLegIo,
+        HoldLegIo,
         EndWriters,
+        FailLegIo,
+        FailLegIo,
         UnmapVolume,
     ]
     assert plan.status is not None
@@ -259,15 +263,14 @@ def test_a_stack_of_an_older_epoch_is_taken_down_before_anything_else() -> None:
 
 
 def test_writers_are_killed_before_queued_io_fails() -> None:
-    """Legs that work fail first, so that md does not go on with them alone. When queued I/O fails,
+    """All legs are held first, so that md cannot continue with some of them. When queued I/O fails,
     md reports these writes as done, and no program may learn of that."""
     stack = Stack((IN, IN), dead=(0,))
     actions = plan_teardown(VOLUME, stack.observed(), {}, force=True)
-    broken = [action.name.extent for action in actions if isinstance(action, FailLegIo)]
-    assert broken == [extent(1), extent(0)]
     assert [type(action) for action in actions] == [
-        DisconnectInitiators, FailLegIo, EndWriters, FailLegIo, UnmapVolume
+        DisconnectInitiators, HoldLegIo, HoldLegIo, EndWriters, FailLegIo, FailLegIo, UnmapVolume
     ]  # fmt: skip
+    assert actions[3].at_risk is AtRisk.WRITES
     assert actions[-1] == UnmapVolume(volume_dm_name("v"), True)
 
 

@@ -227,7 +227,7 @@ def test_the_journal_stops_last() -> None:
 def test_a_detach_does_not_write_the_journal_without_a_quorum() -> None:
     stalled = running(replace(STARTING, dead=(0,)))
     kinds = stalled.kinds(structs.replace(stalled.spec(), attached=False))
-    assert kinds == [*[HoldLegIo] * 4, *[FailLegIo] * 5, FailParityIo, StopArray]
+    assert kinds == [*[HoldLegIo] * 5, *[FailLegIo] * 5, FailParityIo, StopArray]
 
 
 def test_a_released_array_and_its_journal_are_stopped() -> None:

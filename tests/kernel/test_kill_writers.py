@@ -1,100 +1,336 @@
-"""Checks that programs that write to a device are found in /proc and killed, but not readers."""
+"""Lists the ways in which a write can reach a device, and checks what fencing does about each.
 
-import contextlib
+A loop device stands in for the volume. The processes are in a private PID namespace.
+"""
+
 import os
-import signal
-import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.kernel.loops import loop_device, nobody_looks_for_one
-from tests.requirements import CAP_SYS_ADMIN, require_capability
-from tests.waiting import HANG_LIMIT_S
-from vastskyd.kernel import kill_writers
+from tests.requirements import require_program
+from tests.transports.served.namespace import namespace
+from tests.waiting import block_until
+from vastskyd.kernel.file_location import locate
+from vastskyd.kernel.stacks import servers
+from vastskyd.kernel.stacks.stack import Stack
 from vastskyd.model.units import MIB
 
-_WRITE = "fd = os.open(path, os.O_WRONLY)"
-_READ = "fd = os.open(path, os.O_RDONLY)"
-# The file stays mapped after its descriptors are closed.
-_MAP = "kept = mmap.mmap(os.open(path, os.O_RDWR), 4096); os.closerange(3, 256)"
+FENCE = """
+import sys
+from vastskyd.kernel.kill_writers import end_writers
+from vastskyd.model.errors import UnstoppableError
+from vastskyd.ports.devicemapper import AtRisk
+try:
+    print("killed", len(end_writers(sys.argv[1], AtRisk[sys.argv[2]])))
+except UnstoppableError as error:
+    print("refused:", error.users)
+"""
+# It evaluates each line that it receives.
+PROGRAM = """
+import ctypes, mmap, os, socket, struct, sys, threading
+libc = ctypes.CDLL(None, use_errno=True)
+path = sys.argv[1]
+
+def serve():
+    print("ready", flush=True)
+    for line in sys.stdin:
+        try:
+            print(eval(line), flush=True)
+        except OSError as error:
+            print(error.strerror, flush=True)
+
+def in_thread(first):
+    threading.Thread(target=lambda: (first(), serve())).start()
+
+def register(descriptor):
+    ring = libc.syscall(425, 1, ctypes.create_string_buffer(120))  # io_uring_setup
+    assert libc.syscall(427, ring, 2, struct.pack("i", descriptor), 1) == 0  # register files
+"""
+WRITE = "fd = os.open(path, os.O_WRONLY); serve()"
+READ = "fd = os.open(path, os.O_RDONLY); serve()"
+MAP = "kept = mmap.mmap(os.open(path, os.O_RDWR), 4096); os.closerange(3, 256); serve()"
+# 0x400 is CLONE_FILES.
+OWN_TABLE = "in_thread(lambda: (libc.unshare(0x400), os.open(path, os.O_WRONLY)))"
+LEADER_EXITS = "os.open(path, os.O_WRONLY); in_thread(list); libc.pthread_exit(None)"
+REGISTER = "register(fd := os.open(path, os.O_WRONLY)); os.close(fd); serve()"
+IN_TRANSIT = (
+    "pair = socket.socketpair(); fd = os.open(path, os.O_RDWR | os.O_EXCL);"
+    " socket.send_fds(pair[0], [b'x'], [fd]); os.close(fd); serve()"
+)
+
+FILL = "mkdir volume/upper volume/work; head -c 4096 /dev/zero | tee volume/file >volume/upper/file"
+EXT4 = f"mkfs.ext4 -q $D; mount $D volume; {FILL}"
+BTRFS = f"mkfs.btrfs -q $D; mount $D volume; {FILL}"
+XFS = f"mkfs.xfs -q $D; mount $D volume; {FILL}"
+OVERLAY = "mount -t overlay -o lowerdir=/mnt/lower,upperdir={0}/upper,workdir={0}/work none {1}"
+ABOVE = OVERLAY.format("/mnt/volume", "top")
+IMAGE = "mkfs.ext4 -q {0}/image 8M; mount -o loop {0}/image {1}; touch {1}/file"
+VOLUME, TOP = "/mnt/volume/file", "/mnt/top/file"
+
+
+class Site:
+    def __init__(self, space, device):
+        self.space, self.device = space, device
+
+    def sh(self, script):
+        for program, package in (("mkfs.btrfs", "btrfs-progs"), ("mkfs.xfs", "xfsprogs")):
+            if program in script:
+                require_program(program, package)
+        with nobody_looks_for_one():
+            return self.space.sh(f"D={self.device}; cd /mnt; {script}")
+
+    def start(self, does, path, wrapper=()):
+        path = path.replace("$D", self.device)
+        process = self.space.start(*wrapper, sys.executable, "-S", "-c", PROGRAM + does, path)
+        assert process.stdout.readline() == "ready\n"
+        return process
+
+    def fence(self, at_risk="FLUSHES"):
+        """The process cannot exit while it waits for a file system's shutdown."""
+        with nobody_looks_for_one():
+            words = (sys.executable, "-u", "-c", FENCE, Path(self.device).name, at_risk)
+            return self.space.start(*words).stdout.readline().strip()
+
+
+def ask(process, expression="'alive'"):
+    """Returns the answer, which is empty if the process is dead."""
+    try:
+        os.write(process.stdin.fileno(), f"{expression}\n".encode())
+    except BrokenPipeError:
+        return ""
+    return process.stdout.readline().strip()
 
 
 @contextmanager
-def program(path: Path, does: str) -> Iterator["subprocess.Popen[str]"]:
-    code = f"import mmap, os; path = {str(path)!r}; {does}; print(1, flush=True); input()"
-    child = subprocess.Popen(
-        [sys.executable, "-c", code],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,  # in a chroot, /dev/null can be on the same file system
-        text=True,
-    )
-    assert child.stdout is not None
-    child.stdout.readline()
-    try:
-        yield child
-    finally:
-        child.kill()
-        child.communicate()
+def new_site(folder):
+    with loop_device(folder, 320 * MIB) as device, namespace() as space:
+        space.sh("mount -t tmpfs none /mnt; cd /mnt; mkdir volume top lower middle other")
+        yield Site(space, device)
 
 
-def device_under(path: Path) -> frozenset[str]:
-    """Returns the "major:minor" of a file's mount and of its file system, which may differ."""
-    fd = os.open(path, os.O_RDONLY)
-    try:
-        mount_id = _field(Path(f"/proc/self/fdinfo/{fd}").read_text(), "mnt_id:")
-    finally:
-        os.close(fd)
-    mounts = [line.split() for line in Path("/proc/self/mountinfo").read_text().splitlines()]
-    (number,) = [fields[2] for fields in mounts if fields[0] == mount_id]
-    device = path.stat().st_dev
-    return frozenset({number, f"{os.major(device)}:{os.minor(device)}"})
+@pytest.fixture
+def site(tmp_path):
+    with new_site(tmp_path) as made:
+        yield made
 
 
-def _field(text: str, name: str) -> str:
-    return next(line.split()[1] for line in text.splitlines() if line.startswith(name))
+# The set-up, what the program does with which path, and what happens after that.
+WAYS = {
+    "device": ("true", WRITE, "$D", ""),
+    "mapped device": ("true", MAP, "$D", ""),
+    "renamed device": ("cp -a $D node", WRITE, "/mnt/node", ""),
+    "file": (EXT4, WRITE, VOLUME, ""),
+    "mapped file": (EXT4, MAP, VOLUME, ""),
+    "deleted file": (EXT4, WRITE, VOLUME, "rm volume/file"),
+    "thread with its own descriptors": (EXT4, OWN_TABLE, VOLUME, ""),
+    "thread of an exited leader": (EXT4, LEADER_EXITS, VOLUME, ""),
+    "bind mount": (f"{EXT4}; mount --bind volume/upper top", WRITE, TOP, ""),
+    "covered mount": (EXT4, WRITE, VOLUME, "mount -t tmpfs none volume"),
+    "lazy unmount": (EXT4, WRITE, VOLUME, "umount --lazy volume"),
+    "overlay": (f"{EXT4}; {ABOVE}", WRITE, TOP, ""),
+    "mapped overlay": (f"{EXT4}; {ABOVE}", MAP, TOP, ""),
+    "overlay by a link": (
+        f"{EXT4}; ln -s volume link; {OVERLAY.format('/mnt/link', 'top')}", WRITE, TOP, ""
+    ),
+    "relative overlay": (
+        f"{EXT4}; cd volume; mkdir merged; {OVERLAY.format('.', 'merged')}",
+        WRITE, "/mnt/volume/merged/file", "",
+    ),
+    "loop": (f"{EXT4}; {IMAGE.format('volume', 'top')}", WRITE, TOP, ""),
+    "loop of a deleted file": (
+        f"{EXT4}; {IMAGE.format('volume', 'top')}", WRITE, TOP, "rm volume/image; umount -l volume"
+    ),
+    "loop of the device": ("mkfs.ext4 -q $D; mount -o loop $D top; touch top/file", WRITE, TOP, ""),
+    "loop on an overlay": (
+        f"{EXT4}; {OVERLAY.format('/mnt/volume', 'middle')}; {IMAGE.format('middle', 'top')}",
+        WRITE, TOP, "",
+    ),
+    "xfs": (XFS, WRITE, VOLUME, ""),
+    "loop on xfs": (f"{XFS}; {IMAGE.format('volume', 'top')}", WRITE, TOP, ""),
+    "btrfs": (BTRFS, WRITE, VOLUME, ""),
+    "overlay on btrfs": (f"{BTRFS}; {ABOVE}", WRITE, TOP, ""),
+    "loop in a subvolume": (
+        f"{BTRFS}; btrfs subvolume create volume/sub; {IMAGE.format('volume/sub', 'top')}",
+        WRITE, TOP, "",
+    ),
+}  # fmt: skip
 
 
-def is_found(pid: int, numbers: frozenset[str]) -> bool:
-    return kill_writers.writes(pid, kill_writers.Mounts(numbers), numbers)
+# The default stages lack the programs of other file systems.
+LONG = [pytest.mark.long]
 
 
-@pytest.mark.parametrize(("does", "writes"), [(_WRITE, True), (_MAP, True), (_READ, False)])
-def test_writers_of_a_file_on_the_device(tmp_path: Path, does: str, writes: bool) -> None:
-    path = tmp_path / "file"
-    path.write_bytes(bytes(4096))
-    with program(path, does) as child:
-        assert is_found(child.pid, device_under(path)) == writes
-        assert not is_found(child.pid, frozenset({"4095:1"}))
+def cases(table):
+    slow = {name for name, row in table.items() if row[0].startswith((XFS, BTRFS))}
+    return [pytest.param(name, marks=LONG if name in slow else []) for name in table]
 
 
-@pytest.mark.parametrize(("does", "ended"), [(_WRITE, True), (_MAP, True), (_READ, False)])
-def test_writers_of_the_device_itself(tmp_path: Path, does: str, ended: bool) -> None:
-    with loop_device(tmp_path, MIB) as device, program(Path(device), does) as child:
-        with nobody_looks_for_one():
-            said = kill_writers.end_writers(Path(device).name)
-        assert [f"(pid {child.pid})" in each for each in said] == ([True] if ended else [])
-        if ended:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                child.wait(HANG_LIMIT_S)
-        assert child.poll() == (-signal.SIGKILL if ended else None)
+@pytest.mark.parametrize("way", cases(WAYS))
+def test_writers_are_killed(site, way):
+    set_up, does, path, afterwards = WAYS[way]
+    site.sh(f"{set_up}; head -c 4096 /dev/zero >/mnt/other/file")
+    writer, bystander = site.start(does, path), site.start(does, "/mnt/other/file")
+    site.sh(afterwards or "true")
+    assert site.fence() == "killed 1"
+    assert (ask(writer), ask(bystander)) == ("", "alive")
 
 
-@pytest.mark.parametrize(("flags", "writes"), [("O_WRONLY", True), ("O_RDONLY", False)])
-def test_writers_of_a_detached_mount(tmp_path: Path, flags: str, writes: bool) -> None:
-    """A fenced head detaches the mount of a served volume while it searches for the writers."""
-    require_capability(CAP_SYS_ADMIN, "create namespaces")
-    does = (
-        "import ctypes; assert not ctypes.CDLL(None).unshare(0x20000); "  # CLONE_NEWNS
-        "assert not os.system(f'mount --make-rprivate / && mount -t tmpfs none {path}'); "
-        f"os.dup2(os.open(path + '/file', os.O_CREAT | os.{flags}), 9); "
-        "assert not os.system(f'umount --lazy {path}')"
-    )
-    with program(tmp_path, does) as child:
-        device = os.stat(f"/proc/{child.pid}/fd/9").st_dev
-        assert is_found(child.pid, frozenset({f"{os.major(device)}:{os.minor(device)}"})) == writes
-        assert not is_found(child.pid, frozenset({"4095:1"}))
+def test_a_container_is_found_in_its_own_namespace(site):
+    site.sh("mkfs.ext4 -q $D")
+    enter = f'D={site.device}; cd /mnt; mount $D volume; {FILL}; {ABOVE}; exec "$0" "$@"'
+    writer = site.start(WRITE, TOP, wrapper=("unshare", "--mount", "sh", "-ec", enter))
+    assert site.fence() == "killed 1"
+    assert not ask(writer)
+
+
+def test_other_file_systems_are_left_alone(site, tmp_path_factory):
+    """One of them is of the same size, and one is mounted on a directory of the volume."""
+    with loop_device(tmp_path_factory.mktemp("twin"), 320 * MIB) as twin:
+        site.sh(f"""{EXT4}; mount -t tmpfs none volume/work; touch volume/work/file
+            mkfs.ext4 -q {twin}; mount {twin} other; mkdir other/upper other/work
+            {OVERLAY.format("/mnt/other", "top")}; touch top/file other/file
+            {IMAGE.format("other", "middle")}""")
+        paths = (TOP, "/mnt/other/file", "/mnt/middle/file", "/mnt/volume/work/file")
+        others = [site.start(WRITE, path) for path in paths]
+        others.append(site.start("os.memfd_create('kept'); serve()", ""))
+        assert site.fence() == "killed 0"
+        assert [ask(each) for each in others] == ["alive"] * len(others)
+        assert ask(others[0], "os.fsync(fd)") == "None"
+
+
+@pytest.mark.parametrize("set_up", [EXT4, pytest.param(XFS, marks=LONG)], ids=["ext4", "xfs"])
+def test_an_idle_reader_is_spared_and_cannot_sync(site, set_up):
+    site.sh(set_up)
+    reader = site.start(READ, VOLUME)
+    assert site.fence() == "killed 0"
+    assert ask(reader, "os.fsync(fd)") == "Input/output error"
+
+
+@pytest.mark.parametrize(
+    ("set_up", "afterwards"),
+    [(EXT4, "umount --lazy volume"), pytest.param(BTRFS, "true", marks=LONG)],
+    ids=["unreachable", "btrfs"],
+)
+def test_readers_are_killed_if_the_file_system_cannot_be_shut_down(site, set_up, afterwards):
+    site.sh(set_up)
+    reader = site.start(READ, VOLUME)
+    site.sh(afterwards)
+    assert site.fence() == "killed 1"
+    assert not ask(reader)
+
+
+@pytest.mark.parametrize("at_risk", ["NOTHING", "WRITES"])
+def test_only_writers_are_killed_if_no_write_is_at_risk(site, at_risk):
+    site.sh(f"{EXT4}; {ABOVE}")
+    reader, writer = site.start(READ, VOLUME), site.start(WRITE, TOP)
+    site.sh("sync -f volume; mount -t tmpfs none volume/work")
+    assert site.fence(at_risk) == "killed 1"
+    assert (ask(reader, "os.fsync(fd)"), ask(writer)) == ("None", "")
+
+
+@contextmanager
+def blockable_site(tmp_path):
+    """Yields a site with ext4, and a function that blocks the writes to its device."""
+    with new_site(tmp_path) as outer, ExitStack() as cleanup:
+        outer.sh("mkfs.ext4 -q $D; mount $D other; truncate -s 32M other/image")
+        site = Site(outer.space, outer.sh("losetup --find --show other/image").strip())
+        cleanup.callback(site.sh, "losetup --detach $D")
+        site.sh(f"{EXT4}; sync -f volume")
+
+        def block():
+            site.sh("fsfreeze --freeze other")
+            cleanup.callback(site.sh, "fsfreeze --unfreeze other")
+
+        yield site, block
+
+
+def has_writes(site):
+    return Path(f"/sys/block/{Path(site.device).name}/inflight").read_text().split()[1] != "0"
+
+
+def test_a_reader_that_waits_in_fsync_is_killed(tmp_path):
+    with blockable_site(tmp_path) as (site, block):
+        reader = site.start(READ, VOLUME)
+        site.sh("echo new | dd of=volume/file conv=notrunc")
+        block()
+        os.write(reader.stdin.fileno(), b"os.fdatasync(fd)\n")
+        block_until(lambda: has_writes(site), "the sync waits")
+        assert site.fence("WRITES") == "killed 1"
+
+
+def test_an_unmount_in_progress_is_no_unknown_user(tmp_path):
+    with blockable_site(tmp_path) as (site, block):
+        site.sh("echo new >volume/file")
+        block()
+        site.space.start("umount", "/mnt/volume")
+        block_until(lambda: has_writes(site), "the unmount waits")
+        assert site.fence("WRITES") == "killed 0"
+
+
+# Like WAYS, with the words of the refusal.
+DOUBTS = {
+    "descriptor in a socket": ("true", IN_TRANSIT, "$D", "", "an unknown user of /dev/loop"),
+    "file in an io_uring": (EXT4, REGISTER, VOLUME, "rm volume/file", "with io_uring"),
+    "unmounted overlay": (f"{EXT4}; {ABOVE}", WRITE, TOP, "umount -l top", "storage is unknown"),
+    "moved upper directory": (
+        f"{EXT4}; {ABOVE}", WRITE, TOP, "mount --move volume middle", f"writes to {TOP}"
+    ),
+    "hidden upper directory": (
+        f"{EXT4}; {ABOVE}", MAP, TOP, "umount --lazy volume", f"writes to {TOP}"
+    ),
+    "unmounted btrfs": (BTRFS, WRITE, VOLUME, "umount --lazy volume", "storage is unknown"),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("way", cases(DOUBTS))
+def test_a_doubt_is_reported_until_its_program_has_ended(site, way):
+    set_up, does, path, afterwards, words = DOUBTS[way]
+    site.sh(set_up)
+    writer = site.start(does, path)
+    site.sh(afterwards or "true")
+    answer = site.fence()
+    assert answer.startswith("refused:")
+    assert words in answer
+    assert ask(writer) == "alive"
+    ask(writer, "os._exit(0)")
+    block_until(lambda: site.fence() == "killed 0", "the doubt is gone")
+
+
+@pytest.mark.long
+def test_a_covered_btrfs_is_reported_until_it_is_uncovered(site):
+    site.sh(BTRFS)
+    writer = site.start(WRITE, VOLUME)
+    site.sh("mount -t tmpfs none volume")
+    assert site.fence() == f"refused: a Btrfs whose mounts are hidden, on {site.device}"
+    site.sh("umount volume")
+    assert site.fence() == "killed 1"
+    assert not ask(writer)
+
+
+def put(path, text):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+
+
+def test_the_kernels_servers_are_named(tmp_path, monkeypatch):
+    """The guest tests use real ones."""
+    for name in ("_LIO", "_NVMET", "_KSMBD"):
+        monkeypatch.setattr(servers, name, tmp_path / name)
+    # In a container, init may have another /dev.
+    monkeypatch.setattr(servers, "resolve", lambda path: locate(Path(path)))
+    monkeypatch.setattr(Stack, "may_have", lambda stack, path: stack.has(locate(Path(path))))
+    with loop_device(tmp_path, MIB) as device:
+        number = os.stat(device).st_rdev
+        major, minor = os.major(number), os.minor(number)
+        for store in ("iblock_1/lun", "iblock_8885/volume-0123"):
+            put(tmp_path / "_LIO" / store / "info", f"Major: {major} Minor: {minor}  CLAIMED")
+        put(tmp_path / "_LIO/iblock_1/other/info", "Major: 4095 Minor: 1  CLAIMED")
+        put(tmp_path / "_NVMET/nqn.own/namespaces/1/device_path", device)
+        put(tmp_path / "_KSMBD", "2 running 445 0")
+        found = servers.servers(Stack([Path(device).name]))
+    assert {each.device for each in found} == {f"{major}:{minor}"}
+    assert [each.name for each in found] == ["the LIO backstore lun", "", "the NVMe target nqn.own"]

@@ -10,7 +10,7 @@ from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
 from vastskyd.kernel import device_users, kill_writers, mounts
 from vastskyd.kernel.devicemapper import freeze
-from vastskyd.kernel.shutdown import stack_users
+from vastskyd.kernel.shutdown import dismantling
 from vastskyd.model.units import MIB
 
 
@@ -83,8 +83,8 @@ def test_users_of_btrfs_are_found(container, devices, monkeypatch):
         writers.append(container.start("sh", "-c", f"exec 3>{point}/file; echo; read line"))
         writers[-1].stdout.readline()
     name = Path(devices[1]).name
-    assert len(stack_users.programs((devices[1],))) == 1
-    assert [each[-1] for each in stack_users.release_commands((devices[1],))] == ["/mnt/b"]
+    assert len(dismantling.programs((devices[1],))) == 1
+    assert [each[-1] for each in dismantling.release_commands((devices[1],))] == ["/mnt/b"]
     with nobody_looks_for_one():
         assert len(kill_writers.end_writers(name)) == 1
     assert writers[1].stdout.read() == ""

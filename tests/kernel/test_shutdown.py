@@ -6,8 +6,8 @@ import pytest
 
 from vastskyd.kernel.file_location import locate
 from vastskyd.kernel.mounts import read_mounts
-from vastskyd.kernel.shutdown.stack_users import on_or_below
 from vastskyd.kernel.shutdown.systemd import phase_of
+from vastskyd.kernel.stacks.stack import on_or_below
 from vastskyd.ports.shutdown import ShutdownPhase
 
 QUEUED = """\

@@ -41,6 +41,7 @@ from vastskyd.model.cluster.records import (
 from vastskyd.model.errors import ConflictError
 from vastskyd.model.ids import NodeId
 from vastskyd.model.units import GIB, MIB
+from vastskyd.ports.devicemapper import AtRisk
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
 
@@ -298,7 +299,11 @@ async def test_unreachable_leg_is_awaited_when_the_other_has_lost_its_cache(
 
 def test_forced_removal_kills_writers_before_a_flush_can_fail() -> None:
     """md would acknowledge that flush."""
-    run(lambda rig: check_writers_are_killed_first(rig.cluster, HEAD))
+
+    async def body(rig) -> None:
+        assert await check_writers_are_killed_first(rig.cluster, HEAD) is AtRisk.FLUSHES
+
+    run(body)
 
 
 @shapes.simulated(lambda: SimCluster(1, ALONE, copies_apart=FailureDomain.DISK))
@@ -306,7 +311,7 @@ async def test_forced_removal_on_a_single_host_kills_writers_first(cluster: SimC
     """Its disks keep their caches enabled, although the volume is write-through."""
     await cluster.do(new_volume(copies=2))
     await cluster.attach(head="n1")
-    await check_writers_are_killed_first(cluster, "n1")
+    assert await check_writers_are_killed_first(cluster, "n1") is AtRisk.FLUSHES
 
 
 @pytest.mark.parametrize("then", ["reboot", "detach"])

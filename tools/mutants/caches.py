@@ -119,7 +119,7 @@ MUTANTS = (
         "teardown-fails-flushes",
         "a fenced head acknowledges a flush that reached no disk",
         "vastskyd/head/planning/teardown.py",
-        ("any(map(observed.is_cached, legs)) or ", ""),
+        ("any(map(may_be_cached, legs)) or ", ""),
         "forced_removal_kills_writers_before_a_flush_can_fail",
     ),
     _simulated(

@@ -10,11 +10,9 @@ _WISHES = "vastskyd/storage/extent_metadata.py"
 _MOVING = "vastskyd/manager/rules/attachment/attach.py"
 _PLAN = "vastskyd/manager/rules/reconcile.py"
 _LAYOUT = "vastskyd/head/planning/assembly.py"
-_TEARDOWN = "vastskyd/head/planning/teardown.py"
 _ORDERS = "vastskyd/manager/derived/desired_state.py"
 _HEAD = "vastskyd/head/service.py"
 _ACTIONS = "vastskyd/head/planning/actions.py"
-_WRITERS = "vastskyd/kernel/kill_writers.py"
 _MANAGER = "vastskyd/manager/service.py"
 _COMMANDS = "vastskyd/transports/nbd/qmp_commands.py"
 
@@ -23,7 +21,6 @@ _MOVES = "tests/manager/test_attachment.py"
 _RECOVERING = "tests/manager/test_rebuild.py"
 _AT_HEAD = "tests/head/test_assembly.py"
 _TURNS = "tests/manager/test_reconcile.py"
-_IN_PROC = "tests/kernel/test_kill_writers.py"
 _FAILOVER = "tests/sim/test_failover.py"
 _FENCED = "tests/sim/test_head_service.py"
 
@@ -229,81 +226,6 @@ MUTANTS = (
         _HEAD,
         ("            if volume not in wanted:\n", "            if volume in self._acts:\n"),
         f"{_FENCED}::test_a_fenced_head_takes_its_stack_down",
-    ),
-    mutant(
-        "fence-writers-live",
-        "queued I/O is failed while its writers still run",
-        _TEARDOWN,
-        (
-            "    released += [EndWriters(seen.dm_name)] if seen is not None else []\n",
-            "",
-        ),
-        f"{_AT_HEAD}::test_writers_are_killed_before_queued_io_fails",
-    ),
-    mutant(
-        "fence-writers-end-late",
-        "all legs are failed before the writers are killed",
-        _TEARDOWN,
-        ("for leg in used if observed.works(leg)]", "for leg in used]"),
-        f"{_AT_HEAD}::test_writers_are_killed_before_queued_io_fails",
-    ),
-    mutant(
-        "fence-what-is-held-first",
-        "queueing legs are failed first, so md continues on the working ones",
-        "vastskyd/head/planning/observed.py",
-        (
-            "return not self._alive.isdisjoint(set(leg.paths) - leg.failed)",
-            "return self._alive.isdisjoint(set(leg.paths) - leg.failed)",
-        ),
-        f"{_AT_HEAD}::test_writers_are_killed_before_queued_io_fails",
-    ),
-    mutant(
-        "fence-writers-not-looked-for",
-        "the step that kills writers has no effect",
-        _ACTIONS,
-        ("killed = await kernel.dm.end_writers(self.dm_name)", "killed = ()"),
-        f"{_FENCED}::test_writers_of_a_fenced_volume_get_no_acknowledgement",
-    ),
-    mutant(
-        "fence-writers-not-killed",
-        "writers are found but not killed",
-        _WRITERS,
-        ("os.kill(pid, signal.SIGKILL)", "os.kill(pid, 0)"),
-        f"{_IN_PROC}::test_writers_of_the_device_itself",
-    ),
-    mutant(
-        "fence-writers-of-files",
-        "programs with a file on the volume open are not found",
-        _WRITERS,
-        ("if is_on_device or (is_on_device is None", "if (is_on_device is None"),
-        f"{_IN_PROC}::test_writers_of_a_file_on_the_device",
-    ),
-    mutant(
-        "fence-writers-that-mapped",
-        "programs that write by a mapping are not found",
-        _WRITERS,
-        (
-            "mounts.ids(process), numbers) or _has_mapping(process, numbers)",
-            "mounts.ids(process), numbers)",
-        ),
-        f"{_IN_PROC}::test_writers_of_a_file_on_the_device",
-    ),
-    mutant(
-        "fence-writers-that-mapped-the-device",
-        "programs that have the device itself mapped are not found",
-        _WRITERS,
-        ("if len(fields) > 5 and _is_device(", "if len(fields) > 6 and _is_device("),
-        f"{_IN_PROC}::test_writers_of_the_device_itself",
-    ),
-    mutant(
-        "fence-writers-of-the-device",
-        "programs that have the device itself open are not found",
-        _WRITERS,
-        (
-            'return _is_device(process / "fd" / name, numbers)',
-            'return _is_device(process / "no" / name, numbers)',
-        ),
-        f"{_IN_PROC}::test_writers_of_the_device_itself",
     ),
     mutant(
         "fence-volume-not-broken-off",

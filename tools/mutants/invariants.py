@@ -22,7 +22,7 @@ MUTANTS = (
         "invariant-clients-are-cut-first",
         "a fenced head fails I/O while the clients of a mounted volume can reach it",
         f"{_PLANNING}/teardown.py",
-        ("[DisconnectInitiators(volume)] if seen is not None else []", "[]"),
+        ("released.append(DisconnectInitiators(volume))", "pass"),
         "tests/sim/test_served_failures.py::test_no_io_fails_while_a_volume_is_served",
     ),
     mutant(

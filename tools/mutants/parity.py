@@ -74,7 +74,7 @@ MUTANTS = (
         "parity-teardown-holds-first",
         "a forced teardown fails legs while others can still record that",
         "vastskyd/head/planning/teardown.py",
-        ("    if observed.parity_arrays(volume) or ", "    if "),
+        ("[HoldLegIo(leg.name) for leg in used", "[FailLegIo(leg.name) for leg in used"),
         "tests/head/test_parity.py::test_a_forced_teardown_holds_all_legs_before_it_fails_any",
     ),
     mutant(

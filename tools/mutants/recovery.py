@@ -81,7 +81,7 @@ MUTANTS = (
         "recovery-answers-initiators",
         "a fenced head acknowledges writes to its iSCSI clients",
         "vastskyd/head/planning/teardown.py",
-        ("[DisconnectInitiators(volume)] if seen is not None else []", "[]"),
+        ("released.append(DisconnectInitiators(volume))", "pass"),
         "tests/sim/test_served_volumes.py"
         "::test_a_fenced_head_disconnects_its_clients_before_their_writes_complete",
     ),

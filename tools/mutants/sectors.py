@@ -112,7 +112,7 @@ MUTANTS = (
         "sectors-logged-by-a-fence",
         "a fence during a rebuild records healthy sectors as bad",
         "vastskyd/head/planning/teardown.py",
-        (" or rebuilds:", ":"),
+        ("[HoldLegIo(leg.name) for leg in used", "[FailLegIo(leg.name) for leg in used"),
         _LOST + "a_teardown_records_no_bad_blocks[True]",
     ),
     mutant(

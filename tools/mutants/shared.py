@@ -18,7 +18,7 @@ MUTANTS = (
         "fenced-head-answers",
         "a fenced head fails its I/O while its export servers still answer",
         "vastskyd/head/planning/teardown.py",
-        ("released = [EndWriters(seen.dm_name)]", "released = []"),
+        ("[HoldLegIo(leg.name) for leg in used", "[FailLegIo(leg.name) for leg in used"),
         f"{_FAULTS}fenced_head_kills_its_servers_before_any_io_fails",
     ),
     _shared(

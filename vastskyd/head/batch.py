@@ -1,12 +1,42 @@
-"""Describes the actions that are running for a volume, and their effect on its status."""
+"""Describes the actions that are running on a head, and their effect on a volume's status."""
 
 import asyncio
+import logging
+from collections.abc import Awaitable, Callable
 
 import msgspec
 
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.model.device_names import LegName
 from vastskyd.model.errors import VastskyError
+from vastskyd.ports.unexpected_errors import as_vastsky_error
+
+log = logging.getLogger(__name__)
+
+
+class Background:
+    """Runs the actions that belong to no volume's batch, one at a time for each subject. `changed`
+    is called when one has succeeded."""
+
+    def __init__(self, changed: Callable[[], None]) -> None:
+        self._changed = changed
+        self.tasks: dict[str, asyncio.Task[None]] = {}
+
+    def start(self, what: str, act: Callable[[], Awaitable[None]]) -> None:
+        running = self.tasks.get(what)
+        if running is None or running.done():
+            self.tasks[what] = asyncio.create_task(self._tried(what, act), name=what)
+
+    def forget_finished(self) -> None:
+        self.tasks = {what: task for what, task in self.tasks.items() if not task.done()}
+
+    async def _tried(self, what: str, act: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await act()
+        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
+            log.warning("%s: %s", what, as_vastsky_error(what, raised).message)
+        else:
+            self._changed()
 
 
 class Batch(msgspec.Struct, frozen=True):

@@ -7,7 +7,7 @@ be stopped only after the network, so it is stopped here.
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Container, Iterable
 from contextlib import suppress
 
 from vastskyd.head.reliance import public_uuids
@@ -55,9 +55,13 @@ async def open_volumes(kernel: Kernel, desired: HeadDesiredState) -> set[VolumeI
 
 
 class Closing:
-    """`phase` is the last one that was read, which happens only while a volume is open."""
+    """`phase` is the last one that was read, which happens only while a volume is open. The
+    `withheld` volumes can be neither closed nor flushed."""
 
-    def __init__(self, kernel: Kernel, clock: Clock) -> None:
+    def __init__(
+        self, kernel: Kernel, clock: Clock, withheld: Callable[[], Container[VolumeId]]
+    ) -> None:
+        self._withheld = withheld
         self._kernel = kernel
         self._clock = clock
         self._open: dict[DmDevice, VolumeId] = {}
@@ -110,7 +114,11 @@ class Closing:
         found = open_devices(await self._kernel.dm.devices())
         served = await self._kernel.volume_target.served() if found else ()
         exported = {each.device for each in served if each.serving.mount is None}
-        return {each: volume for each, volume in found.items() if each.device not in exported}
+        return {
+            each: volume
+            for each, volume in found.items()
+            if each.device not in exported and volume not in self._withheld()
+        }
 
     async def _stop_programs(self, devices: tuple[str, ...]) -> bool:
         """Returns whether any may still exit."""

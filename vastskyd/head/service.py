@@ -10,7 +10,7 @@ from operator import attrgetter
 
 import msgspec
 
-from vastskyd.head.batch import Batch, explained
+from vastskyd.head.batch import Background, Batch, explained
 from vastskyd.head.block_recovery import BlockRecovery
 from vastskyd.head.blocked_volumes import BlockedVolumes, plan_forced_removal
 from vastskyd.head.changes import Changes, tracked_device
@@ -31,6 +31,7 @@ from vastskyd.head.planning.actions import (
     CreateArray,
     DeviceAction,
     Disconnect,
+    EndWriters,
     FillMirror,
     SetUpMultipath,
     StopQueueing,
@@ -45,7 +46,12 @@ from vastskyd.head.planning.observed import LegFailure, ObservedDevices, Observe
 from vastskyd.head.planning.parity_actions import ResumeSync, StartParity
 from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
 from vastskyd.head.planning.rest import not_at_rest, only_connecting
-from vastskyd.head.planning.teardown import plan_orphan_paths, plan_stale_devices, plan_teardown
+from vastskyd.head.planning.teardown import (
+    plan_orphan_paths,
+    plan_stale_devices,
+    plan_teardown,
+    wanted_paths,
+)
 from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.reliance import needs_of
@@ -60,6 +66,7 @@ from vastskyd.head.unmapping import Unmapping
 from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
 from vastskyd.head.volume_server import VolumeServer
+from vastskyd.head.withheld import Withheld
 from vastskyd.model.api.requests import ListChanges
 from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.changes import without
@@ -114,6 +121,8 @@ class HeadRole:
         self._kernel = kernel
         self._clock = clock
         self._changed = changed
+        self._background = Background(changed)
+        self._start = self._background.start
         self._observer = Observer(kernel, clock)
         self._monitor = LegMonitor(Timeouts(leg_timeout_s))
         self.pauses = Pauses()
@@ -137,10 +146,10 @@ class HeadRole:
         )
         self._acts: dict[VolumeId, Batch] = {}
         self._repathed: set[LegName] = set()  # may get another path, while their batch continues
-        self._uses = Uses(node, addresses, kernel, peers, clock, changed, routes)
+        self.withheld = Withheld(kernel, clock)
+        self._uses = Uses(node, addresses, kernel, peers, clock, changed, routes, self.withheld)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
-        self._background: dict[str, asyncio.Task[None]] = {}
         self._waits, self._blocked = LegWaits(), BlockedVolumes(kernel, clock, self._wake)
         self._releases, self._assemblies = Releases(kernel), Assemblies(self._waits)
         self._unmapping = Unmapping(kernel, self._server)
@@ -185,7 +194,7 @@ class HeadRole:
         with suppress(TimeoutError):
             await asyncio.wait_for(self._has_left.wait(), GENTLY_S)
             await self.stop()
-            await HeadShutdown(self._kernel, self._clock).run()
+            await HeadShutdown(self._kernel, self._clock).run(needs_network=True)
             self._desired = HeadDesiredState()
 
     def _wake(self, key: str) -> None:
@@ -195,7 +204,7 @@ class HeadRole:
 
     async def stop(self) -> None:
         """Stops the background tasks. Volumes stay in use."""
-        tasks = [act.task for act in self._acts.values()] + list(self._background.values())
+        tasks = [act.task for act in self._acts.values()] + list(self._background.tasks.values())
         for task in tasks:
             task.cancel()
         ended = (
@@ -219,7 +228,8 @@ class HeadRole:
         """Returns the seconds until the next pass, unless `changed` is called earlier."""
         if self._is_leaving:
             return most_s
-        if self._acts or self._background or self._scrubber.busy or self._uses.busy or self._copies:
+        has_tasks = self._acts or self._background.tasks
+        if has_tasks or self._scrubber.busy or self._uses.busy or self._copies:
             most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
         timers = (self._waits, self._monitor, self._server, self._observer, self._recovery)
@@ -283,9 +293,7 @@ class HeadRole:
         busy = {v: act for v, act in self._acts.items() if not act.task.done()}
         done, self._repathed = self._repathed, set()
         self._acts = {v: msgspec.structs.replace(a, legs=a.legs - done) for v, a in busy.items()}
-        self._background = {
-            what: task for what, task in self._background.items() if not task.done()
-        }
+        self._background.forget_finished()
         return busy
 
     async def _repair_legs(self, last: HeadDesiredState) -> None:
@@ -302,7 +310,8 @@ class HeadRole:
         self, desired: HeadDesiredState, observed: ObservedDevices
     ) -> Mapping[ExtentId, LegFailure]:
         busy = {leg.extent for act in self._acts.values() for leg in act.legs}
-        busy |= {e for e, leg in observed.legs.items() if leg.name.dm_name() in self._background}
+        running = self._background.tasks
+        busy |= {e for e, leg in observed.legs.items() if leg.name.dm_name() in running}
         decided = self._legs.look(desired, observed, busy)
         self._recovery.resume_abandoned(desired, observed)
         self.pauses.look(desired, observed, decided.failures, self._clock.monotonic_s())
@@ -311,7 +320,7 @@ class HeadRole:
         for leg in decided.retry:
             self._start(leg.dm_name(), partial(self._kernel.dm.retry_leg, leg))
         for leg, devices in decided.suspend.items():
-            cuts = [self._background[each] for each in devices if each in self._background]
+            cuts = [running[each] for each in devices if each in running]
             self._start(leg.dm_name(), partial(self._suspend, leg, cuts))
         return decided.failures
 
@@ -390,6 +399,7 @@ class HeadRole:
             lacks_parity=not self._kernel.md.supports_parity(),
             uses=tuple(sorted(self._uses.statuses.values(), key=attrgetter("volume"))),
             kernel_lacks=self._observer.kernel_lacks,
+            withheld=self.withheld.report(),
         )
 
     async def introduce(self, inventory: HostInventory) -> HostInventory:
@@ -448,10 +458,10 @@ class HeadRole:
             plan = self._masks.amend(spec, self._recovery.amend(spec.id, plan), observed, failures)
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):
                 self._unmapping.snapshot_users.pop(spec.id, None)
-            gone = not spec.attached and spec.id not in observed.volume_ids()
             readers = self._unmapping.snapshot_users.get(spec.id, ())
             plan = explained(plan, self._acts.get(spec.id), readers, self._problems.get(spec.id))
-            plans[spec.id] = Plan((), None) if gone else plan
+            gone = not spec.attached and spec.id not in observed.volume_ids()
+            plans[spec.id] = Plan((), None) if gone else self.withheld.amend(spec, plan, observed)
         return plans
 
     def _is_draining(self, volume: VolumeId) -> bool:
@@ -480,7 +490,7 @@ class HeadRole:
                 self._cut(action)
             elif self._server.may_start or not isinstance(action, ResumeSync):  # it starts a unit
                 batch.append(action)
-        if batch and volume not in self._acts:
+        if batch and volume not in self._acts and not self.withheld.postpones(batch):
             task = self._run(volume, batch, releases)
             exposes, snapshots = any(map(exposes_volume, batch)), frozenset(map(snapshot_of, batch))
             self._acts[volume] = Batch(task, revision, legs_changed(batch), exposes, snapshots)
@@ -520,6 +530,8 @@ class HeadRole:
                     acted |= await self._unmapping.unmap_volume(volume, action)
                 elif isinstance(action, ReleaseBase):
                     acted |= await self._unmapping.release_base(volume, action)
+                elif isinstance(action, EndWriters):
+                    await self.withheld.end_writers(volume, action)
                 elif isinstance(action, TakeStep) and action.group:
                     acted |= await self._groups.take(action)
                 else:
@@ -555,19 +567,6 @@ class HeadRole:
             with suppress(NotFoundError):
                 await self._kernel.dm.suspend_leg(leg)
 
-    def _start(self, what: str, act: Callable[[], Awaitable[None]]) -> None:
-        running = self._background.get(what)
-        if running is None or running.done():
-            self._background[what] = asyncio.create_task(self._tried(what, act), name=what)
-
-    async def _tried(self, what: str, act: Callable[[], Awaitable[None]]) -> None:
-        try:
-            await act()
-        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
-            log.warning("%s: %s", what, as_vastsky_error(what, raised).message)
-        else:
-            self._changed()
-
     def _clear_orphans(
         self,
         desired: HeadDesiredState,
@@ -578,21 +577,18 @@ class HeadRole:
         """Removes volumes and connections that are not in the desired state: they were fenced, or
         left by a crash.
         """
-        wanted = self._observer.specs
+        wanted, known = self._observer.specs, {*self._acts, *self.withheld.volumes()}
         for volume in observed.volume_ids():
             if volume not in wanted:
-                if volume not in self._acts:
+                if volume not in known:
                     log.warning(
                         "volume %s is no longer attached to this head: it was fenced, and its "
                         "devices are removed",
                         volume,
                     )
                 self._begin(volume, plan_teardown(volume, observed, failures, force=True), revision)
-        specs = (
-            spec for spec in desired.volumes if spec.attached or self._unmapping.users.get(spec.id)
-        )
-        mapped = (key for key in leg_keys(desired.volumes) if key[0] in observed.legs)
-        keep = frozenset((*leg_keys(specs), *mapped))
+        self.withheld.forget_removed(observed)
+        keep = wanted_paths(desired, observed, self._unmapping.users)
         for action in plan_orphan_paths(observed, keep):
             self._cut(action)
         for volume, actions in plan_stale_devices(observed).items():

@@ -9,6 +9,9 @@ relies on a write that only some legs have. A working volume in use is closed fi
 by force only if that fails. Without a shutdown, it is left alone. The same holds for the uses of
 shared volumes. Their export servers are stopped, so other hosts queue their I/O until another head
 has taken over.
+
+Writes whose users cannot be killed are released last, once the host has no network on which they
+could be acknowledged.
 """
 
 import asyncio
@@ -19,6 +22,7 @@ from vastskyd.head.closing import Closing
 from vastskyd.head.observer import LOCAL, observe
 from vastskyd.head.planning.actions import (
     DeviceAction,
+    EndWriters,
     ReleaseWrites,
     SetUpMultipath,
     StopArray,
@@ -33,12 +37,14 @@ from vastskyd.head.planning.observed import (
 )
 from vastskyd.head.planning.teardown import plan_orphan_paths, plan_teardown
 from vastskyd.head.planning.uses import plan_removal
+from vastskyd.head.withheld import Withheld
 from vastskyd.model.cluster.pools import PoolCondition, is_out_of_metadata
 from vastskyd.model.cluster.records import Transport
 from vastskyd.model.device_names import UseName
 from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import VolumeId
 from vastskyd.ports.host import Clock, Kernel
+from vastskyd.ports.shutdown import ShutdownPhase
 from vastskyd.ports.tasks import cancel_all
 from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume
@@ -62,24 +68,45 @@ class HeadShutdown:
         self._cut: set[str] = set()
         self._servers: tuple[str, ...] = ()
         self._devices, self._gently_s = 0, GENTLY_S
-        self._closing = Closing(kernel, clock)
+        self._withheld = Withheld(kernel, clock)
+        self._is_isolated = False
+        self._closing = Closing(kernel, clock, self._withheld.volumes)
         self._given_up: frozenset[VolumeId] = frozenset()
 
-    async def run(self) -> None:
-        """Closes the volumes, and then removes them within AT_MOST_S."""
+    async def run(self, *, needs_network: bool = False) -> None:
+        """Closes the volumes, and then removes them within AT_MOST_S. Withheld writes stay queued
+        if the host still `needs_network`, or is not shutting down."""
         closing = asyncio.create_task(self._closing.run(), name="closing")
         try:
             await self._stop_serving()
             while not (await asyncio.wait((closing,), timeout=_PAUSE_S))[0]:
                 await self._look(0.0)  # a program may be unable to exit until its I/O fails
-            self._given_up, began_s = closing.result(), self._clock.monotonic_s()
+            self._given_up = closing.result()
+            await self._remove_all()
+            if self._withheld.volumes() and not needs_network:
+                await self._tried("stop the network", self._isolate())
+            if self._is_isolated:
+                await self._remove_all()
+        finally:
+            await cancel_all(closing, *self._busy.values(), *self._stops.values())
+
+    async def _remove_all(self) -> None:
+        began_s = self._clock.monotonic_s()
+        try:
             async with asyncio.timeout(AT_MOST_S):
                 while await self._look(self._clock.monotonic_s() - began_s):
                     await self._clock.sleep(_PAUSE_S)
         except TimeoutError:
             log.error("some volumes could not be removed; the shutdown continues")
-        finally:
-            await cancel_all(closing, *self._busy.values(), *self._stops.values())
+
+    async def _isolate(self) -> None:
+        if await self._kernel.shutdown.phase() is ShutdownPhase.NONE:
+            return
+        log.warning("the network is stopped, so that blocked writes reach no client")
+        await self._kernel.shutdown.stop_network()
+        self._given_up |= self._withheld.volumes()
+        self._withheld = Withheld(self._kernel, self._clock)
+        self._is_isolated = True
 
     async def _stop_serving(self) -> None:
         """Begins to stop the served volumes. An unmount may wait until queued I/O has failed."""
@@ -99,7 +126,8 @@ class HeadShutdown:
     async def _look(self, after_s: float) -> bool:
         """Starts the next actions of each volume. Returns whether anything is left to wait for. A
         volume whose kernel call hangs does not delay others."""
-        stopping = {volume for volume, task in self._stops.items() if not task.done()}
+        withheld = self._withheld.volumes()
+        stopping = {volume for volume, task in self._stops.items() if not task.done()} - withheld
         try:
             observed = await observe(self._kernel)
         except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
@@ -115,13 +143,11 @@ class HeadShutdown:
         waiting = await self._cut_dead_paths(observed) or bool(self._busy or stopping)
         waiting |= await self._stop_sharing(observed, forced=forced)
         for volume in observed.volume_ids():
-            if volume in stopping and not forced:
+            if volume in stopping and not (forced or self._is_isolated):
                 continue
             is_given_up = volume in self._given_up
             actions = next_actions(volume, observed, forced=forced, is_given_up=is_given_up)
-            waiting |= bool(actions)
-            if actions and volume not in self._busy:
-                self._busy[volume] = asyncio.create_task(self._act(volume, actions))
+            waiting |= self._begin(volume, volume, actions)
         # open-iscsi logs out of its sessions later in the shutdown, and cannot be called now.
         by_iscsi = {path.device for path in observed.paths if path.transport is Transport.ISCSI}
         for action in plan_orphan_paths(observed, frozenset()):
@@ -146,9 +172,7 @@ class HeadShutdown:
         waiting = False
         for name, use in observed.uses.items():
             actions = next_use_actions(use, observed, is_given_up=name.volume in self._given_up)
-            waiting |= bool(actions)
-            if actions and name not in self._busy:
-                self._busy[name] = asyncio.create_task(self._act(name.volume, actions))
+            waiting |= self._begin(name, name.volume, actions)
         if not forced and any(each.is_base for each in observed.volumes.values()):
             await self._tried("export servers", self._end_servers())
             waiting |= bool(self._servers)
@@ -160,10 +184,28 @@ class HeadShutdown:
             if name not in told:
                 await self._tried(name, self._kernel.use_servers.terminate(name))
 
+    def _begin(
+        self, key: VolumeId | UseName, volume: VolumeId, actions: tuple[DeviceAction, ...]
+    ) -> bool:
+        """Starts the actions of a volume or use. Returns whether they are worth waiting for."""
+        if not actions or self._withheld.postpones(actions):
+            return False
+        if key not in self._busy:
+            self._busy[key] = asyncio.create_task(self._act(volume, actions))
+        return True
+
     async def _act(self, volume: VolumeId, actions: tuple[DeviceAction, ...]) -> None:
         for action in actions:
-            if not await self._tried(f"volume {volume}", action.run(self._kernel)):
+            if not await self._tried(f"volume {volume}", self._run(volume, action)):
                 return
+
+    async def _run(self, volume: VolumeId, action: DeviceAction) -> None:
+        if not isinstance(action, EndWriters):
+            await action.run(self._kernel)
+        elif self._is_isolated:
+            await self._tried(action.dm_name, EndWriters(action.dm_name).run(self._kernel))
+        else:
+            await self._withheld.end_writers(volume, action)
 
     async def _tried(self, what: str, act: Awaitable[object]) -> bool:
         try:

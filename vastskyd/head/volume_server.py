@@ -90,7 +90,7 @@ class VolumeServer:
         served = [spec.id for spec in desired.volumes if spec.serving is not None]
         stalls, self.stalls = self.stalls, {}
         for volume in filter(observed.covers, dict.fromkeys((*self._services, *served))):
-            goal = service_goal(self._specs.get(volume), observed, self.allowed_units)
+            goal = service_goal(volume, self._specs.get(volume), observed, self.allowed_units)
             if goal is None:
                 continue
             if goal.served is not None:

@@ -253,6 +253,8 @@ class VolumeServices:
         self._withdrawn = False
         if not self._is_known:
             await self._find_present()
+        if goal.keeps_mount and self.is_mount:
+            return  # DisconnectInitiators has cut off the clients, and killed the units
         taken = sorted(claims(wanted) & self._claimed(self._volume))
         # Two volumes that exchange their addresses or units must not wait for each other.
         gives_way = bool(taken) and not self.claims <= claims(wanted)

@@ -3,6 +3,7 @@
 import errno
 import fcntl
 import os
+import re
 import uuid
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, suppress
@@ -15,7 +16,7 @@ from vastskyd.kernel import sysfs
 _BTRFS = Path("/sys/fs/btrfs")
 # BTRFS_IOC_FS_INFO in include/uapi/linux/btrfs.h
 _FS_INFO, _FS_INFO_BYTES, _FSID = 0x8400941F, 1024, slice(16, 32)
-_ESCAPES = (("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\"))
+_ESCAPE = re.compile(r"\\([01][0-7]{2})")
 
 
 class Mount(msgspec.Struct, frozen=True):
@@ -28,13 +29,15 @@ class Mount(msgspec.Struct, frozen=True):
     kind: str
     readonly: bool
     parent_id: int = 0
+    written_directory: str = ""
+    """The directory to which an overlay or eCryptfs writes, as it was given to mount(2)."""
 
 
 def read_mounts(mountinfo: str) -> list[Mount]:
     """
     >>> (mount,) = read_mounts("36 35 98:0 /mnt1 /mnt\\\\0402 rw master:1 - ext3 /dev/root rw")
     >>> msgspec.structs.astuple(mount)
-    (36, '98:0', '/mnt 2', '/mnt1', 'ext3', False, 35)
+    (36, '98:0', '/mnt 2', '/mnt1', 'ext3', False, 35, '')
     """
     mounts = []
     for line in mountinfo.split("\n"):  # the kernel does not escape other kinds of white space
@@ -43,8 +46,20 @@ def read_mounts(mountinfo: str) -> list[Mount]:
             point, root = unescape(fields[4]), unescape(fields[3])
             kind, readonly = line.partition(" - ")[2].partition(" ")[0], fields[5].startswith("ro")
             own_id, parent_id = int(fields[0]), int(fields[1])
-            mounts.append(Mount(own_id, fields[2], point, root, kind, readonly, parent_id))
+            written = _written_directory(kind, source=fields[-2], options=fields[-1])
+            mounts.append(Mount(own_id, fields[2], point, root, kind, readonly, parent_id, written))
     return mounts
+
+
+def _written_directory(kind: str, *, source: str, options: str) -> str:
+    """
+    >>> _written_directory("overlay", source="none", options=r"rw,upperdir=/a\\054b,workdir=/w")
+    '/a,b'
+    """
+    if kind == "ecryptfs":
+        return unescape(source)
+    upper = re.search(r"(?:^|,)upperdir=([^,]*)", options) if kind == "overlay" else None
+    return unescape(upper[1]) if upper else ""
 
 
 def mount_points(mountinfo: str, number: str) -> tuple[str, ...]:
@@ -54,9 +69,7 @@ def mount_points(mountinfo: str, number: str) -> tuple[str, ...]:
 
 
 def unescape(path: str) -> str:
-    for code, character in _ESCAPES:
-        path = path.replace(code, character)
-    return path
+    return _ESCAPE.sub(lambda code: chr(int(code[1], 8)), path)
 
 
 class Place(msgspec.Struct, frozen=True):
@@ -93,7 +106,7 @@ def _search(pids: Iterable[int], number: str = "", fsid: str = "") -> Place | No
     for pid in pids:
         for mount in _mounts_of(pid):
             is_candidate = mount.kind == "btrfs" if fsid else mount.number == number
-            if is_candidate and _leads_to(place := Place(pid, mount), fsid):
+            if is_candidate and leads_to(place := Place(pid, mount), fsid):
                 return place
     return None
 
@@ -128,7 +141,7 @@ def _mounts_of(pid: int) -> list[Mount]:
     return []
 
 
-def _leads_to(place: Place, fsid: str) -> bool:
+def leads_to(place: Place, fsid: str = "") -> bool:
     """Returns whether the path reaches its mount, and with `fsid`, whether that is this Btrfs."""
     with suppress(OSError), ExitStack() as opened:
         # O_PATH sends no request to a network file system that covers the mount.

@@ -15,7 +15,10 @@ _RTM_NEWADDR, _RTM_GETADDR = 20, 22
 _REQUEST_DUMP = 0x301
 _IFA_ADDRESS, _IFA_LOCAL = 1, 2
 _NLMSG_DONE = 3
-_SIOCGIFNAME, _SIOCGIFFLAGS, _IFF_RUNNING = 0x8910, 0x8913, 0x40  # netdevice(7)
+# See netdevice(7).
+_SIOCGIFNAME, _SIOCGIFFLAGS, _SIOCSIFFLAGS = 0x8910, 0x8913, 0x8914
+_IFF_UP, _IFF_LOOPBACK, _IFF_RUNNING = 0x1, 0x8, 0x40
+_FLAGS_REQUEST = struct.Struct("=16sH22x")  # ifreq
 _NETWORKS_MAX = 256
 
 Interface = ipaddress.IPv4Interface | ipaddress.IPv6Interface
@@ -41,6 +44,17 @@ def linked_networks() -> tuple[str, ...] | None:
             return tuple(sorted(n for n, at in _links().items() if _has_carrier(any_socket, at)))
     except OSError:
         return None
+
+
+def set_links_down() -> None:
+    """Sets all interfaces down, except for the loopback interface. Raises OSError."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as any_socket:
+        for _, name in socket.if_nameindex():
+            request = _FLAGS_REQUEST.pack(name.encode(), 0)
+            _, flags = _FLAGS_REQUEST.unpack(fcntl.ioctl(any_socket, _SIOCGIFFLAGS, request))
+            if not flags & _IFF_LOOPBACK:
+                request = _FLAGS_REQUEST.pack(name.encode(), flags & ~_IFF_UP)
+                fcntl.ioctl(any_socket, _SIOCSIFFLAGS, request)
 
 
 def _links() -> dict[str, int]:

@@ -1,7 +1,7 @@
 """Defines the port for device-mapper."""
 
 from collections.abc import Collection
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from typing import Protocol
 
 import msgspec
@@ -17,6 +17,16 @@ SEARCH_TIMEOUT_S = 180.0
 # Writes wait for a search. But a request gets a media error only if all its bad blocks are masked
 # (drivers/md/dm.c, __dm_io_complete), so each of a leg's successive searches may take longer.
 SEARCH_EFFORTS_S = (0.5, 10.0, 120.0)
+
+
+class AtRisk(Enum):
+    """What a device's users could wrongly see succeed once its queued I/O is released."""
+
+    NOTHING = auto()
+    WRITES = auto()
+    """The writes in flight. md acknowledges one that any leg has completed."""
+    FLUSHES = auto()
+    """These, and later flushes, although earlier writes are only in a cache."""
 
 
 class LinearTarget(msgspec.Struct, frozen=True):
@@ -169,6 +179,9 @@ class DeviceMapper(Protocol):
     async def hold_leg(self, name: MultipathName) -> None:
         """Fails all paths of the leg, so that its I/O is queued. It does not wait for I/O."""
 
+    async def park_leg(self, name: MultipathName) -> None:
+        """Takes all paths from a held leg, whose I/O stays queued. Their devices are then free."""
+
     async def suspend_leg(self, name: MultipathName) -> None:
         """Suspends a leg or link that queues I/O, which then waits without using the CPU.
         Read-ahead fails meanwhile. ensure_leg, retry_leg and stop_queueing resume the device.
@@ -226,10 +239,14 @@ class DeviceMapper(Protocol):
         """Waits for the device's I/O in flight, and then flushes it. Returns False if the flush
         fails. Raises LateError while the I/O is held."""
 
-    async def end_writers(self, name: str) -> tuple[str, ...]:
-        """Kills all processes that write to the device, to a device above it, or to a file system
-        on either. When it returns, none of them can see a write's result. Returns their
-        descriptions, such as "fio (pid 812)"."""
+    async def end_writers(self, name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
+        """Kills all processes that write to the device, or to a device or file system above it.
+        Returns their descriptions, such as "fio (pid 812)".
+
+        If anything is `at_risk`, no user can see a write's result when it returns: it also shuts
+        down the file systems, and kills the readers that could still sync a file. It raises
+        UnstoppableError instead if a user cannot be killed or identified. No new write must be
+        able to succeed by then."""
 
     async def rename(self, name: str, new_name: str) -> None:
         """Renames a volume's device online, and waits until the new name can be opened."""

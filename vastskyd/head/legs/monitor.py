@@ -83,6 +83,7 @@ class _Watched:
     leg: Leg = field(default_factory=Leg)
     facts: Facts = _UNMAPPED
     evidence: Evidence = field(default_factory=Evidence)
+    is_wanted: bool = True
     is_behind: bool = False
     has_failed: bool = False
     dead: tuple[str, ...] = ()
@@ -225,6 +226,7 @@ def _continued(
     elif seen is None:
         watched = _Watched(epoch, disk, watched.leg)
     watched.disk = disk
+    watched.is_wanted = want is not None
     watched.is_behind = want is not None and want.leg.state is not LegState.IN_SYNC
     return watched
 
@@ -259,7 +261,8 @@ def _with_role(
 
 
 def _is_unplanned_loss(watched: _Watched) -> bool:
-    return watched.facts.queues_io and not (watched.is_behind or watched.facts.is_departing)
+    is_expected = watched.is_behind or watched.facts.is_departing or not watched.is_wanted
+    return watched.facts.queues_io and not is_expected
 
 
 def _is_restless(watched: _Watched) -> bool:

@@ -18,11 +18,11 @@ from vastskyd.model.device_names import (
     VolumeDeviceName,
     array_uuid,
 )
-from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
+from vastskyd.model.errors import BusyError, DeviceError, NotFoundError, VastskyError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import Endpoint
-from vastskyd.ports.devicemapper import LinearTarget, MirrorTable
+from vastskyd.ports.devicemapper import AtRisk, LinearTarget, MirrorTable
 from vastskyd.ports.host import Kernel
 
 log = logging.getLogger(__name__)
@@ -524,16 +524,25 @@ class DisconnectInitiators(DeviceAction, frozen=True):
 
 class EndWriters(DeviceAction, frozen=True):
     """Kills the programs that write to a volume whose queued I/O is about to fail. md may then
-    acknowledge a write that only one leg has, and no program may rely on that.
+    acknowledge a write that only one leg has, and no user may rely on that.
+
+    If it fails, the I/O must stay queued. The `local` legs then give up their extents, which this
+    host has to fence and export for the next head.
     """
 
     dm_name: str
+    at_risk: AtRisk = AtRisk.NOTHING
+    local: tuple[LegName, ...] = ()
 
     async def run(self, kernel: Kernel) -> None:
         try:
-            killed = await kernel.dm.end_writers(self.dm_name)
+            killed = await kernel.dm.end_writers(self.dm_name, self.at_risk)
         except NotFoundError:
             return
+        except VastskyError:
+            for leg in self.local:
+                await kernel.dm.park_leg(leg)
+            raise
         if killed:
             log.error("%s is removed while in use: killed %s", self.dm_name, ", ".join(killed))
 

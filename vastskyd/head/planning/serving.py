@@ -26,6 +26,8 @@ class ServiceGoal(msgspec.Struct, frozen=True):
     """Its clients will find the floating address on another head, so they do not keep it here."""
     withdrawn: bool = False
     """Whether to withdraw the floating address."""
+    keeps_mount: bool = False
+    """A fenced head still searches for the mount's users, which a lazy unmount would hide."""
     settings: str = ""
     """The digest of the manager's settings from which `served` was derived."""
     objects: str = ""
@@ -37,12 +39,17 @@ class ServiceGoal(msgspec.Struct, frozen=True):
 
 
 def service_goal(
-    spec: VolumeSpec | None, observed: ObservedDevices, allowed_units: Collection[str]
+    volume: VolumeId,
+    spec: VolumeSpec | None,
+    observed: ObservedDevices,
+    allowed_units: Collection[str],
 ) -> ServiceGoal | None:
     """Returns None while the volume has no usable device: the last goal then stays. Only the
     manager's decisions stop services, never the state of a device, which can be transient."""
     if spec is None or observed.epochs(spec.id) - {spec.epoch}:
-        return ServiceGoal(reason="this head was fenced")
+        legs = (leg for leg in observed.legs.values() if leg.name.volume == volume)
+        is_queueing = volume in observed.volumes and any(leg.queues_io for leg in legs)
+        return ServiceGoal(keeps_mount=is_queueing, reason="this head was fenced")
     if not spec.attached:
         if spec.moving and spec.serving is not None and spec.serving.address:
             return ServiceGoal(moving=True, reason="it moves to another head")

@@ -21,7 +21,7 @@ from vastskyd.head.planning.actions import (
 from vastskyd.head.planning.encryption import UnmapCipher
 from vastskyd.head.planning.layouts.array_legs import release_leg
 from vastskyd.head.planning.layouts.table import SEGMENT_LAYOUTS
-from vastskyd.head.planning.leg_paths import disconnect
+from vastskyd.head.planning.leg_paths import disconnect, leg_keys
 from vastskyd.head.planning.observed import (
     LegFailure,
     ObservedDevices,
@@ -34,6 +34,8 @@ from vastskyd.head.planning.observed import (
 from vastskyd.head.planning.parity_actions import FailParityIo
 from vastskyd.head.planning.use_actions import FailBase, FailLink, ReleaseBase
 from vastskyd.model.ids import ExtentId, VolumeId
+from vastskyd.model.state.desired_state import HeadDesiredState
+from vastskyd.ports.devicemapper import AtRisk
 from vastskyd.ports.md import MdArray, MemberState
 
 
@@ -111,25 +113,19 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     seen, pool = observed.volumes.get(volume), observed.pools.get(volume)
     copies = [copy for (owner, _), copy in sorted(observed.copies.items()) if owner == volume]
     # First of all, so that remote clients get neither false successes nor I/O errors.
-    released: list[DeviceAction] = [DisconnectInitiators(volume)] if seen is not None else []
-    if seen is not None and seen.is_base:
-        released = [EndWriters(seen.dm_name)]  # among them its export servers
-    # Working legs fail first. Otherwise md would continue with them alone and acknowledge writes of
-    # an attachment that has ended. Writes that they already accepted still wait for the other legs.
-    # When those fail, md acknowledges these writes, so the writers are killed before that.
-    used = [leg for leg in legs if leg.queues_io or leg.paths]
-    first = [leg for leg in used if observed.works(leg)]
-    rebuilds = _rebuilding_arrays(volume, observed)
-    if observed.parity_arrays(volume) or _relies_on_flush(volume, observed) or rebuilds:
-        # md would record these failures on the legs that still work, and a parity array with too
-        # many of them does not assemble again. It would also acknowledge a flush that reached no
-        # disk cache. So no leg fails until none can be written.
-        released += [HoldLegIo(leg.name) for leg in first]
-        first = []
-    released += [FailLegIo(leg.name) for leg in first]
-    released += [EndWriters(seen.dm_name)] if seen is not None else []
-    released += [EndWriters(name) for name in observed.clone_sources.get(volume, ())]
-    released += [FailLegIo(leg.name) for leg in used if leg not in first]
+    released: list[DeviceAction] = []
+    if seen is not None and not seen.is_base:
+        released.append(DisconnectInitiators(volume))
+    # No leg fails until all are held. md would continue with the others and acknowledge writes of
+    # an attachment that has ended, and it would record the failure on them. Writes that one leg has
+    # already completed are acknowledged when the others fail, so their users are ended before that.
+    used = sorted((leg for leg in legs if leg.queues_io or leg.paths), key=_fails_io)
+    released += [HoldLegIo(leg.name) for leg in used if leg.paths]
+    local = tuple(leg.name for leg in used if leg.queues_io and observed.is_local(leg))
+    tops = (*(() if seen is None else (seen.dm_name,)), *observed.clone_sources.get(volume, ()))
+    at_risk = _at_risk(volume, observed) if used else AtRisk.NOTHING
+    released += [EndWriters(name, at_risk, local) for name in tops]
+    released += [FailLegIo(leg.name) for leg in used]
     released += [
         FailParityIo(array.device)
         for array in observed.parity_arrays(volume).values()
@@ -140,6 +136,19 @@ def _fail_io(volume: VolumeId, observed: ObservedDevices) -> list[DeviceAction]:
     released += [FailCopy(copy.name) for copy in copies if copy.status.source]
     released += [FailPool(pool.name)] if pool is not None and pool.made else []
     return released
+
+
+def _fails_io(leg: ObservedLeg) -> bool:
+    return not leg.queues_io
+
+
+def _at_risk(volume: VolumeId, observed: ObservedDevices) -> AtRisk:
+    """A thin pool keeps new mappings in memory until a flush. The mirror and linear layouts report
+    the failure of any leg."""
+    if volume in observed.pools or _relies_on_flush(volume, observed):
+        return AtRisk.FLUSHES
+    has_arrays = any(owner == volume for owner, _ in observed.arrays)
+    return AtRisk.WRITES if has_arrays else AtRisk.NOTHING
 
 
 def _rebuilding_arrays(volume: VolumeId, observed: ObservedDevices) -> list[MdArray]:
@@ -155,9 +164,13 @@ def _rebuilding_arrays(volume: VolumeId, observed: ObservedDevices) -> list[MdAr
 
 def _relies_on_flush(volume: VolumeId, observed: ObservedDevices) -> bool:
     """Returns whether an array may have acknowledged writes that are only in disk caches: it is
-    write-back, or has no leg on another host."""
+    write-back, or has no leg on another host. A leg that has lost all its paths does not tell."""
+
+    def may_be_cached(leg: ObservedLeg) -> bool:
+        return observed.is_cached(leg) or (leg.queues_io and not observed.paths_of(leg))
+
     return any(
-        any(map(observed.is_cached, legs)) or all(map(observed.is_local, legs))
+        any(map(may_be_cached, legs)) or all(map(observed.is_local, legs))
         for (owner, _), array in observed.arrays.items()
         if owner == volume and (legs := observed.members(array))
     )
@@ -212,6 +225,16 @@ def plan_stale_devices(observed: ObservedDevices) -> dict[VolumeId, tuple[Remove
             action = RemoveStaleDevice(stale.dm_name)
             plans[stale.volume] = (*plans.get(stale.volume, ()), action)
     return plans
+
+
+def wanted_paths(
+    desired: HeadDesiredState, observed: ObservedDevices, in_use: Mapping[VolumeId, object]
+) -> frozenset[tuple[ExtentId, int]]:
+    """Returns the extents and epochs that may have connections. A volume that should be detached
+    needs new ones only while it is `in_use`."""
+    specs = (spec for spec in desired.volumes if spec.attached or in_use.get(spec.id))
+    mapped = (key for key in leg_keys(desired.volumes) if key[0] in observed.legs)
+    return frozenset((*leg_keys(specs), *mapped))
 
 
 def plan_orphan_paths(

@@ -2,7 +2,7 @@
 
 from vastskyd.head.planning.actions import DeviceAction, EndWriters
 from vastskyd.model.device_names import LinkName, UseName
-from vastskyd.ports.devicemapper import LinearTarget
+from vastskyd.ports.devicemapper import AtRisk, LinearTarget
 from vastskyd.ports.host import Kernel
 
 
@@ -122,7 +122,7 @@ class ReleaseBase(FailBase, frozen=True):
     async def run(self, kernel: Kernel) -> None:
         await kernel.dm.hold_leg(self.link)
         if not await kernel.dm.flush(self.dm_name):
-            await EndWriters(self.dm_name).run(kernel)
+            await EndWriters(self.dm_name, AtRisk.FLUSHES).run(kernel)
             await FailLink(self.link).run(kernel)
         await super().run(kernel)
         await SuspendLink(self.link).run(kernel)

@@ -46,6 +46,7 @@ from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import SECTOR_BYTES
 from vastskyd.ports.devicemapper import (
+    AtRisk,
     CopyStatus,
     DmDevice,
     LinearTarget,
@@ -61,6 +62,8 @@ CALL_TIMEOUT_S = 10.0
 REMOVE_TIMEOUT_S = 5.0
 _REMOVE_RETRY_S = 0.1
 KILL_TIMEOUT_S = 30.0
+# Searches for a device's users share one CPU. Many at once would all exceed their timeout.
+_SEARCHES_MAX = 3
 UMOUNT_TIMEOUT_S = 20.0
 _STAT_WRITTEN = 6  # sectors written: Documentation/block/stat.rst
 
@@ -69,6 +72,7 @@ class LinuxDeviceMapper:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
         self._journal = asyncio.Lock()
+        self._searches = asyncio.Semaphore(_SEARCHES_MAX)
         # One change at a time per device: two callers would load tables over each other.
         self._locks: dict[str, asyncio.Lock] = {}
         self.uses_filters = False
@@ -127,6 +131,9 @@ class LinuxDeviceMapper:
     async def hold_leg(self, name: MultipathName) -> None:
         act = partial(legs.set_paths, name, PathCondition.FAILED)
         await self.change(name.dm_name(), "hold", act)
+
+    async def park_leg(self, name: MultipathName) -> None:
+        await self.change(name.dm_name(), "park", partial(legs.park, name))
 
     async def suspend_leg(self, name: MultipathName) -> None:
         await self.change(name.dm_name(), "suspend", partial(legs.suspend, name))
@@ -192,10 +199,11 @@ class LinuxDeviceMapper:
     async def flush(self, name: str) -> bool:
         return await self.change(name, "flush", partial(_flush, name))
 
-    async def end_writers(self, name: str) -> tuple[str, ...]:
+    async def end_writers(self, name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
         what = f"kill the writers of {name}"
-        act = partial(_translate_errors, what, partial(_end_writers, name))
-        return await self._calls.call(act, KILL_TIMEOUT_S, what)
+        act = partial(_translate_errors, what, partial(_end_writers, name, at_risk))
+        async with self._searches:
+            return await self._calls.call(act, KILL_TIMEOUT_S, what)
 
     async def rename(self, name: str, new_name: str) -> None:
         device = await self.change(name, "rename", partial(_rename, name, new_name))
@@ -341,8 +349,8 @@ def _flush(name: str) -> bool:
     return True
 
 
-def _end_writers(name: str) -> tuple[str, ...]:
-    return kill_writers.end_writers(f"dm-{ioctl.call(Command.DEV_STATUS, name).minor}")
+def _end_writers(name: str, at_risk: AtRisk) -> tuple[str, ...]:
+    return kill_writers.end_writers(f"dm-{ioctl.call(Command.DEV_STATUS, name).minor}", at_risk)
 
 
 def _rename(name: str, new_name: str) -> str:

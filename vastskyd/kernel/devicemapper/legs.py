@@ -104,6 +104,15 @@ def set_paths(name: MultipathName, wanted: PathCondition) -> None:
             _send(name.dm_name(), f"{verb} {number}")
 
 
+def park(name: MultipathName) -> None:
+    table = active_table.read_own(name.dm_name(), name.dm_uuid())
+    if (leg := tables.read_leg(table)) is not None and leg.paths:
+        with _changing(name.dm_name()):
+            active_table.swap(
+                name.dm_name(), tables.parked(tables.size_bytes(table)), ioctl.INTERNAL
+            )
+
+
 def suspend(name: MultipathName) -> None:
     table = tables.read_leg(active_table.read_own(name.dm_name(), name.dm_uuid()))
     if table is None or not table.queues_io:

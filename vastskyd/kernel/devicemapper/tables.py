@@ -58,6 +58,11 @@ def leg(numbers: tuple[str, ...], size_bytes: int) -> tuple[Target, ...]:
     return (Target(0, sectors(size_bytes), _MULTIPATH, parameters),)
 
 
+def parked(size_bytes: int) -> tuple[Target, ...]:
+    """Returns a multipath table without any path, which queues all I/O."""
+    return (Target(0, sectors(size_bytes), _MULTIPATH, f"3 {_HOLD} queue_mode bio 0 0 0"),)
+
+
 def split(reads: str, writes: str, size_bytes: int) -> tuple[Target, ...]:
     """Returns a table for dm-delay without delays. Flushes follow the writes (delay_ctr in
     drivers/md/dm-delay.c)."""

@@ -8,9 +8,9 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from vastskyd.kernel import subprocesses, sysfs
+from vastskyd.kernel import networks, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
-from vastskyd.kernel.shutdown import stack_users
+from vastskyd.kernel.shutdown import dismantling
 from vastskyd.model.errors import DeviceError
 from vastskyd.ports.shutdown import ShutdownPhase
 
@@ -46,7 +46,7 @@ class SystemdShutdown:
         return phase_of((await subprocesses.run(_JOBS, _ASK_TIMEOUT_S)).output)
 
     async def stop_programs(self, devices: tuple[str, ...], *, kill: bool) -> tuple[str, ...]:
-        scan = partial(stack_users.programs, devices)
+        scan = partial(dismantling.programs, devices)
         found = await self._calls.call(scan, _SCAN_TIMEOUT_S, "find the programs that use volumes")
         exiting = set(self._signalled)
         for pid in sorted(found):
@@ -59,7 +59,7 @@ class SystemdShutdown:
         return tuple(f"{name} (pid {pid})" for pid, name in found.items())
 
     async def release(self, devices: tuple[str, ...]) -> tuple[str, ...]:
-        scan = partial(stack_users.release_commands, devices)
+        scan = partial(dismantling.release_commands, devices)
         commands = await self._calls.call(scan, _SCAN_TIMEOUT_S, "find the mounts of volumes")
         for command in commands:
             words = (word.replace("$", "$$") for word in command)  # systemd expands variables
@@ -73,6 +73,9 @@ class SystemdShutdown:
 
     async def flush(self, device: str) -> None:
         await self._calls.call(partial(_flush, device), _SYNC_TIMEOUT_S, f"flush {device}")
+
+    async def stop_network(self) -> None:
+        await self._calls.call(networks.set_links_down, _ASK_TIMEOUT_S, "stop the network")
 
     async def restart_daemon(self) -> None:
         """Restart= does not apply once systemd has begun to stop the unit, so this queues a job.

@@ -29,6 +29,7 @@ from vastskyd.manager.rules.attachment.head_choice import next_standby
 from vastskyd.manager.rules.attachment.uses import end_attach_jobs
 from vastskyd.manager.rules.legs.scrub import begin_scrub
 from vastskyd.manager.rules.pools.thin_pools import new_pool
+from vastskyd.manager.rules.readiness import withheld_hint
 from vastskyd.manager.state.context import NotYetError, PlanningContext, placement_policy
 from vastskyd.manager.state.leg_status import lacks_legs
 from vastskyd.manager.state.lost_legs import lacks_data, last_resort_legs, waiting_advice
@@ -239,6 +240,12 @@ def check_attachable(context: PlanningContext, head: Node, volume: Volume) -> No
         raise ConflictError(f"node {head.id} does not have the head role", hint=HEAD_ROLE_HINT)
     if not context.node_status[head.id].online:
         raise UnreachableError(f"node {head.id} is unreachable", hint=unreachable_hint(head.id))
+    if users := context.node_status[head.id].withholds_from(volume):
+        raise BusyError(
+            f"{head.id} still blocks writes to volume {volume.name} from its last attachment there,"
+            f" so that they are not acknowledged to {users}",
+            hint=withheld_hint(head.id),
+        )
     check_heads(context, volume, [head.id])
     check_key(context, volume, head.id)
     check_initiators(context, volume, head.id)

@@ -473,6 +473,14 @@ class VolumeStatus(SparseRecord):
         return any(each.has_gaps or any(leg.damaged for leg in each.legs) for each in self.segments)
 
 
+class WithheldWrites(SparseRecord):
+    """A volume that the head has lost, but whose queued writes it must not release."""
+
+    volume: VolumeId
+    users: str
+    """Those that would see the writes succeed, and cannot be killed."""
+
+
 class HeadReportedState(SparseRecord):
     ADDED: ClassVar[Mapping[str, int]] = {
         "missing_packages": 2,
@@ -481,6 +489,7 @@ class HeadReportedState(SparseRecord):
         "lacks_parity": 2,
         "uses": 2,
         "kernel_lacks": 3,
+        "withheld": 8,
     }
 
     volumes: tuple[VolumeStatus, ...] = ()
@@ -495,6 +504,7 @@ class HeadReportedState(SparseRecord):
     uses: tuple[UseStatus, ...] = ()
     kernel_lacks: tuple[str, ...] = ()
     """What its kernel was found to lack, such as ALIGNMENT_CHECK."""
+    withheld: tuple[WithheldWrites, ...] = ()
 
 
 class MemberCondition(StrEnum):

@@ -190,7 +190,8 @@ class Departure:
         """Closes this host's volumes, and then serves other heads for as long as they need it."""
         self.begun.set()
         if self._head is not None:
-            await (closing := Closing(self._kernel, self._clock)).run()
+            closing = Closing(self._kernel, self._clock, self._head.withheld.volumes)
+            await closing.run()
             if closing.phase is ShutdownPhase.NONE and await self._is_cancelled():
                 return
         self._joint.give_up_parity()

@@ -241,6 +241,8 @@ class KernelState:
         self.dead = False
         self.udev_is_stopped = False
         self.is_shutting_down = False  # systemd then starts no unit with default dependencies
+        self.has_links = True  # until the end of a shutdown
+        self.servers: set[str] = set()  # the users of devices that cannot be killed
         self.stopping_units = 0  # of other software
         self.has_raid456 = True
         self.has_large_pages = False

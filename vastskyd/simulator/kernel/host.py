@@ -217,6 +217,23 @@ class FakeHost:
         if kernel.dead or killed.is_set() or self._find_volume(volume) is not block:
             raise PowerLostError(self.name)
 
+    def start_server(self, volume: str, name: str) -> None:
+        """Opens the volume for a server in the kernel, which cannot be killed."""
+        self.kernel.servers.add(name)
+        self._volume(volume).open(name)
+
+    def stop_server(self, volume: str, name: str) -> None:
+        self._volume(volume).close(name)
+
+    async def serve_write(self, volume: str, grain: int, tag: int) -> None:
+        """Like `write`, for the remote client of such a server."""
+        kernel = self.kernel
+        task = kernel.spawn(self._volume(volume).submit(Bio(Op.WRITE, grain, tag)))
+        await asyncio.wait((task,))
+        if task.cancelled() or not kernel.has_links:
+            raise PowerLostError(self.name)
+        task.result()
+
     def mount(self, volume: str, where: str = "/srv") -> None:
         """Keeps the volume in use until it is unmounted."""
         self._volume(volume).open(f"mounted on {where}")

@@ -56,6 +56,7 @@ class DmBlock(Block):
         self.uevents = 0
         # For each program with a write in flight, the event that kills it.
         self.programs: dict[str, Callable[[], object]] = {}
+        self.writes_in_flight = 0
         self._table_changed = Signal()
         self._suspended = False
         self._on_paths = 0
@@ -192,9 +193,11 @@ class DmBlock(Block):
 
     async def submit(self, bio: Bio) -> object:
         self.io.begin(began_s := self.kernel.loop.time())
+        self.writes_in_flight += bio.op not in _READS
         try:
             return await self._submit(bio)
         finally:
+            self.writes_in_flight -= bio.op not in _READS
             self.io.end(bio.op, began_s, self.kernel.loop.time())
 
     async def _submit(self, bio: Bio) -> object:

@@ -15,11 +15,23 @@ from vastskyd.model.device_names import (
     extent_dm_name,
     name_when_abandoned,
 )
-from vastskyd.model.errors import BusyError, ConflictError, DeviceError, NotFoundError
+from vastskyd.model.errors import (
+    BusyError,
+    ConflictError,
+    DeviceError,
+    NotFoundError,
+    UnstoppableError,
+)
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.ranges import Range
 from vastskyd.model.units import align_up
-from vastskyd.ports.devicemapper import SEARCH_TIMEOUT_S, DmDevice, LinearTarget, MultipathStatus
+from vastskyd.ports.devicemapper import (
+    SEARCH_TIMEOUT_S,
+    AtRisk,
+    DmDevice,
+    LinearTarget,
+    MultipathStatus,
+)
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
@@ -243,6 +255,14 @@ class FakeDm:
                 block.table.failed |= dict.fromkeys(path.name for path in block.table.paths)
                 self._kernel.notify()
 
+    async def park_leg(self, name: MultipathName) -> None:
+        async with self._door.step("dm.park_leg"):
+            block = self._leg(name)
+            if isinstance(block.table, MultipathTable) and block.table.paths:
+                swap = self._swap(block, MultipathTable(()), block.size_bytes)
+                what = f"park {name.dm_name()}"
+                await self._kernel.call(what, swap, CALL_TIMEOUT_S, exclusive_key=f"dm:{name}")
+
     async def suspend_leg(self, name: MultipathName) -> None:
         async def suspend(block: DmBlock) -> None:
             table = block.table
@@ -307,9 +327,13 @@ class FakeDm:
         if left := block.in_flight():
             await asyncio.wait(left)
 
-    async def end_writers(self, name: str) -> tuple[str, ...]:
+    async def end_writers(self, name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
         async with self._door.step("dm.end_writers"):
             block = self._present(name)
+            if at_risk is AtRisk.FLUSHES or (at_risk is AtRisk.WRITES and block.writes_in_flight):
+                users = (user for each in self._with_holders(block) for user in each.users)
+                if servers := [user for user in users if user in self._kernel.servers]:
+                    raise UnstoppableError.of(name, servers)
             killed: list[str] = []
             for each in self._with_holders(block):
                 killed += each.programs

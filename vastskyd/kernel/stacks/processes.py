@@ -1,0 +1,225 @@
+"""Finds the processes that use a stack, and how they use it."""
+
+import ctypes
+import os
+import platform
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path, PurePath
+from typing import NamedTuple
+
+from vastskyd.kernel import sysfs
+from vastskyd.kernel.file_location import FileLocation, locate
+from vastskyd.kernel.stacks.stack import INIT, PROC, Stack, process_ids
+
+# The C library has no wrapper for kcmp(2).
+_KCMP = {"x86_64": 312, "aarch64": 272, "riscv64": 272, "ppc64le": 354, "s390x": 343}
+_KCMP_FILE, _KCMP_FILES = 0, 2
+_LIBC = ctypes.CDLL(None)
+
+_RING = "anon_inode:[io_uring]"
+_REGISTERED = re.compile(r"^UserFiles:.*\n((?: *\d+: .*\n)*)", re.MULTILINE)
+# Empty slots, and the names of sockets, pipes and other files that are not stored anywhere.
+_NOT_STORED = re.compile(r"<none>|(TCP|UDP|UNIX|NETLINK|PACKET|MPTCP)[-\w]*|\[.*\]|\w+:\[.*\]|")
+_BDI = Path("/sys/class/bdi")
+_SIGKILL_BIT, _PF_EXITING, _PF_KTHREAD = 1 << 8, 0x4, 0x200000
+
+
+class Descriptor(NamedTuple):
+    thread: int
+    number: int
+
+
+@dataclass
+class User:
+    """A process that has one of the stack's devices or files open or mapped, or is in one of its
+    directories."""
+
+    pid: int
+    name: str
+    uses: bool = False
+    writes: bool = False
+    devices: dict[str, list[Descriptor]] = field(default_factory=dict)
+    """Its descriptors of each device, by number. There are none if the device is only mapped."""
+    doubt: str = ""
+    """Why it may write to the stack through a file that cannot be traced."""
+
+    def __str__(self) -> str:
+        return f"{self.name} (pid {self.pid})"
+
+    @property
+    def is_spared(self) -> bool:
+        """Whether it is init or vastskyd, which is the parent of this worker process."""
+        return self.pid in (INIT, os.getpid(), os.getppid())
+
+
+def users(stack: Stack) -> list[User]:
+    """Returns the processes that use the stack, or have a `doubt`."""
+    doubtful = {place.mount.number for place in stack.unresolved if stack.may_be_below(place.path)}
+    search = _Search(stack, doubtful)
+    found = (search.examine(pid) for pid in process_ids() if not _is_kernel_thread(pid))
+    return [user for user in found if user.uses or user.doubt]
+
+
+def threads(pid: int) -> list[Path]:
+    tasks = PROC / str(pid) / "task"
+    return [tasks / name for name in sorted(sysfs.names(tasks), key=int)]
+
+
+def state_of(thread: Path) -> str:
+    """Returns the letter of proc_pid_stat(5), which is "D" while the thread waits for I/O."""
+    return "".join(_status(thread)[:1])
+
+
+def is_dying(pid: int) -> bool:
+    """Returns whether no thread of the process can return to user space."""
+    # Fields 9 and 31 of proc_pid_stat(5) are the flags and the pending signals.
+    statuses = filter(None, map(_status, threads(pid)))
+    return all(int(each[6]) & _PF_EXITING or int(each[28]) & _SIGKILL_BIT for each in statuses)
+
+
+def count_opens(found: list[User], number: str) -> int:
+    """Returns how often the processes have opened a device. Inherited and duplicated descriptors
+    count once, as they do for the kernel."""
+    distinct: list[Descriptor] = []
+    mapped = 0
+    for descriptors in (user.devices[number] for user in found if number in user.devices):
+        mapped += not descriptors
+        for one in descriptors:
+            if not any(_is_same_file(one, other) for other in distinct):
+                distinct.append(one)
+    return len(distinct) + mapped
+
+
+class _Search:
+    """`doubtful` are the numbers of overlays that may be stored on the stack."""
+
+    def __init__(self, stack: Stack, doubtful: set[str]) -> None:
+        self._stack = stack
+        self._mounts = {mount.id: mount for table in stack.tables.values() for mount in table}
+        self._doubtful = doubtful
+        numbers = (map(int, each.split(":")) for each in (*stack.numbers, *doubtful))
+        words = [" /dev/", *(f" {major:02x}:{minor:02x} " for major, minor in numbers)]
+        self._is_of_interest = re.compile("|".join(words)).search
+
+    def examine(self, pid: int) -> User:
+        user = User(pid, "")
+        for thread in _with_own_descriptors(pid):
+            self._add_descriptors(user, thread)
+            user.uses |= any(self._stack.has(locate(thread / link)) for link in ("cwd", "root"))
+            if not user.writes:  # reading the mappings waits for a page fault in progress
+                self._add_mappings(user, thread)
+        if user.uses or user.doubt:
+            user.name = sysfs.attribute(PROC / str(pid) / "comm") or "a program"
+        return user
+
+    def _add_descriptors(self, user: User, thread: Path) -> None:
+        targets = dict(_targets(thread))
+        for name, target in targets.items():
+            if target == _RING:
+                self._add_registered(user, thread, name, set(targets.values()))
+            # The target of a file is its path; that of a socket is "socket:[812]".
+            file = locate(thread / "fd" / name) if target.startswith("/") else None
+            if file is None:
+                continue
+            if self._stack.has(file):
+                user.uses = True
+                user.writes |= _is_writable(thread, name)
+                if file.device:
+                    descriptor = Descriptor(int(thread.name), int(name))
+                    user.devices.setdefault(file.device, []).append(descriptor)
+            elif self._is_doubtful(file, thread / "fd" / name) and _is_writable(thread, name):
+                user.doubt = f"writes to {target}, whose storage is unknown"
+
+    def _is_doubtful(self, file: FileLocation, link: Path) -> bool:
+        """Returns whether a file is on an overlay or a Btrfs mount that cannot be traced."""
+        if mount := self._mounts.get(file.mount_id):
+            return mount.number in self._doubtful
+        # NFS and FUSE have an entry there. Asking them for their capacity could hang.
+        is_virtual = file.file_system.startswith("0:") and not (_BDI / file.file_system).exists()
+        return is_virtual and not file.device and self._stack.may_be_below(link)
+
+    def _add_registered(self, user: User, thread: Path, ring: str, targets: set[str]) -> None:
+        """Examines the files that are open only in an io_uring. Linux 6.12 shows their names
+        without a directory (io_uring/fdinfo.c)."""
+        listed = _REGISTERED.search(f"{sysfs.attribute(thread / 'fdinfo' / ring)}\n")
+        known = targets | {PurePath(target).name for target in targets}
+        for line in listed[1].splitlines() if listed else ():
+            name = line.partition(": ")[2]
+            if name in known or _NOT_STORED.fullmatch(name):
+                continue
+            file = locate(Path(f"{thread}/root{name}")) if name.startswith("/") else None
+            if self._stack.has(file):
+                user.uses = user.writes = True
+            elif file is None and self._stack.file_systems:
+                user.doubt = f"has registered the file {name} with io_uring"
+
+    def _add_mappings(self, user: User, thread: Path) -> None:
+        """A line of `maps` reads "7f..-7f.. rw-s 00000000 fd:04 12 /srv/data/file"."""
+        text = sysfs.attribute(thread / "maps") or ""
+        for line in filter(self._is_of_interest, text.split("\n")):
+            fields = line.split(maxsplit=5)
+            major, _, minor = fields[3].partition(":")
+            number, writes = f"{int(major, 16)}:{int(minor, 16)}", fields[1][1::2] == "ws"
+            # For a mapped device, the number is that of the file system that contains its name.
+            is_in_dev = fields[5].startswith("/dev/")
+            file = locate(Path(f"{thread}/root{fields[5]}")) if is_in_dev else None
+            if file and file.device in self._stack.numbers:
+                user.devices.setdefault(file.device, [])
+            elif number not in self._stack.numbers:
+                if writes and number in self._doubtful:
+                    user.doubt = f"writes to {fields[5]}, whose storage is unknown"
+                continue
+            user.uses = True
+            user.writes |= writes
+
+
+def _is_kernel_thread(pid: int) -> bool:
+    return any(int(flags) & _PF_KTHREAD for flags in _status(PROC / str(pid))[6:7])
+
+
+def _targets(thread: Path) -> Iterator[tuple[str, str]]:
+    for name in sysfs.names(thread / "fd"):
+        try:
+            yield name, os.readlink(thread / "fd" / name)
+        except OSError:
+            continue  # closed in the meantime
+
+
+def _is_writable(thread: Path, name: str) -> bool:
+    flags = re.search(r"^flags:\s*(\d+)", sysfs.attribute(thread / "fdinfo" / name) or "", re.M)
+    return flags is not None and int(flags[1], 8) & os.O_ACCMODE != os.O_RDONLY
+
+
+def _with_own_descriptors(pid: int) -> list[Path]:
+    """Returns one thread for each of the process's descriptor tables. The first thread has none
+    once it has exited, and any thread can unshare its own."""
+    found: list[Path] = []
+    for thread in threads(pid):
+        if not any(_shares_descriptors(thread, other) for other in found):
+            found.append(thread)
+    return found
+
+
+def _shares_descriptors(thread: Path, earlier: Path) -> bool:
+    order = _compare(int(thread.name), int(earlier.name), _KCMP_FILES)
+    return order == 0 or (order < 0 and sysfs.names(earlier / "fd") == sysfs.names(thread / "fd"))
+
+
+def _is_same_file(one: Descriptor, other: Descriptor) -> bool:
+    return _compare(one.thread, other.thread, _KCMP_FILE, one.number, other.number) == 0
+
+
+def _compare(thread: int, other: int, kind: int, *indexes: int) -> int:
+    """Returns 0 if both threads have the same resource, and -1 if the kernel cannot tell."""
+    is_64_bit = ctypes.sizeof(ctypes.c_void_p) == 8
+    if not is_64_bit or (number := _KCMP.get(platform.machine())) is None:
+        return -1
+    arguments = map(ctypes.c_long, (thread, other, kind, *(indexes or (0, 0))))
+    return int(_LIBC.syscall(number, *arguments))
+
+
+def _status(thread: Path) -> list[str]:
+    """Returns the fields of proc_pid_stat(5) from the third on; none if the thread has ended."""
+    return (sysfs.attribute(thread / "stat") or "").rpartition(")")[2].split()
