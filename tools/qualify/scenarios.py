@@ -4,6 +4,8 @@ FEATURES = {
     "Synchronous replication": [
         "../smoke/test_smoke_lab.py",
         "apart/test_parity_lab.py::test_head_with_a_leg_and_a_journal_copy_loses_power",
+        "apart/test_fencing_lab.py",
+        "apart/test_fenced_users_lab.py",
     ],
     "Online growth, snapshots, clones and thin provisioning": [
         "test_matrix_change_lab.py::test_head_power_cut_during_snapshot",

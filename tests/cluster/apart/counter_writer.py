@@ -1,0 +1,22 @@
+"""Runs in a guest: `counter_writer.py PATH LOG` writes a counter to the start of PATH with
+synchronous direct I/O, and appends each acknowledged value to LOG."""
+
+import mmap
+import os
+import sys
+
+
+def main(path, log):
+    block, descriptor = mmap.mmap(-1, 4096), os.open(path, os.O_RDWR | os.O_DIRECT | os.O_DSYNC)
+    os.preadv(descriptor, [block], 0)
+    count = int(block[:20].strip(b"\0") or 0)
+    with open(log, "a", buffering=1) as acknowledged:
+        while True:
+            count += 1
+            block[:20] = b"%020d" % count
+            os.pwrite(descriptor, block, 0)
+            print(count, file=acknowledged)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

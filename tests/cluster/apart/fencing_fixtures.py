@@ -1,0 +1,115 @@
+"""Isolates a head with Linux 6.12 and a leg of its own, fences it, and reconnects it."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+from tools.cluster.cluster import Cluster, eventually, unite
+from tools.cluster.hosts import MANAGER, MIB, Hosts
+from tools.lab.disks import Disk
+from tools.lab.guest import Guest
+from tools.lab.lab import Lab
+
+HEAD, SUCCESSOR = "store1", "store2"
+LIMIT_S = 300
+WRITER = "/usr/local/bin/counter_writer.py"
+
+
+def new_lab() -> Lab:
+    return Lab(memory_mib=768, packages=("xfsprogs", "btrfs-progs"), kernels={HEAD: "stable"})
+
+
+def start(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
+    hosts = Hosts(lab, heads=(MANAGER,), stores=(HEAD, SUCCESSOR))
+    plan = {MANAGER: []} | {name: [Disk("nvme0", 1536 * MIB)] for name in (HEAD, SUCCESSOR)}
+    lab.up(plan, debs=debs, prepare=hosts.prepare)
+    unite(hosts, "nvme0")
+    for guest in lab.guests.values():
+        guest.put(WRITER, Path(__file__).with_name("counter_writer.py").read_bytes())
+        guest.run("sync")
+    return Cluster(lab, hosts)
+
+
+def create(cluster: Cluster, name: str, size: str = "32M", options: str = "") -> None:
+    cluster.ctl(f"volume create {name} {size} --attach {HEAD} {options}", LIMIT_S)
+    assert HEAD in cluster.stores_of(name)
+
+
+def serve_nfs(guest: Guest, folder: str) -> None:
+    """Exports a directory with the host's own server."""
+    guest.run(
+        f"""set -e
+        systemctl unmask nfs-server rpcbind.socket rpcbind fsidd
+        echo '{folder} *(rw,sync,no_root_squash,no_subtree_check,fsid=7)' >/etc/exports
+        printf '[nfsd]\\ngrace-time=10\\nlease-time=10\\n' >/etc/nfs.conf.d/grace.conf
+        systemctl start nfs-server""",
+        LIMIT_S,
+    )
+
+
+class Counter(NamedTuple):
+    """A synchronous writer."""
+
+    guest: Guest
+    name: str
+
+    @property
+    def log(self) -> str:
+        return f"/run/{self.name}.log"
+
+    def start(self, path: str, wrapper: str = "") -> "Counter":
+        command = f"{wrapper} python3 {WRITER} {path} {self.log}"
+        self.guest.run(
+            f"rm -f {self.log}; setsid --fork {command} &>/run/{self.name}.err </dev/null"
+        )
+        eventually(f"{self.name} writes", lambda: self.guest.run(f"test -s {self.log}"), LIMIT_S)
+        return self
+
+    def acknowledged(self) -> int:
+        return int(self.guest.run(f"tail -n 1 {self.log}").stdout)
+
+    def is_running(self) -> bool:
+        return self.guest.run(f"pgrep -f '[ ]{self.log}$'", check=False).exit == 0
+
+
+def stored(guest: Guest, path: str) -> int:
+    return int(guest.run(f"head -c 20 {path}", LIMIT_S).stdout)
+
+
+def isolate(cluster: Cluster) -> None:
+    for network in "AB":
+        cluster[HEAD].cut_silently(network)
+
+
+def fence(cluster: Cluster, volumes: list[str]) -> None:
+    """Fails the volumes of the isolated head over, and reconnects that head."""
+    for name in volumes:
+        cluster.ctl(f"volume failover {name} {SUCCESSOR} --yes", LIMIT_S)
+    for network in "AB":
+        cluster[HEAD].restore(network)
+    cluster.online(LIMIT_S)
+
+
+def has_device(guest: Guest, volume: str) -> bool:
+    return guest.run(f"dmsetup info vastsky-volume-{volume}", check=False).exit == 0
+
+
+def await_release(cluster: Cluster, volume: str) -> None:
+    eventually(f"{volume} is released", lambda: not has_device(cluster[HEAD], volume), LIMIT_S / 3)
+
+
+def await_withheld(cluster: Cluster, volume: str, user: str) -> None:
+    """Waits until `status` names the host, the volume, the user and the remedy."""
+
+    start = f"node {HEAD} keeps its last writes to volume {volume} blocked"
+
+    def reported():
+        problems = [each for each in cluster.hosts.status().worst_problems if start in each.message]
+        return [each for each in problems if user in each.message]
+
+    try:
+        (problem,) = eventually(f"status names {user}", reported, LIMIT_S / 3)
+    finally:
+        print(cluster[MANAGER].run("vastskyctl status").stdout)
+    assert problem.kind == "writes-withheld"
+    assert f"reboot {HEAD}" in problem.hint
+    assert has_device(cluster[HEAD], volume)

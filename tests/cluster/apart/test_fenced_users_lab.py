@@ -1,0 +1,198 @@
+"""Each kind of user has a write in flight on a volume of its own when their head is fenced."""
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.cluster.apart.fencing_fixtures import (
+    HEAD,
+    LIMIT_S,
+    Counter,
+    await_release,
+    await_withheld,
+    create,
+    fence,
+    isolate,
+    new_lab,
+    serve_nfs,
+    start,
+)
+from tools.cluster.cluster import Cluster, eventually
+from tools.cluster.hosts import MANAGER
+from tools.cluster.shares import LabShare, mount_nfs
+
+pytestmark = pytest.mark.lab
+
+
+class Use(NamedTuple):
+    """The commands have the device in $D, and an empty directory in $M. A synchronous writer
+    starts on `written`, and `isolated` runs once the head has lost its network."""
+
+    set_up: str = ""
+    written: str = ""
+    isolated: str = ""
+    wrapper: str = ""
+    size: str = "16M"
+    options: str = ""
+
+
+FILE = "head -c 1M /dev/zero >$M/file; sync -f $M"
+EXT4 = f"mkfs.ext4 -q -b 4096 $D; mount $D $M; {FILE}"
+BTRFS = f"mkfs.btrfs -q --mixed $D; mount $D $M; {FILE}"
+DETACHED = "</dev/null &>/dev/null setsid --fork"
+FIO = "fio --thread --filename=$D --direct=1 --rw=randwrite --loops=1000 --rate_iops=5"
+LUKS = "--key-file /etc/hostname --batch-mode"
+CONTAINER = """unshare --mount sh -ec 'mount -t overlay -o lowerdir=/usr/games,upperdir=$M/upper,\
+workdir=$M/work none /media; umount --lazy $M; exec "$0" "$@"'"""
+LIO = "/sys/kernel/config/target/core/fileio_1/lun"
+NVMET = "/sys/kernel/config/nvmet/subsystems/nqn.2027-01.test:own/namespaces/1"
+PASS_DESCRIPTOR = """python3 -c 'import os, signal, socket, sys
+pair = socket.socketpair(); device = os.open(sys.argv[1], os.O_RDWR)
+socket.send_fds(pair[0], [b"x"], [device]); os.close(device); signal.pause()' $D hidden-open"""
+
+RELEASED = {
+    "mount": Use(EXT4, "$M/file"),
+    "xfs": Use(f"mkfs.xfs -q $D; mount $D $M; {FILE}", "$M/file", size="320M"),
+    "btrfs": Use(BTRFS, "$M/file", size="64M"),
+    "lazy": Use(EXT4, "$M/file", isolated="umount --lazy $M"),
+    "unmount": Use(EXT4, isolated=f"echo new >$M/new; {DETACHED} umount $M"),
+    "lvm": Use("vgcreate -q vg $D; lvcreate -q -Zn -L 4M -n lv vg", "/dev/mapper/vg-lv"),
+    "luks": Use(
+        f"cryptsetup luksFormat --type luks1 --pbkdf-force-iterations 1000 {LUKS} $D;"
+        f" cryptsetup open {LUKS} $D own",
+        "/dev/mapper/own",
+    ),
+    "swap": Use("mkswap -q $D; swapon $D; losetup /dev/loop7 $D", "/dev/loop7"),
+    "container": Use(
+        f"{EXT4}; mkdir $M/upper $M/work; cp $M/file $M/upper; sync -f $M",
+        "/media/file",
+        wrapper=CONTAINER,
+    ),
+    "guest": Use(f"{DETACHED} {FIO} --name=guest --ioengine=io_uring --numjobs=2"),
+    "killed": Use(
+        f"{DETACHED} {FIO} --name=killed --ioengine=io_uring",
+        isolated="until grep -q '[1-9]$' /sys/block/$(basename $(realpath $D))/inflight;"
+        " do sleep 0.2; done; pkill -KILL -f name=[k]illed",
+    ),
+    "closing": Use(isolated=f"{DETACHED} dd if=/dev/urandom of=$D bs=4k count=4"),
+    "thin": Use(EXT4, "$M/file", options="--thin"),
+    "export": Use("vastskyctl volume serve export --initiator iqn.2027-01.test:client", "$D"),
+    "served": Use(
+        "mkfs.btrfs -q --mixed $D; vastskyctl volume serve served --mount;"
+        f" M=/srv/vastsky/served; {FILE}",
+        "/srv/vastsky/served/file",
+        size="64M",
+    ),
+}
+# With the words that name the user, and the command that stops it.
+WITHHELD = {
+    "lio": (
+        Use(
+            f"{EXT4}; modprobe target_core_file; mkdir -p {LIO};"
+            f" echo fd_dev_name=$M/file,fd_dev_size=1048576 >{LIO}/control; echo 1 >{LIO}/enable",
+            "$M/file",
+        ),
+        "the LIO backstore lun",
+        f"rmdir {LIO}",
+    ),
+    "nvmet": (
+        Use(f"mkdir -p {NVMET}; echo -n $D >{NVMET}/device_path; echo 1 >{NVMET}/enable", "$D"),
+        "the NVMe target nqn.2027-01.test:own",
+        f"rmdir {NVMET}",
+    ),
+    "hidden": (
+        Use(BTRFS, "$M/file", isolated="mount -t tmpfs none $M", size="64M"),
+        "a Btrfs whose mounts are hidden",
+        "umount /mnt/hidden",
+    ),
+    "unknown": (
+        Use(f"{DETACHED} {PASS_DESCRIPTOR}", "$D"),
+        "an unknown user of /dev/dm-",
+        "pkill -f '[h]idden-open'",
+    ),
+}
+SHARE = "share"
+# It writes to another file system, which is mounted on a directory of a volume.
+BYSTANDER = "/mnt/mount/nested/file"
+
+
+def expand(name: str, text: str) -> str:
+    return text.replace("$D", f"/dev/vastsky/{name}").replace("$M", f"/mnt/{name}")
+
+
+def begin(cluster: Cluster, name: str, use: Use) -> None:
+    create(cluster, name, use.size, use.options)
+    script = f"set -e; D=/dev/vastsky/{name} M=/mnt/{name}; mkdir $M; {use.set_up}"
+    cluster[HEAD].run(script, LIMIT_S)
+
+
+def write(cluster: Cluster, name: str, use: Use) -> None:
+    if use.written:
+        writer = Counter(cluster[HEAD], name).start(
+            expand(name, use.written), expand(name, use.wrapper)
+        )
+        # One writer at a time leaves the emulated head enough CPU time.
+        writer.guest.run(f"pkill -STOP -f '[ ]{writer.log}$'")
+
+
+def fence_all(cluster: Cluster, uses: dict[str, Use], *others: str) -> None:
+    head = cluster[HEAD]
+    for name, use in uses.items():
+        write(cluster, name, use)
+    isolate(cluster)
+    head.run("pkill -CONT -f '[c]ounter_writer'")
+    for name, use in uses.items():
+        head.run(expand(name, use.isolated), LIMIT_S)
+    before = {name: Counter(head, name).acknowledged() for name in uses if uses[name].written}
+    fence(cluster, [*uses, *others])
+    assert before == {name: Counter(head, name).acknowledged() for name in before}
+
+
+@pytest.fixture(scope="module")
+def cluster(lab_template: None, debs: tuple[Path, ...]) -> Iterator[Cluster]:
+    with new_lab() as lab:
+        yield start(lab, debs)
+
+
+def test_known_users_are_released_without_a_reboot(cluster: Cluster) -> None:
+    head = cluster[HEAD]
+    client = cluster[MANAGER]
+    serve_nfs(head, "/var/tmp")
+    client.run(f"mount --mkdir -t nfs4 {head.address()}:/var/tmp /mnt/unrelated", LIMIT_S)
+    for name, use in RELEASED.items():
+        begin(cluster, name, use)
+    share = LabShare(cluster, SHARE, f"--head {HEAD} --nfs 10.77.0.0/24")
+    mount_nfs(client, share.address, "/mnt/share")
+    client.run(FILE.replace("$M", "/mnt/share"), LIMIT_S)
+    Counter(client, SHARE).start("/mnt/share/file")
+    head.run(f"mount --mkdir -t tmpfs none {Path(BYSTANDER).parent}; sync -f /mnt/mount")
+    head.run(f"{DETACHED} sleep 1d 3>{BYSTANDER}; cd /mnt/mount; {DETACHED} sleep 2d")
+
+    fence_all(cluster, RELEASED, SHARE)
+    for name in (*RELEASED, SHARE):
+        await_release(cluster, name)
+    writers = "pgrep -f '[c]ounter_writer|[f]io --thread'"
+    eventually("all writers have ended", lambda: head.run(writers, check=False).exit == 1, LIMIT_S)
+    assert not any(head.run(f"cat /run/{n}.err").stdout for n, u in RELEASED.items() if u.written)
+    head.run("pgrep -xf 'sleep 1d' && pgrep -xf 'sleep 2d'")
+
+
+def test_other_users_keep_the_writes_blocked_until_they_are_stopped(cluster: Cluster) -> None:
+    head, uses = cluster[HEAD], {name: row[0] for name, row in WITHHELD.items()}
+    for name, use in uses.items():
+        begin(cluster, name, use)
+    fence_all(cluster, uses)
+    cluster.kill_daemon(HEAD)
+    for name, (_, user, _) in WITHHELD.items():
+        await_withheld(cluster, name, user)
+        cluster.healthy(name, limit_s=LIMIT_S)
+    for name, (_, _, stop) in WITHHELD.items():
+        writer = Counter(head, name)
+        acknowledged = writer.acknowledged()
+        assert writer.is_running()
+        head.run(stop, LIMIT_S)
+        await_release(cluster, name)
+        eventually("its writer is killed", lambda w=writer: not w.is_running(), LIMIT_S)
+        assert writer.acknowledged() == acknowledged
