@@ -375,6 +375,10 @@ done
 %changelog
 * Mon Jan 04 2027 vastskyd maintainers - 0.10.0-1
 - Raise the peer protocol to level 8
+- Fix a loss of flushed writes on a fenced head, in all releases up to 0.9.0
+- Restore backups from read-only and full targets
+- Start all volumes with any two of three hosts after a shutdown on a UPS
+- Warn of stale volumes and old managers in a recovery
 
 * Mon Jan 04 2027 vastskyd maintainers - 0.9.0-1
 - Read "From 0.8.0" in the upgrade guide: some fixes need a manual step
