@@ -5,6 +5,7 @@ A loop device stands in for the volume. The processes are in a private PID names
 
 import os
 import sys
+import threading
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -13,9 +14,10 @@ import pytest
 from tests.kernel.loops import loop_device, nobody_looks_for_one
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
-from tests.waiting import block_until
+from tests.waiting import HANG_LIMIT_S, block_until
 from vastskyd.kernel.file_location import locate
 from vastskyd.kernel.stacks import servers
+from vastskyd.kernel.stacks.probes import probe
 from vastskyd.kernel.stacks.stack import Stack
 from vastskyd.model.units import MIB
 
@@ -203,24 +205,26 @@ def test_other_file_systems_are_left_alone(site, tmp_path_factory):
 
 
 @pytest.mark.parametrize("set_up", [EXT4, pytest.param(XFS, marks=LONG)], ids=["ext4", "xfs"])
-def test_an_idle_reader_is_spared_and_cannot_sync(site, set_up):
+def test_a_shell_in_its_directory_is_spared_and_cannot_sync(site, set_up):
     site.sh(set_up)
-    reader = site.start(READ, VOLUME)
+    shell = site.start("os.chdir(path); serve()", "/mnt/volume")
     assert site.fence() == "killed 0"
-    assert ask(reader, "os.fsync(fd)") == "Input/output error"
+    assert ask(shell, "os.fsync(os.open('file', os.O_RDONLY))") == "Input/output error"
 
 
-@pytest.mark.parametrize(
-    ("set_up", "afterwards"),
-    [(EXT4, "umount --lazy volume"), pytest.param(BTRFS, "true", marks=LONG)],
-    ids=["unreachable", "btrfs"],
-)
-def test_readers_are_killed_if_the_file_system_cannot_be_shut_down(site, set_up, afterwards):
-    site.sh(set_up)
-    reader = site.start(READ, VOLUME)
-    site.sh(afterwards)
+@pytest.mark.parametrize("path", [VOLUME, "/mnt/volume", "$D"])
+def test_readers_are_killed_because_they_could_sync(site, path):
+    site.sh(EXT4)
+    reader = site.start(READ, path)
     assert site.fence() == "killed 1"
     assert not ask(reader)
+
+
+def test_an_overlay_on_covered_data_is_left_alone(site):
+    site.sh(f"{FILL}; {ABOVE}; {EXT4}")
+    bystander = site.start(WRITE, TOP)
+    assert site.fence() == "killed 0"
+    assert ask(bystander) == "alive"
 
 
 @pytest.mark.parametrize("at_risk", ["NOTHING", "WRITES"])
@@ -233,13 +237,13 @@ def test_only_writers_are_killed_if_no_write_is_at_risk(site, at_risk):
 
 
 @contextmanager
-def blockable_site(tmp_path):
-    """Yields a site with ext4, and a function that blocks the writes to its device."""
+def blockable_site(tmp_path, set_up=EXT4):
+    """Yields a site with a file system, and a function that blocks the writes to its device."""
     with new_site(tmp_path) as outer, ExitStack() as cleanup:
-        outer.sh("mkfs.ext4 -q $D; mount $D other; truncate -s 32M other/image")
+        outer.sh("mkfs.ext4 -q $D; mount $D other; truncate -s 128M other/image")
         site = Site(outer.space, outer.sh("losetup --find --show other/image").strip())
         cleanup.callback(site.sh, "losetup --detach $D")
-        site.sh(f"{EXT4}; sync -f volume")
+        site.sh(f"{set_up}; sync -f volume")
 
         def block():
             site.sh("fsfreeze --freeze other")
@@ -252,18 +256,60 @@ def has_writes(site):
     return Path(f"/sys/block/{Path(site.device).name}/inflight").read_text().split()[1] != "0"
 
 
-def test_a_reader_that_waits_in_fsync_is_killed(tmp_path):
+def test_a_program_that_waits_for_a_directory_is_killed(tmp_path):
     with blockable_site(tmp_path) as (site, block):
-        reader = site.start(READ, VOLUME)
-        site.sh("echo new | dd of=volume/file conv=notrunc")
+        site.sh("mount -o remount,sync volume")
+        program = site.start("os.chdir(path); serve()", "/mnt/volume")
         block()
-        os.write(reader.stdin.fileno(), b"os.fdatasync(fd)\n")
-        block_until(lambda: has_writes(site), "the sync waits")
+        os.write(program.stdin.fileno(), b"os.rename('file', 'new')\n")
+        block_until(lambda: has_writes(site), "the rename waits")
         assert site.fence("WRITES") == "killed 1"
 
 
-def test_an_unmount_in_progress_is_no_unknown_user(tmp_path):
+def test_the_search_does_not_wait_for_the_volume(tmp_path):
+    """It tries paths of the upper directory that are not cached."""
     with blockable_site(tmp_path) as (site, block):
+        site.sh(f"""cd volume; mkdir -p id/merged; mv upper work id; cd id
+            {OVERLAY.format(".", "merged")}""")
+        site.start(WRITE, "/mnt/volume/id/merged/file")
+        site.sh("fsfreeze --freeze volume; fsfreeze --unfreeze volume; blockdev --flushbufs $D")
+        block()
+        site.space.start("dd", "if=/dev/zero", f"of={VOLUME}", "oflag=direct", "conv=notrunc")
+        block_until(lambda: has_writes(site), "the write waits")
+        assert site.fence("WRITES") == "killed 2"
+
+
+def test_a_call_that_hangs_is_abandoned_and_not_repeated():
+    release, calls = threading.Event(), []
+
+    def hang():
+        calls.append(release.wait(HANG_LIMIT_S))
+        return "late"
+
+    before = threading.active_count()
+    assert [probe("server", hang), probe("server", hang)] == [None, None]
+    assert threading.active_count() == before + 1
+    release.set()
+    block_until(lambda: probe("server", hang) == "late", "the call returns again")
+
+
+def test_the_unmount_of_another_device_explains_nothing(tmp_path, tmp_path_factory):
+    with (
+        loop_device(tmp_path_factory.mktemp("own"), MIB) as device,
+        blockable_site(tmp_path) as (other, block),
+    ):
+        site = Site(other.space, device)
+        site.start(IN_TRANSIT, "$D")
+        other.sh("echo new >volume/file")
+        block()
+        other.space.start("umount", "/mnt/volume")
+        block_until(lambda: has_writes(other), "the unmount waits")
+        assert site.fence() == f"refused: an unknown user of {device}"
+
+
+@pytest.mark.parametrize("set_up", [EXT4, pytest.param(BTRFS, marks=LONG)], ids=["ext4", "btrfs"])
+def test_an_unmount_in_progress_is_no_unknown_user(tmp_path, set_up):
+    with blockable_site(tmp_path, set_up) as (site, block):
         site.sh("echo new >volume/file")
         block()
         site.space.start("umount", "/mnt/volume")
@@ -274,7 +320,14 @@ def test_an_unmount_in_progress_is_no_unknown_user(tmp_path):
 # Like WAYS, with the words of the refusal.
 DOUBTS = {
     "descriptor in a socket": ("true", IN_TRANSIT, "$D", "", "an unknown user of /dev/loop"),
-    "file in an io_uring": (EXT4, REGISTER, VOLUME, "rm volume/file", "with io_uring"),
+    "file in an io_uring": (EXT4, REGISTER, VOLUME, "umount --lazy volume", "with io_uring"),
+    "namesake of the upper directory": (
+        f"mkdir volume/upper; {EXT4}; {ABOVE}", WRITE, TOP, "umount -l volume", f"writes to {TOP}"
+    ),
+    "namesake of a relative upper directory": (
+        f"mkdir upper; {EXT4}; cd volume; {OVERLAY.format('.', '/mnt/top')}",
+        WRITE, TOP, "", f"writes to {TOP}",
+    ),
     "unmounted overlay": (f"{EXT4}; {ABOVE}", WRITE, TOP, "umount -l top", "storage is unknown"),
     "moved upper directory": (
         f"{EXT4}; {ABOVE}", WRITE, TOP, "mount --move volume middle", f"writes to {TOP}"
@@ -334,3 +387,13 @@ def test_the_kernels_servers_are_named(tmp_path, monkeypatch):
         found = servers.servers(Stack([Path(device).name]))
     assert {each.device for each in found} == {f"{major}:{minor}"}
     assert [each.name for each in found] == ["the LIO backstore lun", "", "the NVMe target nqn.own"]
+
+
+def test_links_go_down_although_one_has_vanished(site):
+    site.sh("ip link add one type veth peer name two; ip link set one up; ip link set two up")
+    code = (
+        "import socket; from vastskyd.kernel import networks; found = socket.if_nameindex();"
+        " socket.if_nameindex = lambda: [(99, 'gone'), *found]; networks.set_links_down()"
+    )
+    site.space.run(sys.executable, "-c", code)
+    assert [line.split()[0] for line in site.sh("ip -brief link show up").splitlines()] == ["lo"]

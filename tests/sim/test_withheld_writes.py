@@ -121,7 +121,13 @@ async def test_a_shutdown_releases_it_only_without_a_network(cluster):
     await HeadShutdown(ports.kernel, ports.clock).run()  # as by an administrator
     assert not write.done()
     cut, world.power_cut = world.power_cut, lambda host: None
-    await shut_down(cluster, [OLD])
+    world.plan.faults["shutdown.stop_network"] = Fault(FaultKind.FAIL)
+    shutdown = cluster.spawn(shut_down(cluster, [OLD]))
+    await cluster.until("vastskyd has stopped", 60, lambda: OLD not in world.daemons)
+    await asyncio.sleep(5)
+    assert not write.done()
+    world.plan.faults.clear()
+    await shutdown
     assert world.now_s() - began_s < 90
     assert not kernel.has_links
     assert not [name for name in cluster.stacks(OLD) if "leg" in name]

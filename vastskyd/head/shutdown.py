@@ -56,6 +56,7 @@ log = logging.getLogger(__name__)
 GENTLY_S = 15.0
 AT_MOST_S = 60.0
 _PAUSE_S = 0.2
+_ISOLATIONS_MAX, _ISOLATION_PAUSE_S = 10, 2.0
 _GONE = LegFailure(broken=False, message="no path when the host shut down")
 
 
@@ -84,7 +85,7 @@ class HeadShutdown:
             self._given_up = closing.result()
             await self._remove_all()
             if self._withheld.volumes() and not needs_network:
-                await self._tried("stop the network", self._isolate())
+                await self._try_to_isolate()
             if self._is_isolated:
                 await self._remove_all()
         finally:
@@ -98,6 +99,12 @@ class HeadShutdown:
                     await self._clock.sleep(_PAUSE_S)
         except TimeoutError:
             log.error("some volumes could not be removed; the shutdown continues")
+
+    async def _try_to_isolate(self) -> None:
+        for _ in range(_ISOLATIONS_MAX):
+            if await self._tried("stop the network", self._isolate()):
+                return
+            await self._clock.sleep(_ISOLATION_PAUSE_S)
 
     async def _isolate(self) -> None:
         if await self._kernel.shutdown.phase() is ShutdownPhase.NONE:

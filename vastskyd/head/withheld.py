@@ -43,7 +43,7 @@ class Withheld:
             self._refusals[action.dm_name] = _Refusal(volume, error.users, repeat_s)
             raise
         except VastskyError as error:
-            users = f"users that could not be examined ({error.message:.500})"
+            users = f"an unknown user, since the search has failed ({error.message:.500})"
             self._refusals[action.dm_name] = _Refusal(volume, users, 0.0)
             raise
         if self._refusals.pop(action.dm_name, None):

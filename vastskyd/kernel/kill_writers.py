@@ -8,7 +8,6 @@ import os
 import signal
 import time
 from collections.abc import Callable
-from functools import partial
 from typing import NamedTuple
 
 from vastskyd.kernel import sysfs
@@ -54,8 +53,8 @@ def end_writers(kernel_name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str
     if stack.has_root():
         _kill_all(stack, killed, _is_writer)
     else:
-        results = [file_systems.shut_down(each) for each in stack.file_systems]
-        _kill_all(stack, killed, partial(_may_see_result, fails_syncs=all(results)))
+        file_systems.shut_down(stack)
+        _kill_all(stack, killed, _may_see_result)
     # A server may have accepted a request before the file systems were shut down.
     _refuse(kernel_name, [each.name for each in servers(stack.refreshed()) if each.name])
     return _names(killed)
@@ -78,12 +77,12 @@ def _account_for_users(name: str) -> _Findings:
         found = _search(name)
         if found.doubts or not found.unexplained:
             return found._replace(unexplained=[])
-    if not (before := opens.transient_opens()):
+    if not (before := opens.transient_threads()):
         return found
     time.sleep(_TRANSIENT_S)
-    found, after = _search(name), opens.transient_opens()
-    explained = max((after[thread] for thread in after.keys() & before.keys()), default=0)
-    return found._replace(unexplained=[e for e in found.unexplained if e.opens > explained])
+    found = _search(name)
+    work = opens.own_work(found.stack, before & opens.transient_threads())
+    return found._replace(unexplained=[e for e in found.unexplained if work.isdisjoint(e.causes)])
 
 
 def _search(name: str) -> _Findings:
@@ -101,14 +100,13 @@ def _is_writer(user: User) -> bool:
     return user.writes
 
 
-def _may_see_result(user: User, *, fails_syncs: bool) -> bool:
-    """fsync(2) needs no write access. So a reader is spared only if it is not waiting for I/O, and
-    if a later sync would fail."""
+def _may_see_result(user: User) -> bool:
+    """fsync(2) needs no write access, and an operation on a directory needs no descriptor."""
     if user.writes:
         return True
     if not user.uses or _is_needed(user):
         return False
-    return not fails_syncs or "D" in map(processes.state_of, processes.threads(user.pid))
+    return user.has_files or processes.waits_for_io(user.pid)
 
 
 def _is_needed(user: User) -> bool:

@@ -1,6 +1,7 @@
 """Lists the networks of this host's interfaces (rtnetlink(7)). Every head does so every few
 seconds, so this neither starts a process nor imports pyroute2."""
 
+import errno
 import fcntl
 import ipaddress
 import socket
@@ -50,11 +51,18 @@ def set_links_down() -> None:
     """Sets all interfaces down, except for the loopback interface. Raises OSError."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as any_socket:
         for _, name in socket.if_nameindex():
-            request = _FLAGS_REQUEST.pack(name.encode(), 0)
-            _, flags = _FLAGS_REQUEST.unpack(fcntl.ioctl(any_socket, _SIOCGIFFLAGS, request))
-            if not flags & _IFF_LOOPBACK:
-                request = _FLAGS_REQUEST.pack(name.encode(), flags & ~_IFF_UP)
-                fcntl.ioctl(any_socket, _SIOCSIFFLAGS, request)
+            try:
+                _set_down(any_socket, name.encode())
+            except OSError as error:
+                if error.errno != errno.ENODEV:  # such as the veth of a container that has stopped
+                    raise
+
+
+def _set_down(any_socket: socket.socket, name: bytes) -> None:
+    answer = fcntl.ioctl(any_socket, _SIOCGIFFLAGS, _FLAGS_REQUEST.pack(name, 0))
+    _, flags = _FLAGS_REQUEST.unpack(answer)
+    if not flags & _IFF_LOOPBACK:
+        fcntl.ioctl(any_socket, _SIOCSIFFLAGS, _FLAGS_REQUEST.pack(name, flags & ~_IFF_UP))
 
 
 def _links() -> dict[str, int]:

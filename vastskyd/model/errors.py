@@ -50,7 +50,7 @@ class BusyError(VastskyError):
 
 class UnstoppableError(BusyError):
     """A device's queued writes must stay queued, because `users` would see them succeed and cannot
-    be killed. Users receive BusyError."""
+    be killed. It is sent as a BusyError."""
 
     users = ""
 

@@ -244,7 +244,7 @@ class DeviceMapper(Protocol):
         Returns their descriptions, such as "fio (pid 812)".
 
         If anything is `at_risk`, no user can see a write's result when it returns: it also shuts
-        down the file systems, and kills the readers that could still sync a file. It raises
+        down the file systems, and kills the readers, which could still sync a file. It raises
         UnstoppableError instead if a user cannot be killed or identified. No new write must be
         able to succeed by then."""
 

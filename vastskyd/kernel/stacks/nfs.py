@@ -10,7 +10,7 @@ from pathlib import Path, PurePath
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.file_location import created_s
 from vastskyd.kernel.mounts import unescape
-from vastskyd.kernel.stacks.processes import state_of
+from vastskyd.kernel.stacks.probes import state_of
 from vastskyd.kernel.stacks.stack import INIT, PROC, Stack, process_ids
 
 _TABLE = "/var/lib/nfs/etab"
@@ -23,7 +23,8 @@ def nfs_servers(stack: Stack) -> Iterator[str]:
     """Describes them. A request still waits after its export was removed, or has left the kernel's
     cache. Threads show neither their server nor their file, so one that waits counts for all."""
     for pid in _network_namespaces():
-        where = "the host's NFS server" if pid == INIT else f"the NFS server beside pid {pid}"
+        other = f"the NFS server in the network namespace of pid {pid}"
+        where = "the host's NFS server" if pid == INIT else other
         exports = [path for path in _exports(pid) if stack.may_have(path, pid)]
         is_unrelated = pid == INIT and not exports and _has_never_exported(stack)
         if exports:

@@ -3,15 +3,16 @@
 This is the safeguard for the kinds of user that the search does not know.
 """
 
-import math
 from collections import Counter
 from collections.abc import Iterator
+from enum import Enum
 from typing import NamedTuple
 
 from vastskyd.kernel import device_users, sysfs
 from vastskyd.kernel.devicemapper import ioctl
-from vastskyd.kernel.mounts import is_claimed, unescape
-from vastskyd.kernel.stacks.processes import User, count_opens, state_of, threads
+from vastskyd.kernel.mounts import btrfs_number, is_claimed, unescape
+from vastskyd.kernel.stacks.probes import state_of
+from vastskyd.kernel.stacks.processes import User, count_opens, threads
 from vastskyd.kernel.stacks.servers import Server
 from vastskyd.kernel.stacks.stack import (
     BLOCK,
@@ -20,26 +21,29 @@ from vastskyd.kernel.stacks.stack import (
     holders,
     number_of,
     process_ids,
+    registered_kind,
     resolve,
 )
 
 # These pass results only upwards. Others, such as DRBD, may also send them to a peer.
 _LOCAL_HOLDERS = ("dm-", "md", "bcache")
-# A thread in one of these kernel functions has opens that no table lists, and promises nothing
-# about any write. The last close of a device, a mount and an unmount have one. The io_uring of a
-# process that has exited has any number.
-_TRANSIENT_OPENS = {
-    "bdev_release": 1,
-    "blkdev_put": 1,  # before Linux 6.9
-    "vfs_get_tree": 1,
-    "deactivate_locked_super": 1,
-    "io_ring_exit_work": math.inf,
-}
+
+
+class Transient(Enum):
+    """Work that has opens which no table lists, and that promises nothing about any write. The
+    values are the kernel functions in which its thread waits."""
+
+    LAST_CLOSE = ("bdev_release", "blkdev_put")
+    RING_EXIT = ("io_ring_exit_work",)
+    """The io_uring of a process that has exited still has requests."""
+    UNMOUNT = ("kill_block_super", "btrfs_kill_super")
 
 
 class Unexplained(NamedTuple):
-    opens: int
+    """`causes` are the kinds of transient work that could hold these opens."""
+
     description: str
+    causes: frozenset[Transient]
 
 
 def open_count(name: str) -> int | None:
@@ -69,7 +73,16 @@ def unexplained(
         in_kernel = len(devices_above(name)) + (name in mounted) + by_number[number]
         if (surplus := count - in_kernel - count_opens(users, number)) > 0:
             user = "a Btrfs whose mounts are hidden, on" if name in hidden else "an unknown user of"
-            yield Unexplained(surplus, f"{user} /dev/{name}")
+            is_exclusive = not in_kernel and bool(_is_claimed(name))
+            causes = _causes(count, surplus, is_exclusive=is_exclusive)
+            yield Unexplained(f"{user} /dev/{name}", causes)
+
+
+def _causes(count: int, surplus: int, *, is_exclusive: bool) -> frozenset[Transient]:
+    """The kernel's own users, such as ZFS, claim a device exclusively, as a file system does."""
+    if is_exclusive:
+        return frozenset({Transient.UNMOUNT} if surplus == 1 else ())
+    return frozenset({Transient.RING_EXIT, *([Transient.LAST_CLOSE] if count == 1 else [])})
 
 
 def foreign_holders(stack: Stack) -> list[str]:
@@ -77,16 +90,31 @@ def foreign_holders(stack: Stack) -> list[str]:
     return [f"the device /dev/{each}" for each in above if not each.startswith(_LOCAL_HOLDERS)]
 
 
-def transient_opens() -> dict[str, float]:
-    """Returns the threads that are opening or closing any device, with the most opens of each."""
-    found: dict[str, float] = {}
+def transient_threads() -> set[tuple[str, Transient]]:
+    """Returns the ids of the threads that do transient work for any device."""
+    found = set()
     for thread in (each for pid in process_ids() for each in threads(pid)):
         is_worker = (sysfs.attribute(thread / "comm") or "").startswith("kworker/")
         if is_worker or state_of(thread) == "D":
             trace = sysfs.attribute(thread / "stack") or ""
-            if opens := [n for name, n in _TRANSIENT_OPENS.items() if f" {name}+" in trace]:
-                found[thread.name] = max(opens)
+            kinds = (k for k in Transient if any(f" {name}+" in trace for name in k.value))
+            found |= {(thread.name, kind) for kind in kinds}
     return found
+
+
+def own_work(stack: Stack, lasting: set[tuple[str, Transient]]) -> set[Transient]:
+    """Returns the kinds of work that may be for this stack. A thread does not show its device, but
+    each other file system that has lost its mounts accounts for one unmount."""
+    counts = Counter(kind for _, kind in lasting)
+    if counts[Transient.UNMOUNT]:
+        mounted = {mount.number for table in stack.tables.values() for mount in table}
+        others = (name for name in sysfs.names(BLOCK) if name not in stack.devices)
+        counts[Transient.UNMOUNT] -= sum(
+            mounted.isdisjoint((number_of(name), btrfs_number(name)))
+            for name in others
+            if registered_kind(name)
+        )
+    return set(+counts)
 
 
 def _is_claimed(name: str) -> int:

@@ -11,7 +11,9 @@ from typing import NamedTuple
 
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.file_location import FileLocation, locate
-from vastskyd.kernel.stacks.stack import INIT, PROC, Stack, process_ids
+from vastskyd.kernel.mounts import unescape
+from vastskyd.kernel.stacks.probes import state_of, thread_status
+from vastskyd.kernel.stacks.stack import INIT, PROC, Stack, process_ids, resolve
 
 # The C library has no wrapper for kcmp(2).
 _KCMP = {"x86_64": 312, "aarch64": 272, "riscv64": 272, "ppc64le": 354, "s390x": 343}
@@ -19,7 +21,7 @@ _KCMP_FILE, _KCMP_FILES = 0, 2
 _LIBC = ctypes.CDLL(None)
 
 _RING = "anon_inode:[io_uring]"
-_REGISTERED = re.compile(r"^UserFiles:.*\n((?: *\d+: .*\n)*)", re.MULTILINE)
+_REGISTERED = re.compile(r"^UserFiles:\s*(\d+)\n((?: *\d+: .*\n)*)", re.MULTILINE)
 # Empty slots, and the names of sockets, pipes and other files that are not stored anywhere.
 _NOT_STORED = re.compile(r"<none>|(TCP|UDP|UNIX|NETLINK|PACKET|MPTCP)[-\w]*|\[.*\]|\w+:\[.*\]|")
 _BDI = Path("/sys/class/bdi")
@@ -39,6 +41,7 @@ class User:
     pid: int
     name: str
     uses: bool = False
+    has_files: bool = False
     writes: bool = False
     devices: dict[str, list[Descriptor]] = field(default_factory=dict)
     """Its descriptors of each device, by number. There are none if the device is only mapped."""
@@ -56,8 +59,7 @@ class User:
 
 def users(stack: Stack) -> list[User]:
     """Returns the processes that use the stack, or have a `doubt`."""
-    doubtful = {place.mount.number for place in stack.unresolved if stack.may_be_below(place.path)}
-    search = _Search(stack, doubtful)
+    search = _Search(stack)
     found = (search.examine(pid) for pid in process_ids() if not _is_kernel_thread(pid))
     return [user for user in found if user.uses or user.doubt]
 
@@ -67,15 +69,14 @@ def threads(pid: int) -> list[Path]:
     return [tasks / name for name in sorted(sysfs.names(tasks), key=int)]
 
 
-def state_of(thread: Path) -> str:
-    """Returns the letter of proc_pid_stat(5), which is "D" while the thread waits for I/O."""
-    return "".join(_status(thread)[:1])
+def waits_for_io(pid: int) -> bool:
+    return "D" in map(state_of, threads(pid))
 
 
 def is_dying(pid: int) -> bool:
     """Returns whether no thread of the process can return to user space."""
     # Fields 9 and 31 of proc_pid_stat(5) are the flags and the pending signals.
-    statuses = filter(None, map(_status, threads(pid)))
+    statuses = filter(None, map(thread_status, threads(pid)))
     return all(int(each[6]) & _PF_EXITING or int(each[28]) & _SIGKILL_BIT for each in statuses)
 
 
@@ -93,13 +94,10 @@ def count_opens(found: list[User], number: str) -> int:
 
 
 class _Search:
-    """`doubtful` are the numbers of overlays that may be stored on the stack."""
-
-    def __init__(self, stack: Stack, doubtful: set[str]) -> None:
+    def __init__(self, stack: Stack) -> None:
         self._stack = stack
         self._mounts = {mount.id: mount for table in stack.tables.values() for mount in table}
-        self._doubtful = doubtful
-        numbers = (map(int, each.split(":")) for each in (*stack.numbers, *doubtful))
+        numbers = (map(int, each.split(":")) for each in (*stack.numbers, *stack.unresolved))
         words = [" /dev/", *(f" {major:02x}:{minor:02x} " for major, minor in numbers)]
         self._is_of_interest = re.compile("|".join(words)).search
 
@@ -124,35 +122,45 @@ class _Search:
             if file is None:
                 continue
             if self._stack.has(file):
-                user.uses = True
+                user.uses = user.has_files = True
                 user.writes |= _is_writable(thread, name)
                 if file.device:
                     descriptor = Descriptor(int(thread.name), int(name))
                     user.devices.setdefault(file.device, []).append(descriptor)
-            elif self._is_doubtful(file, thread / "fd" / name) and _is_writable(thread, name):
-                user.doubt = f"writes to {target}, whose storage is unknown"
+            elif self._is_untraced(file) and _is_writable(thread, name):
+                self._add_untraced(user, thread / "fd" / name, target)
 
-    def _is_doubtful(self, file: FileLocation, link: Path) -> bool:
+    def _add_untraced(self, user: User, link: Path, path: str) -> None:
+        if not user.doubt and self._stack.may_be_below(link):
+            user.doubt = f"writes to {path}, whose storage is unknown"
+
+    def _is_untraced(self, file: FileLocation) -> bool:
         """Returns whether a file is on an overlay or a Btrfs mount that cannot be traced."""
         if mount := self._mounts.get(file.mount_id):
-            return mount.number in self._doubtful
-        # NFS and FUSE have an entry there. Asking them for their capacity could hang.
+            return mount.number in self._stack.unresolved
+        # NFS and FUSE have an entry there. Their files are not stored on a local device.
         is_virtual = file.file_system.startswith("0:") and not (_BDI / file.file_system).exists()
-        return is_virtual and not file.device and self._stack.may_be_below(link)
+        return is_virtual and not file.device
 
     def _add_registered(self, user: User, thread: Path, ring: str, targets: set[str]) -> None:
         """Examines the files that are open only in an io_uring. Linux 6.12 shows their names
         without a directory (io_uring/fdinfo.c)."""
         listed = _REGISTERED.search(f"{sysfs.attribute(thread / 'fdinfo' / ring)}\n")
+        if listed is None or not self._stack.file_systems:
+            return
+        # The list is omitted while a submission holds the ring's lock.
+        if listed[1] != "0" and not listed[2] and waits_for_io(user.pid):
+            user.doubt = "has registered files with io_uring"
         known = targets | {PurePath(target).name for target in targets}
-        for line in listed[1].splitlines() if listed else ():
-            name = line.partition(": ")[2]
+        for line in listed[2].splitlines():
+            name = unescape(line.partition(": ")[2])
             if name in known or _NOT_STORED.fullmatch(name):
                 continue
-            file = locate(Path(f"{thread}/root{name}")) if name.startswith("/") else None
+            is_deleted = name.endswith(" (deleted)")
+            file = resolve(os.path.dirname(name) if is_deleted else name, user.pid)
             if self._stack.has(file):
                 user.uses = user.writes = True
-            elif file is None and self._stack.file_systems:
+            elif file is None or not all(each.place for each in self._stack.file_systems):
                 user.doubt = f"has registered the file {name} with io_uring"
 
     def _add_mappings(self, user: User, thread: Path) -> None:
@@ -168,15 +176,17 @@ class _Search:
             if file and file.device in self._stack.numbers:
                 user.devices.setdefault(file.device, [])
             elif number not in self._stack.numbers:
-                if writes and number in self._doubtful:
-                    user.doubt = f"writes to {fields[5]}, whose storage is unknown"
+                if writes and number in self._stack.unresolved:
+                    addresses = "-".join(each.lstrip("0") for each in fields[0].split("-"))
+                    link = PROC / thread.name / "map_files" / addresses
+                    self._add_untraced(user, link, fields[5])
                 continue
             user.uses = True
             user.writes |= writes
 
 
 def _is_kernel_thread(pid: int) -> bool:
-    return any(int(flags) & _PF_KTHREAD for flags in _status(PROC / str(pid))[6:7])
+    return any(int(flags) & _PF_KTHREAD for flags in thread_status(PROC / str(pid))[6:7])
 
 
 def _targets(thread: Path) -> Iterator[tuple[str, str]]:
@@ -218,8 +228,3 @@ def _compare(thread: int, other: int, kind: int, *indexes: int) -> int:
         return -1
     arguments = map(ctypes.c_long, (thread, other, kind, *(indexes or (0, 0))))
     return int(_LIBC.syscall(number, *arguments))
-
-
-def _status(thread: Path) -> list[str]:
-    """Returns the fields of proc_pid_stat(5) from the third on; none if the thread has ended."""
-    return (sysfs.attribute(thread / "stat") or "").rpartition(")")[2].split()

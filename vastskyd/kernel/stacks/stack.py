@@ -1,13 +1,14 @@
 """Finds the devices and file systems that are stacked on some block devices.
 
-Fencing and shutdown both use this search. It reads no file on the stack, whose I/O may be queued.
-The paths that it resolves are held by the kernel, and are therefore cached.
+Fencing and shutdown both use this search. It must not wait for the stack's I/O, which may be
+queued. A path that the kernel holds is cached, so a lookup that waits has found nothing.
 """
 
 import os
 import struct
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path, PurePath
 from typing import NamedTuple
 
@@ -15,6 +16,7 @@ from vastskyd.kernel import device_users, sysfs
 from vastskyd.kernel.file_location import FileLocation, capacity, locate
 from vastskyd.kernel.ioctl import ioctl
 from vastskyd.kernel.mounts import Mount, Place, btrfs_number, leads_to, read_mounts
+from vastskyd.kernel.stacks.probes import probe
 
 PROC = Path("/proc")
 BLOCK = Path("/sys/class/block")
@@ -23,6 +25,8 @@ INIT = 1
 _FILE_SYSTEMS = Path("/sys/fs")
 # These list their devices in sysfs, even if no process sees a mount.
 _REGISTRATIONS = ("ext4/{}", "xfs/{}", "f2fs/{}", "btrfs/*/devices/{}")
+# An ext4 has this entry during the journal's replay and final write, and none in sysfs.
+_JOURNALS = Path("/proc/fs/jbd2")
 # LOOP_GET_STATUS64, with lo_device and lo_rdevice of struct loop_info64 (uapi/linux/loop.h).
 _LOOP_STATUS, _LOOP_INFO = 0x4C05, struct.Struct("=Q8xQ208x")
 
@@ -56,16 +60,14 @@ class Stack:
         self.backed_loops: dict[str, FileLocation] = {}
         self.tables = _mount_tables()
         self._nested = nested
-        self._layers = _layered_mounts(self.tables)
+        layers = _layered_mounts(self.tables)
+        self._layers = {number: _upper_directory(places) for number, places in layers.items()}
+        self._backing_files = dict(_backing_files())
         self._add(list(names))
         while self._extend():
             pass
-        self.unresolved = [
-            places[0]
-            for number, places in self._layers.items()
-            if number not in self.numbers and _upper_directory(places) is None
-        ]
-        """The overlays whose upper directories cannot be found."""
+        self.unresolved = {n for n, upper in self._layers.items() if not upper} - self.numbers
+        """The numbers of the overlays whose upper directories cannot be found."""
 
     def refreshed(self) -> "Stack":
         """Returns the stack with its current mounts. It keeps all overlays, and all loop devices
@@ -76,11 +78,7 @@ class Stack:
 
     def _extend(self) -> bool:
         """Adds the next layer. Returns whether there was one."""
-        overlays = {
-            number
-            for number, places in self._layers.items()
-            if number not in self.numbers and self.has(_upper_directory(places))
-        }
+        overlays = {n for n, upper in self._layers.items() if self.has(upper)} - self.numbers
         self.numbers |= overlays
         above = (*(name for each in self.devices for name in devices_above(each)), *self._loops())
         names = [name for name in dict.fromkeys(above) if name not in self.devices]
@@ -106,24 +104,19 @@ class Stack:
         ]
         if places:
             return FileSystem(name, places[0].mount.kind, next(filter(leads_to, places), None))
-        for pattern in _REGISTRATIONS:
-            if any(_FILE_SYSTEMS.glob(pattern.format(name))):
-                return FileSystem(name, pattern.partition("/")[0], None)
-        return None
+        return FileSystem(name, kind, None) if (kind := registered_kind(name)) else None
 
     def _loops(self) -> Iterator[str]:
-        for attribute in BLOCK.glob("loop*/loop/backing_file"):
-            name = attribute.parent.parent.name
-            backing = None if name in self.devices else _backing_file(name)
+        for name, backing in self._backing_files.items():
             # A file on a Btrfs or an overlay can have a number that no mount table shows.
-            if backing and (self.has(backing) or self._has_by_path(attribute, backing)):
+            if name not in self.devices and (self.has(backing) or self._has_path(name, backing)):
                 self.backed_loops[name] = backing
                 yield name
 
-    def _has_by_path(self, attribute: Path, backing: FileLocation) -> bool:
+    def _has_path(self, loop: str, backing: FileLocation) -> bool:
         if not backing.file_system.startswith("0:"):
             return False
-        path = sysfs.attribute(attribute) or ""
+        path = _backing_path(loop)
         pids = [pid for pid, mounts in self.mounts.items() if mounts]
         if path.endswith(" (deleted)"):
             return any(self.has(resolve(os.path.dirname(path), pid)) for pid in pids)
@@ -147,7 +140,7 @@ class Stack:
     def may_be_below(self, path: Path | str) -> bool:
         """Returns whether the stack may store the overlay that contains this file. An overlay
         reports the capacity of its upper directory (ovl_statfs in fs/overlayfs/super.c)."""
-        size = capacity(path)
+        size = probe(f"statfs {path}", partial(capacity, path)) if self.file_systems else None
         places = (each.place for each in self.file_systems)
         return size is not None and any(not at or capacity(at.path) == size for at in places)
 
@@ -158,6 +151,14 @@ class Stack:
 
 def process_ids() -> list[int]:
     return sorted(int(name) for name in sysfs.names(PROC) if name.isdigit())
+
+
+def registered_kind(name: str) -> str:
+    """Returns the kind of the file system that has the device open, if the kernel shows that."""
+    for pattern in _REGISTRATIONS:
+        if any(_FILE_SYSTEMS.glob(pattern.format(name))):
+            return pattern.partition("/")[0]
+    return "ext4" if (_JOURNALS / f"{name}-8").exists() else ""
 
 
 def number_of(name: str) -> str:
@@ -174,7 +175,8 @@ def devices_above(name: str) -> tuple[str, ...]:
 
 def resolve(path: str, pid: int = INIT) -> FileLocation | None:
     """Locates an absolute path as this process sees it."""
-    return locate(Path(f"{PROC}/{pid}/root{path}")) if path.startswith("/") else None
+    seen = f"{PROC}/{pid}/root{path}"
+    return probe(seen, partial(locate, Path(seen))) if path.startswith("/") else None
 
 
 def on_or_below(table: list[Mount], numbers: set[str]) -> list[Mount]:
@@ -212,29 +214,55 @@ def _layered_mounts(tables: dict[int, list[Mount]]) -> dict[str, list[Place]]:
 
 
 def _upper_directory(places: list[Place]) -> FileLocation | None:
-    """Locates the directory to which an overlay writes. The kernel shows only the path that was
-    given to mount(2). Docker makes a long one relative to an ancestor of the mount point."""
-    directory = places[0].mount.written_directory
-    for place in (*places, Place(INIT, places[0].mount)):
-        bases = PurePath(place.mount.point).parents[:2] or [PurePath("/")]
-        for path in dict.fromkeys(str(base / directory) for base in bases):
-            found = resolve(path, place.pid)
-            if found and found.file_system != place.mount.number:
-                return found
+    """Locates the directory to which an overlay writes.
+
+    The kernel shows only the path that was given to mount(2), which may lead elsewhere by now. So
+    the directory must have the change time of the overlay's root, which shows its attributes.
+    """
+    roots = (each for each in places if each.mount.root == "/" and leads_to(each))
+    changed_ns = _changed_ns(root.path) if (root := next(roots, None)) else None
+    for path, pid in _upper_paths(places) if changed_ns else ():
+        found = resolve(path, pid)
+        is_below = found is not None and found.file_system != places[0].mount.number
+        if is_below and _changed_ns(f"{PROC}/{pid}/root{path}") == changed_ns:
+            return found
     return None
 
 
-def _backing_file(loop: str) -> FileLocation | None:
-    """Asks the device, because the path in sysfs may be that of another namespace."""
-    status = bytearray(_LOOP_INFO.size)
+def _upper_paths(places: list[Place]) -> list[tuple[str, int]]:
+    """Returns the possible paths, each with a process. Docker makes a long one relative to an
+    ancestor of the mount point."""
+    directory = places[0].mount.written_directory
+    paths = [
+        (str(base / directory), place.pid)
+        for place in (Place(INIT, places[0].mount), *places)
+        for base in reversed(PurePath(place.mount.point).parents[:2] or [PurePath("/")])
+    ]
+    return list(dict.fromkeys(paths))
+
+
+def _changed_ns(path: str) -> int | None:
+    return probe(f"stat {path}", lambda: os.stat(path).st_ctime_ns)
+
+
+def _backing_files() -> Iterator[tuple[str, FileLocation]]:
+    """Asks each loop device, because the path in sysfs may be that of another namespace. The answer
+    waits for the server of a file on NFS or FUSE (loop_get_status in drivers/block/loop.c)."""
+    for attribute in sorted(BLOCK.glob("loop*/loop/backing_file")):
+        name = attribute.parent.parent.name
+        if found := probe(name, partial(_ask_loop, name)) or resolve(_backing_path(name)):
+            yield name, found
+
+
+def _backing_path(loop: str) -> str:
+    return sysfs.attribute(BLOCK / loop / "loop" / "backing_file") or ""
+
+
+def _ask_loop(loop: str) -> FileLocation:
+    status, descriptor = bytearray(_LOOP_INFO.size), os.open(f"/dev/{loop}", os.O_RDONLY)
     try:
-        descriptor = os.open(f"/dev/{loop}", os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            ioctl(descriptor, _LOOP_STATUS, status)
-        finally:
-            os.close(descriptor)
-    except OSError:
-        path = sysfs.attribute(BLOCK / loop / "loop" / "backing_file")
-        return resolve(path) if path else None
+        ioctl(descriptor, _LOOP_STATUS, status)
+    finally:
+        os.close(descriptor)
     file_system, device = (f"{os.major(n)}:{os.minor(n)}" for n in _LOOP_INFO.unpack(status))
     return FileLocation(file_system, "" if device == "0:0" else device, mount_id=-1)
