@@ -4,6 +4,11 @@ synchronous direct I/O, and appends each acknowledged value to LOG."""
 import mmap
 import os
 import sys
+import time
+
+# It leaves an emulated host CPU time, and is shorter than the delay after which md marks an array
+# clean. The next write then reaches the local leg before anything else waits.
+PAUSE_S = 0.15
 
 
 def main(path, log):
@@ -13,9 +18,11 @@ def main(path, log):
     with open(log, "a", buffering=1) as acknowledged:
         while True:
             count += 1
-            block[:20] = b"%020d" % count
+            text = f"{count:020d} {log}\n".encode()
+            block[: len(text)] = text
             os.pwrite(descriptor, block, 0)
             print(count, file=acknowledged)
+            time.sleep(PAUSE_S)
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tools.cluster.cluster import Cluster, eventually, unite
+from tools.cluster.deviations import Deviations
 from tools.cluster.hosts import MANAGER, MIB, Hosts
 from tools.lab.disks import Disk
 from tools.lab.guest import Guest
@@ -22,7 +23,8 @@ def start(lab: Lab, debs: tuple[Path, ...]) -> Cluster:
     hosts = Hosts(lab, heads=(MANAGER,), stores=(HEAD, SUCCESSOR))
     plan = {MANAGER: []} | {name: [Disk("nvme0", 1536 * MIB)] for name in (HEAD, SUCCESSOR)}
     lab.up(plan, debs=debs, prepare=hosts.prepare)
-    unite(hosts, "nvme0")
+    slow = "the emulated head is too slow for it"
+    unite(hosts, "nvme0", Deviations(one_manager=slow, no_tls=slow))
     for guest in lab.guests.values():
         guest.put(WRITER, Path(__file__).with_name("counter_writer.py").read_bytes())
         guest.run("sync")
@@ -80,10 +82,12 @@ def isolate(cluster: Cluster) -> None:
         cluster[HEAD].cut_silently(network)
 
 
-def fence(cluster: Cluster, volumes: list[str]) -> None:
-    """Fails the volumes of the isolated head over, and reconnects that head."""
+def fail_over(cluster: Cluster, volumes: list[str]) -> None:
     for name in volumes:
         cluster.ctl(f"volume failover {name} {SUCCESSOR} --yes", LIMIT_S)
+
+
+def reconnect(cluster: Cluster) -> None:
     for network in "AB":
         cluster[HEAD].restore(network)
     cluster.online(LIMIT_S)

@@ -13,9 +13,10 @@ from tests.cluster.apart.fencing_fixtures import (
     await_release,
     await_withheld,
     create,
-    fence,
+    fail_over,
     isolate,
     new_lab,
+    reconnect,
     serve_nfs,
     start,
 )
@@ -137,7 +138,8 @@ def write(cluster: Cluster, name: str, use: Use) -> None:
         writer.guest.run(f"pkill -STOP -f '[ ]{writer.log}$'")
 
 
-def fence_all(cluster: Cluster, uses: dict[str, Use], *others: str) -> None:
+def fence_all(cluster: Cluster, uses: dict[str, Use], *others: str) -> dict[str, int]:
+    """Returns the last write that each writer was told of before its head was fenced."""
     head = cluster[HEAD]
     for name, use in uses.items():
         write(cluster, name, use)
@@ -145,9 +147,10 @@ def fence_all(cluster: Cluster, uses: dict[str, Use], *others: str) -> None:
     head.run("pkill -CONT -f '[c]ounter_writer'")
     for name, use in uses.items():
         head.run(expand(name, use.isolated), LIMIT_S)
+    fail_over(cluster, [*uses, *others])
     before = {name: Counter(head, name).acknowledged() for name in uses if uses[name].written}
-    fence(cluster, [*uses, *others])
-    assert before == {name: Counter(head, name).acknowledged() for name in before}
+    reconnect(cluster)
+    return before
 
 
 @pytest.fixture(scope="module")
@@ -170,12 +173,13 @@ def test_known_users_are_released_without_a_reboot(cluster: Cluster) -> None:
     head.run(f"mount --mkdir -t tmpfs none {Path(BYSTANDER).parent}; sync -f /mnt/mount")
     head.run(f"{DETACHED} sleep 1d 3>{BYSTANDER}; cd /mnt/mount; {DETACHED} sleep 2d")
 
-    fence_all(cluster, RELEASED, SHARE)
+    before = fence_all(cluster, RELEASED, SHARE)
     for name in (*RELEASED, SHARE):
         await_release(cluster, name)
     writers = "pgrep -f '[c]ounter_writer|[f]io --thread'"
     eventually("all writers have ended", lambda: head.run(writers, check=False).exit == 1, LIMIT_S)
-    assert not any(head.run(f"cat /run/{n}.err").stdout for n, u in RELEASED.items() if u.written)
+    assert before == {name: Counter(head, name).acknowledged() for name in before}
+    assert not any(head.run(f"cat /run/{name}.err").stdout for name in before)
     head.run("pgrep -xf 'sleep 1d' && pgrep -xf 'sleep 2d'")
 
 
@@ -183,16 +187,15 @@ def test_other_users_keep_the_writes_blocked_until_they_are_stopped(cluster: Clu
     head, uses = cluster[HEAD], {name: row[0] for name, row in WITHHELD.items()}
     for name, use in uses.items():
         begin(cluster, name, use)
-    fence_all(cluster, uses)
+    before = fence_all(cluster, uses)
     cluster.kill_daemon(HEAD)
     for name, (_, user, _) in WITHHELD.items():
         await_withheld(cluster, name, user)
         cluster.healthy(name, limit_s=LIMIT_S)
     for name, (_, _, stop) in WITHHELD.items():
         writer = Counter(head, name)
-        acknowledged = writer.acknowledged()
         assert writer.is_running()
         head.run(stop, LIMIT_S)
         await_release(cluster, name)
         eventually("its writer is killed", lambda w=writer: not w.is_running(), LIMIT_S)
-        assert writer.acknowledged() == acknowledged
+        assert writer.acknowledged() == before[name]

@@ -12,9 +12,10 @@ from tests.cluster.apart.fencing_fixtures import (
     await_release,
     await_withheld,
     create,
-    fence,
+    fail_over,
     isolate,
     new_lab,
+    reconnect,
     serve_nfs,
     start,
     stored,
@@ -69,10 +70,20 @@ def check_stored(cluster: Cluster, acknowledged: dict[tuple[str, str], int]) -> 
     assert all(found[each] >= acknowledged[each] for each in found)
 
 
-def run_round(cluster: Cluster, number: int) -> None:
+def only_on_own_leg(cluster: Cluster, writers: list[Counter]) -> list[str]:
+    """Returns the writers whose next value is stored on the isolated head."""
+    read = "for each in /dev/mapper/vastsky-extent-*; do dd if=$each iflag=direct bs=4M; done"
+    found = cluster[HEAD].run(f"{read} | grep -aoE '[0-9]{{20}} /run/.*log'", LIMIT_S).stdout
+    return [each.name for each in writers if f"{each.acknowledged() + 1:020d} {each.log}" in found]
+
+
+def run_round(cluster: Cluster, number: int) -> list[str]:
+    """Returns the writers that md would have told of a lost write."""
     writers = start_writers(cluster, number)
     isolate(cluster)
-    fence(cluster, [PLAIN, EXPORTED])
+    fail_over(cluster, [PLAIN, EXPORTED])
+    at_risk = only_on_own_leg(cluster, list(writers.values()))
+    reconnect(cluster)
     await_release(cluster, PLAIN)
     await_withheld(cluster, EXPORTED, f"NFS server, which exports /mnt/{EXPORTED}/shared")
     released = [each for (volume, _), each in writers.items() if volume == PLAIN]
@@ -83,7 +94,7 @@ def run_round(cluster: Cluster, number: int) -> None:
     cluster[HEAD].run("exportfs -ua", LIMIT_S)
     await_withheld(cluster, EXPORTED, "NFS server, which has requests in progress")
     acknowledged = {key: each.acknowledged() for key, each in writers.items()}
-    if number == ROUNDS:
+    if number == 1:
         cluster[HEAD].shutdown(SHUTDOWN_S)
     else:
         cluster[HEAD].kill()
@@ -91,6 +102,8 @@ def run_round(cluster: Cluster, number: int) -> None:
     acknowledged[EXPORTED, "nfs"] = client.acknowledged()
     client.guest.run(f"pkill -KILL -f '[ ]{client.log}$'; umount -fl /mnt/nfs{number}", check=False)
     check_stored(cluster, acknowledged)
+    print(f"round {number}, at risk:", at_risk)
+    return at_risk
 
 
 def test_no_writer_is_told_of_a_write_that_the_new_head_lacks(
@@ -102,10 +115,12 @@ def test_no_writer_is_told_of_a_write_that_the_new_head_lacks(
             create(cluster, volume)
             lab[HEAD].run(PREPARE.format(volume), LIMIT_S)
             cluster.ctl(f"volume move {volume} {SUCCESSOR}", LIMIT_S)
+        at_risk = []
         for number in range(1, ROUNDS + 1):
-            run_round(cluster, number)
+            at_risk += run_round(cluster, number)
             cluster.power_on(HEAD)
             cluster.online(LIMIT_S)
             for volume in (PLAIN, EXPORTED):
                 cluster.healthy(volume, limit_s=LIMIT_S)
         cluster.await_no_problems(LIMIT_S)
+    assert any(name.startswith(PLAIN) for name in at_risk), "no round has tested a release"
