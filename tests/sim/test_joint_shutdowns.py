@@ -16,7 +16,7 @@ from tests.tiers import long_except
 from vastskyd.head.blocked_volumes import BLOCKED_S
 from vastskyd.model.api import requests
 from vastskyd.model.errors import InvalidError
-from vastskyd.model.state.reliance import CLOSING_HEAD_S, ONLY_COPY_S, RUNNING_HEAD_S
+from vastskyd.model.state.reliance import CLOSING_HEAD_S, ONLY_COPY_S, RUNNING_HEAD_S, SIGNALS_S
 from vastskyd.model.units import MIB
 from vastskyd.node.shutdown.departure import REPEAT_S
 
@@ -234,7 +234,7 @@ def test_a_volume_that_was_mounted_by_hand_moves_cleanly():
     ("case", "limit_s"),
     long_except(
         [
-            ("idle", 0),
+            ("idle", SIGNALS_S),  # the second host to shut down waits for a third
             ("only-copy", ONLY_COPY_S),
             ("running", RUNNING_HEAD_S),
             ("closing", CLOSING_HEAD_S),
