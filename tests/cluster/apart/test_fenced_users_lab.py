@@ -84,7 +84,7 @@ RELEASED = {
         "mkfs.btrfs -q --mixed $D; vastskyctl volume serve served --mount;"
         f" M=/srv/vastsky/served; {FILE}",
         "/srv/vastsky/served/file",
-        size="64M",
+        size="256M",
     ),
 }
 # With the words that name the user, and the command that stops it.
