@@ -18,16 +18,20 @@ from tests.sim.fixtures.majorities import (
     write,
     written,
 )
+from tests.sim.fixtures.managers import settle_on
 from tests.sim.fixtures.recovery import RECORDED_S, lose
 from tests.sim.fixtures.reversions import DETECTED_S
 from tests.sim.shapes import simulated
 from vastskyd.model.api import requests
 
 WARNING = "volume db stays attached on n2, but lacks its leg on n1"
+ABSENT_WARNING = "volume db is attached on the missing head n4, and lacks its leg on n1"
+PRECAUTION = "reboot n4 before it reconnects"
 OLD, NEW = 1, 2
 
 on_two_hosts = simulated(lambda: Site(1, hosts=2))
 on_three_hosts = simulated(lambda: Site(1, hosts=3))
+on_four_hosts = simulated(lambda: Site(1, hosts=4))
 
 
 async def run(site: Site, host: str, command: str) -> str:
@@ -113,6 +117,103 @@ async def test_fenced_head_returns_after_the_recovery(site: Site) -> None:
     await rejoined(site, "n2")
     assert WARNING in (await site.run("n3", "events --severity warning")).output
     assert await read(site, "n2", "db") == {OLD}
+
+
+async def attach_on_n4_without_a_leg(site: Site) -> None:
+    """The legs are on n1 and n3."""
+    await settle_on(site, "n1", "n2", "n3")
+    for host in ("n2", "n4"):
+        await run(site, "n1", f"node maintain {host} --no-wait")
+    await run(site, "n1", "volume create db 8M --standby n1")
+    for host in ("n2", "n4"):
+        await run(site, "n1", f"node resume {host}")
+    await run(site, "n1", "volume attach db n4")
+    await write(site, "n4", OLD, "db")
+    await asyncio.sleep(RECORDED_S)
+
+
+async def recover_without_the_fenced_head(site: Site, *, founds: bool = False) -> str:
+    await attach_on_n4_without_a_leg(site)
+    if founds:
+        await run(site, "n1", "cluster set --manager n1")
+        await asyncio.sleep(60)
+    site.world.partition("n3", "n4")
+    await site.until("it fails over", 120, lambda: site.attached_on("db") == "n1")
+    await write(site, "n1", NEW, "db")
+    power_cut(site, "n1", "n2")
+    site.world.heal()
+    site.world.partition("n4")
+    if founds:
+        await run(site, "n3", "cluster init --from-disks")
+    else:
+        await preview(site, "n3")
+    shown = await run(site, "n3", f"cluster recover {'' if founds else '--again'} --allow-missing")
+    await asyncio.sleep(10)
+    return shown
+
+
+async def output(site: Site, command: str) -> str:
+    return (await site.run("n3", command)).output
+
+
+@pytest.mark.parametrize("founds", [False, True])
+@on_four_hosts
+async def test_missing_head_without_a_leg_is_warned_of(site: Site, founds: bool) -> None:
+    shown = await recover_without_the_fenced_head(site, founds=founds)
+    assert ABSENT_WARNING in shown
+    assert PRECAUTION in shown
+    (line,) = (each for each in (await output(site, "status")).splitlines() if "reboot" in each)
+    assert line.startswith("  node n4 ")
+    assert f"volume db with stale data: {PRECAUTION}" in line
+
+
+@pytest.mark.parametrize("founds", [False, True])
+@on_four_hosts
+async def test_fenced_head_without_a_leg_returns(site: Site, founds: bool) -> None:
+    await recover_without_the_fenced_head(site, founds=founds)
+    site.world.heal()
+    if founds:
+        await run(site, "n4", f"join {(await output(site, 'cluster token')).split()[-1]}")
+
+    async def has_rejoined() -> bool:
+        return "node n4 has rejoined" in await output(site, "events")
+
+    await site.until("n4 has rejoined", 90, has_rejoined)
+    events = await output(site, "events --severity warning")
+    assert events.count("volume db stays attached on n4, but lacks its leg on n1") == 1
+    assert await read(site, "n4", "db") == {OLD}
+
+
+@on_four_hosts
+async def test_after_the_advised_reboot_the_volume_needs_force(site: Site) -> None:
+    await recover_without_the_fenced_head(site)
+    power_cut(site, "n4")
+    site.boot("n4")
+    site.world.heal()
+    await rejoined(site, "n4")
+    await asyncio.sleep(60)
+    assert heads_of(site, "db") == []
+    assert "stays attached" not in await output(site, "events")
+    await run(site, "n3", "volume attach db n4 --force")
+    assert await read(site, "n4", "db") == {OLD}
+
+
+@on_four_hosts
+async def test_forced_attach_elsewhere_ends_the_warnings_about_the_head(site: Site) -> None:
+    await recover_without_the_fenced_head(site)
+    await run(site, "n3", "volume attach db n3 --force")
+    assert PRECAUTION not in await output(site, "status")
+    site.world.heal()
+    await rejoined(site, "n4")
+    assert "stays attached" not in await output(site, "events")
+
+
+@on_three_hosts
+async def test_no_warning_if_the_missing_leg_returns_with_its_head(site: Site) -> None:
+    await written(site, "n2", "db", without="n1")
+    power_cut(site, "n1", "n2")
+    view = await recover_on(site, "n3")
+    assert "reboot" not in " ".join((*view.warnings, await output(site, "status")))
 
 
 @on_two_hosts

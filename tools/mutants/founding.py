@@ -64,6 +64,20 @@ MUTANTS = (
         f"{_STALE}::test_fenced_head_returns_after_the_recovery",
     ),
     mutant(
+        "stale-head-without-leg-is-silent",
+        "a fenced head without a leg returns after a recovery, and resumes without a warning",
+        "vastskyd/manager/rebuild/readmission.py",
+        ("set(filter(self._resumes, self._found.stacks))", "set()"),
+        f"{_STALE}::test_fenced_head_without_a_leg_returns",
+    ),
+    mutant(
+        "stale-missing-head-is-silent",
+        "a recovery does not say that a missing head may resume stale data",
+        "vastskyd/manager/recovery_mode.py",
+        ("note or missing_head_note(found, volume, self._hosts)", "note"),
+        f"{_STALE}::test_missing_head_without_a_leg_is_warned_of",
+    ),
+    mutant(
         "founding-invites-old-manager",
         "after a founding, status advises to start the old manager",
         "vastskyd/manager/rebuild/hosts.py",

@@ -16,7 +16,7 @@ from vastskyd.manager.features.table import EXTENSIONS
 from vastskyd.manager.inventories import read_inventory
 from vastskyd.manager.rebuild.hosts import RebuildInput
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
-from vastskyd.manager.rebuild.stale_volumes import stale_note
+from vastskyd.manager.rebuild.stale_volumes import missing_head_note, stale_note
 from vastskyd.manager.rebuild.volumes import Rebuilt, rebuild
 from vastskyd.manager.state.access import access_of
 from vastskyd.manager.state.cluster_state import ClusterState, Transaction
@@ -340,8 +340,10 @@ class RecoveryMode:
             return
         found = InventoryIndex.of(self._hosts)
         for volume in sorted(rebuilt.records.volumes.values(), key=lambda each: each.name):
-            if not self._confirms(volume) and (note := stale_note(found, volume, self._hosts)):
-                yield note
+            if not self._confirms(volume):
+                note = stale_note(found, volume, self._hosts)
+                if note := note or missing_head_note(found, volume, self._hosts):
+                    yield note
 
     def _confirms(self, volume: Volume) -> bool:
         """Returns whether the old records prove that no other head has had the volume since."""

@@ -60,6 +60,7 @@ from vastskyd.manager.state.kept_legs import (
     last_copy_note,
 )
 from vastskyd.manager.state.leg_status import reachable
+from vastskyd.manager.state.lost_legs import stale_head_caution
 from vastskyd.manager.state.node_status import NodeStatus, route_faults, unreachable_hint
 from vastskyd.manager.state.services import service_report
 from vastskyd.manager.state.space import sector_sizes
@@ -304,7 +305,7 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
     problem = partial(_node_problem, context, node)
     node_status = context.node_status[node.id]
     if node.unseen:
-        yield problem(ProblemKind.NODE_UNSEEN, *_describe_unseen(node))
+        yield problem(ProblemKind.NODE_UNSEEN, *_describe_unseen(context, node))
         return
     if both := context.duplicates.get(node.id):
         message = f" is claimed by two machines: {both[0]} is connected, and {both[1]} is refused"
@@ -326,8 +327,9 @@ def _of_node(context: PlanningContext, node: Node) -> Iterator[Problem]:
         yield from _of_report(context, node, node_status.report)
 
 
-def _describe_unseen(node: Node) -> tuple[str, str]:
-    message = " was offline when the manager's database was rebuilt"
+def _describe_unseen(context: PlanningContext, node: Node) -> tuple[str, str]:
+    caution = stale_head_caution(context, node.id)
+    message = f" was offline when the manager's database was rebuilt{caution}"
     remove = f"if it is lost permanently: `vastskyctl node remove {node.id}`"
     if node.is_expected:
         return message, (
@@ -345,7 +347,7 @@ def _describe_unseen(node: Node) -> tuple[str, str]:
             "when it returns, add it with `vastskyctl cluster recover --again`; if it was"
             " reinstalled, run `vastskyctl join TOKEN --replace` on it instead"
         )
-    return f"{message}: {step}", remove
+    return f"{message}{';' if caution else ':'} {step}", remove
 
 
 def _of_report(

@@ -130,6 +130,7 @@ class _Readmission:
         self._affected = {*self._found.volumes, *(each.volume for each in self._expected)}
         self._affected |= self._found.deleted & self._records.volumes.keys()
         self._deleted = {each.volume for each in self._expected} - self._records.volumes.keys()
+        self._resumed = set(filter(self._resumes, self._found.stacks))
         source = self._input()
         self._all = InventoryIndex.of(source.hosts)
         rebuilt = rebuild(source, abandon=lambda _: True)
@@ -156,6 +157,9 @@ class _Readmission:
         move_clones(records)
         for each in taken:
             self._report(records.volumes[each], is_new=each not in former)
+        for each in sorted(self._resumed.difference(taken) & records.volumes.keys()):
+            if note := stale_note(self._all, records.volumes[each], self._hosts):
+                self._context.event(Severity.WARNING, "volume-recovered", each, note)
         self._undelete(taken.keys() - former.keys())
         for each in sorted(self._affected.difference(taken) & records.volumes.keys()):
             for segment in records.volumes[each].active_segments():
@@ -163,6 +167,14 @@ class _Readmission:
         self._release_unused()
         for note in settle_services(records, taken):
             self._context.event(Severity.WARNING, "volume-recovered", "", note)
+
+    def _resumes(self, volume: VolumeId) -> bool:
+        """Returns whether a returned head still runs the attachment that the records describe. It
+        may have no leg of the volume, whose record then stays as it is."""
+        known = self._records.volumes.get(volume)
+        on = known.user_attachment() if known else None
+        running = ((head, each.epoch) for head, each in self._found.stacks[volume] if each.exposed)
+        return on is not None and (on.head, on.epoch) in running
 
     # --- the rebuild's input ----------------------------------------------------------------
 
@@ -210,8 +222,8 @@ class _Readmission:
         return disk.state is not DiskState.UNSEEN and disk.id not in self._found.disks
 
     def _related_volumes(self) -> set[VolumeId]:
-        """Returns the affected volumes, and those that a rebuild may need to judge them."""
-        related = set(self._affected)
+        """Returns the affected and resumed volumes, and those needed to judge them."""
+        related = self._affected | self._resumed
         for volume in self._records.volumes.values():
             clones = [each.clone for each in volume.pool.clones] if volume.pool else []
             if clones or volume.store or volume.identity or volume.replaces or volume.split_from:

@@ -1,13 +1,16 @@
 """Finds the volumes that stay attached after a rebuild, although missing legs may be newer.
 
 A head that was cut off does not know that it was fenced, and neither do the disks on its side. A
-detached volume needs --force in that case, but one that is in use resumes its writes.
+detached volume needs --force in that case, but one that is in use resumes its writes. It is
+only warned of: nothing distinguishes its head from one that was never replaced, whose programs
+would be killed by the fencing that precedes a forced attach.
 """
 
 from collections.abc import Container, Iterator
 
 from vastskyd.manager.rebuild.attached_segments import CURRENT, newest_record
 from vastskyd.manager.rebuild.inventory_index import InventoryIndex
+from vastskyd.manager.state.lost_legs import reboot_precaution
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.parity import is_journal
 from vastskyd.model.cluster.records import AttachmentState, Volume
@@ -21,14 +24,38 @@ def stale_note(found: InventoryIndex, volume: Volume, heads: Container[NodeId]) 
     if on is None or on.state is not AttachmentState.ATTACHED or on.head not in heads:
         return ""
     legs = list(_missing_legs(found, volume.id))
-    hosts = sorted({leg.node or found.host_of(leg.disk) for leg in legs})
-    if not hosts:
+    if not legs:
         return ""
     return (
-        f"volume {volume.name} stays attached on {on.head}, but lacks its"
-        f" leg{'s' * (len(legs) > 1)} on {', '.join(hosts)}: if it has failed over meanwhile, it"
-        " resumes with stale data, and the later writes are lost unless those disks return"
+        f"volume {volume.name} stays attached on {on.head}, but lacks its {_named(found, legs)}:"
+        " if it has failed over meanwhile, it resumes with stale data, and the later writes are"
+        " lost unless those disks return"
     )
+
+
+def missing_head_note(found: InventoryIndex, volume: Volume, heads: Container[NodeId]) -> str:
+    """Returns a warning if the volume will resume with such a gap when its head, which is not among
+    the heads, returns. That head's own legs return with it."""
+    on = volume.user_attachment()
+    if on is None or on.state is not AttachmentState.ATTACHED or on.head in heads:
+        return ""
+    legs = [leg for leg in _missing_legs(found, volume.id) if _host(found, leg) != on.head]
+    if not legs:
+        return ""
+    return (
+        f"volume {volume.name} is attached on the missing head {on.head}, and lacks its"
+        f" {_named(found, legs)}: if it has failed over meanwhile, it resumes with stale data when"
+        f" {on.head} returns; {reboot_precaution(on.head)}"
+    )
+
+
+def _host(found: InventoryIndex, leg: LegLocation) -> NodeId:
+    return leg.node or found.host_of(leg.disk)
+
+
+def _named(found: InventoryIndex, legs: list[LegLocation]) -> str:
+    hosts = sorted({_host(found, leg) for leg in legs})
+    return f"leg{'s' * (len(legs) > 1)} on {', '.join(hosts)}"
 
 
 def _missing_legs(found: InventoryIndex, volume: VolumeId) -> Iterator[LegLocation]:

@@ -230,6 +230,31 @@ def awaits_unseen_legs(context: PlanningContext, volume: Volume) -> bool:
     return any(_found_legs(context.records, each) < len(recovery_set(each)) for each in doubtful)
 
 
+def reboot_precaution(head: NodeId) -> str:
+    return (
+        f"reboot {head} before it reconnects; an attach then needs --force until the missing legs"
+        " return"
+    )
+
+
+def stale_head_caution(context: PlanningContext, head: NodeId) -> str:
+    """Warns if the unseen head would resume volumes that may have continued on legs of other
+    hosts, which a database rebuild has missed too; else empty."""
+    records, names = context.records, []
+    for volume in records.volumes.values():
+        on = volume.user_attachment()
+        if on is None or on.head != head or on.state is not AttachmentState.ATTACHED:
+            continue
+        doubtful = (each for each in volume.segments if each.in_doubt and not each.parity)
+        disks = (records.disk_of(leg) for each in doubtful for leg in recovery_set(each))
+        if any(disk and disk.state is DiskState.UNSEEN and disk.node != head for disk in disks):
+            names.append(volume.name)
+    if not names:
+        return ""
+    volumes = f"volume{'s' * (len(names) > 1)} {join_names(sorted(names))}"
+    return f", and may resume {volumes} with stale data: {reboot_precaution(head)}"
+
+
 def unseen_disks_advice(context: PlanningContext, volume: Volume) -> str:
     """Says why the volume needs disks that a database rebuild has missed; empty if it does not."""
     if was_not_found(context.records, volume) and volume_status(context, volume) is None:
