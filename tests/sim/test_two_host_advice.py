@@ -43,6 +43,24 @@ async def test_advice_that_needs_three_managers_names_the_tiebreaker(site: Site)
         assert re.search(f"tiebreaker.*{JOIN}", shown), shown
 
 
+@on_two_hosts
+async def test_host_that_a_founding_has_missed_is_counted(site: Site) -> None:
+    await attach_on_n2(site)
+    power_cut(site, "n1")
+    await output(site, "cluster init --from-disks")
+    await output(site, "cluster recover --allow-missing")
+    await asyncio.sleep(10)
+    shown = await output(site, "cluster set --manager n1 --manager n2")
+    assert "add n1 again as `vastskyctl status` describes, and join a third host" in shown
+    assert "second host" not in shown
+
+
+@simulated(lambda: Site(1, hosts=1))
+async def test_second_host_is_not_advised_to_join_without_storage(site: Site) -> None:
+    shown = await output(site, "node remove n1", "n1")
+    assert re.search(f"second host with `vastskyctl join TOKEN`, .*tiebreaker.*{JOIN}", shown)
+
+
 @pytest.mark.parametrize("is_chosen", [False, True])
 @on_two_hosts
 async def test_following_the_note_gives_three_managers(site: Site, is_chosen: bool) -> None:
@@ -69,8 +87,18 @@ async def test_orderly_shutdown_of_the_only_manager(site: Site, options: str) ->
     await asyncio.sleep(60)
     await write(site, "n2", 2, "db")
     shown = await output(site, "status")
-    assert f"hint: n1 is {PLANNED}" in shown
-    assert "ufw allow" not in shown
+    assert f"hint: n1 last reported that it is {PLANNED}: if it is off, start it" in shown
+
+
+@on_two_hosts
+async def test_host_that_missed_the_end_of_a_maintenance_gets_the_network_hint(site: Site) -> None:
+    await output(site, "node maintain n1")
+    await asyncio.sleep(5)
+    site.world.partition("n2")
+    await asyncio.sleep(30)
+    await output(site, "node resume n1", "n1")
+    await asyncio.sleep(60)
+    assert re.search("last reported.*if that host is running.*ufw", await output(site, "status"))
 
 
 @on_three_hosts

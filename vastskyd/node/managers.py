@@ -102,10 +102,10 @@ def _absence_hint(managers: Managers, cluster: ClusterId, *, is_planned: bool) -
     )
     if not is_planned:
         return hint
-    verb, pronoun = ("are", "them") if managers.are_several else ("is", "it")
+    subject, pronoun = ("they are", "them") if managers.are_several else ("it is", "it")
     return (
-        f"{names} {verb} shut down or in maintenance: start {pronoun}, and this host reconnects"
-        f" automatically. Only if that fails, {hint}"
+        f"{names} last reported that {subject} shut down or in maintenance: if {subject} off, start"
+        f" {pronoun}, and this host reconnects automatically. Otherwise {hint}"
     )
 
 
@@ -140,8 +140,8 @@ class ControlRoutes:
             self.monitor.suspect(Route(node, host.addresses, host.port))
 
     def explain(self, error: UnreachableError, cluster: ClusterId, *, is_planned: bool) -> None:
-        """Says in the hint why no manager may have answered. `is_planned`: they have announced that
-        they are switched off, so their silence does not suggest a fault of the network."""
+        """Says in the hint why no manager may have answered. `is_planned`: they last announced a
+        shutdown or a maintenance, which may have ended while this host was cut off."""
         is_alone = self.peers.connected().isdisjoint(self.managers.hosts)
         if is_alone:
             error.hint = _absence_hint(self.managers, cluster, is_planned=is_planned)
@@ -152,6 +152,6 @@ class ControlRoutes:
             if fault.is_conclusive:
                 error.hint = str(fault)  # advice about lost managers would mislead
                 return
-            if is_alone and not is_planned and fault.symptom is Symptom.SILENT:
+            if is_alone and fault.symptom is Symptom.SILENT:
                 error.hint += f". {fault.message}; if that host is running, {fault.hint}"
                 return

@@ -3,6 +3,7 @@
 from vastskyd.manager.state.absences import waiting_for_nodes
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import FIRST_CONTACT_S, awaited_hosts
+from vastskyd.manager.state.former_managers import outsiders
 from vastskyd.manager.state.space.racks import count_racks, spread
 from vastskyd.manager.state.waits import Waiting
 from vastskyd.model.cluster.jobs import Job, JobKind
@@ -42,11 +43,18 @@ def managers_of(cluster: Cluster) -> tuple[NodeId, ...]:
 
 def more_hosts_step(context: PlanningContext) -> str:
     """Says how to get enough hosts for three managers; empty if the cluster has them."""
-    lacking = AUTO_MANAGERS - sum(not node.outsider for node in context.records.nodes.values())
-    if lacking <= 0:
+    lacking, missed = AUTO_MANAGERS - len(context.records.nodes), outsiders(context.records)
+    if lacking + len(missed) <= 0:
         return ""
-    hosts = "a third host as a tiebreaker" if lacking == 1 else "a second host, and a tiebreaker"
-    return f"join {hosts}, which needs no disks: `vastskyctl join TOKEN --role head`"
+    steps = [f"add {', '.join(missed)} again as `vastskyctl status` describes"] if missed else []
+    if lacking > 1:
+        steps.append("join a second host with `vastskyctl join TOKEN`")
+    if lacking > 0:
+        steps.append(
+            "join a third host as a tiebreaker, which needs no disks:"
+            " `vastskyctl join TOKEN --role head`"
+        )
+    return ", and ".join(steps)
 
 
 def with_enough_hosts(context: PlanningContext, hint: str) -> str:
