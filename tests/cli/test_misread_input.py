@@ -55,6 +55,27 @@ def test_another_programs_selector_gets_a_warning(run: Run, label: str, warning:
     assert warning in done.stderr
 
 
+@pytest.mark.usefixtures("attended")
+@pytest.mark.parametrize(("label", "warnings"), [("path=~/x", 0), ("note=why?", 0), ("a==b", 1)])
+def test_a_label_that_is_set_is_not_taken_for_a_pattern(
+    run: Run, label: str, warnings: int
+) -> None:
+    done = run("volume", "create", "x", "16M", "--label", label)
+    assert (done.exit_code, done.stderr.count("warning")) == (0, warnings), done.output
+
+
+def test_only_the_options_that_set_labels_do_not_select() -> None:
+    commands: dict[str, click.Command] = all_commands(main, "vastskyctl")
+    setting = {
+        f"{name} {each.opts[0]}"
+        for name, command in commands.items()
+        for each in command.params
+        if isinstance(each, Option) and each.metavar == "LABEL" and not each.selects
+    }
+    names = ("share create", "volume clone", "volume create", "volume set")
+    assert setting == {f"vastskyctl {name} --label" for name in names}
+
+
 @pytest.mark.parametrize("label", ["env!=prod", "!env", "env in (prod)", "env:prod", "e*=prod"])
 def test_other_selectors_are_not_labels(run: Run, label: str) -> None:
     done = run("backup", "list", "--label", label)

@@ -43,10 +43,12 @@ class Option(click.Option):
         field: object = None,
         old_name: str = "",
         default_text: str = "",
+        selects: bool = False,
         **attributes: Any,
     ) -> None:
         self.field = field
         self.old_name = old_name
+        self.selects = selects
         self._default_text = default_text
         super().__init__(*args, **attributes)
 
@@ -74,7 +76,7 @@ class Option(click.Option):
             say(f"warning: {self.opts[0]} {doubt}", err=True)
         if self.metavar == "LABEL" and isinstance(value, list) and not ctx.resilient_parsing:
             for label in value:
-                if misreading := foreign_syntax(label):
+                if misreading := foreign_syntax(label, selects=self.selects):
                     notices.warn(f"{self.opts[0]} {label[:_SHOWN_MAX]!r} {misreading}")
         return super().type_cast_value(ctx, value)
 
@@ -98,10 +100,11 @@ class Option(click.Option):
 
 
 def option(*names: str, old_name: str = "", **attributes: Any) -> Callable[[F], F]:
-    """Like click.option, with three more arguments.
+    """Like click.option, with four more arguments.
 
     `field`, such as `requests.CreateVolume.thin`, supplies the help. `old_name` is a released
     spelling that still works but is not shown in --help. `default_text` describes the default.
+    `selects` marks a LABEL that is compared with existing labels instead of being set.
     """
     spellings = (*names, old_name) if old_name else names
     return click.option(*spellings, cls=Option, old_name=old_name, **attributes)

@@ -29,7 +29,8 @@ def policy() -> None:
 
 @policy.command()
 @click.argument("name")
-@option("--label", "labels", field=VolumePolicy.labels, multiple=True, metavar="LABEL")
+@option("--label", "labels", field=VolumePolicy.labels, multiple=True, metavar="LABEL",
+        selects=True)  # fmt: skip
 @option("--snapshot-every", "snapshot_every_s", field=VolumePolicy.snapshot_every_s, **DURATION)
 @option("--keep", "snapshot_keep", field=VolumePolicy.snapshot_keep, metavar="N",
         type=click.IntRange(1, SNAPSHOTS_MAX // 2))  # fmt: skip

@@ -17,12 +17,9 @@ _SHOWN_MAX = 40
 _FOREIGN_VALUES = (
     (re.compile("=.*"), "has a value that begins with =: write KEY=VALUE"),
     (re.compile(r"(['\"]).*\1"), "has a value that includes the quotes"),
-    (
-        re.compile(r"~.*|.*[*|].*|.*\?|.*\[.+\].*"),
-        "means exactly this value, and is not a pattern: KEY alone matches every value",
-    ),
 )
-"""What selectors of kubectl, Prometheus and the shell leave after the first =."""
+"""What selectors of kubectl and Prometheus leave after the first =."""
+_PATTERN = re.compile(r"~.*|.*[*|].*|.*\?|.*\[.+\].*")
 
 
 def _key(label: str) -> str:
@@ -40,10 +37,15 @@ def check_labels(labels: Iterable[str]) -> None:
             )
 
 
-def foreign_syntax(label: str) -> str:
+def foreign_syntax(label: str, *, selects: bool) -> str:
     """Explains a valid label that other programs would read differently; otherwise returns ""."""
     value = label.partition("=")[2] if _LABEL.fullmatch(label) else ""
-    return next((text for pattern, text in _FOREIGN_VALUES if pattern.fullmatch(value)), "")
+    for pattern, text in _FOREIGN_VALUES:
+        if pattern.fullmatch(value):
+            return text
+    if selects and _PATTERN.fullmatch(value):
+        return "means exactly this value, and is not a pattern: KEY alone matches every value"
+    return ""
 
 
 def changed_labels(

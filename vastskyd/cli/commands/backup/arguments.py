@@ -26,7 +26,7 @@ def target_option(name: str, default_text: str) -> Callable[[F], F]:
 to_option = target_option("--to", "the volume's or the cluster's only target")
 from_option = target_option("--from", "the cluster's only target")
 label_option = option(
-    "--label", "labels", multiple=True, metavar="LABEL",
+    "--label", "labels", multiple=True, metavar="LABEL", selects=True,
     help="Also select the volumes that now have this label. If repeated, they must have all.",
 )  # fmt: skip
 

@@ -111,7 +111,7 @@ def create(
 @backup.command("list")
 @volume_argument(required=False)
 @target_option("--from", "all targets")
-@option("--label", "labels", metavar="LABEL", multiple=True,
+@option("--label", "labels", metavar="LABEL", multiple=True, selects=True,
         help="List only the backups with this label. If repeated, they must have all.")  # fmt: skip
 @json_option
 def list_(volume: str | None, target: str | None, labels: tuple[str, ...]) -> None:

@@ -109,7 +109,8 @@ volume.commands = LazyCommands(
         is_flag=True)  # fmt: skip
 @option("--attached", field=requests.ListVolumes.attached, is_flag=True)
 @option("--detached", field=requests.ListVolumes.detached, is_flag=True)
-@option("--label", "labels", field=requests.ListVolumes.labels, multiple=True, metavar="LABEL")
+@option("--label", "labels", field=requests.ListVolumes.labels, multiple=True, metavar="LABEL",
+        selects=True)  # fmt: skip
 @option("--load", is_flag=True, help="Also measure IOPS, throughput and latency, for one second.")
 @option("--sort", field=requests.ShowLoad.sort, type=Choice(requests.LoadOrder))
 @watch_options

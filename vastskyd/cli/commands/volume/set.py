@@ -41,7 +41,7 @@ from vastskyd.model.cluster.records import COPIES_MAX, CacheMode, Layout, Transp
 @option("--cache", field=requests.SetVolumeCache.cache, type=Choice(CacheMode))
 @option("--label", "add_labels", field=requests.SetLabels.add, multiple=True, metavar="LABEL")
 @option("--remove-label", "remove_labels", field=requests.SetLabels.remove, multiple=True,
-        metavar="LABEL")  # fmt: skip
+        metavar="LABEL", selects=True)  # fmt: skip
 @option("--for-guest/--no-for-guest", field=requests.SetForGuest.for_guest, default=None)
 @option("--shared/--no-shared", field=requests.SetShared.shared, default=None)
 @option("--protect/--no-protect", "protected", field=requests.SetProtected.protected, default=None)
