@@ -169,6 +169,9 @@ def test_full_target(volume, good, small_file_system):
         (directory / "filler").write_bytes(bytes(30 * MIB))
     volume.check(good)
     volume.target.verify(volume.id)
+    with pytest.raises(NoSpaceError) as caught:
+        volume.target.prune(volume.id)
+    assert "needs space for a lock" in caught.value.hint
     remount("size=60m")
     volume.check(good, volume.back_up())
 

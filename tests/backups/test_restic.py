@@ -165,6 +165,45 @@ def test_damage_without_a_lock_counts_only_if_it_is_found_twice(checking, tmp_pa
         checking(refusal, damage).verify(VOLUME_ID)
 
 
+def fails_to_unlock(words, then):
+    return says(*6 * [RETRIED.replace("Save", "Remove") + words], then=then)
+
+
+@pytest.mark.parametrize("words", ["500 Internal Server Error", "permission denied"])
+def test_finished_read_is_not_repeated_if_its_lock_remains(checking, tmp_path, words):
+    assert verification_error(checking(f"{INTACT}; {fails_to_unlock(words, 'exit 0')}")) is None
+    assert (tmp_path / "runs").read_text().split() == ["locked"]
+
+
+@pytest.mark.long
+def test_pause_between_attempts_to_unlock_is_not_a_stall(checking, tmp_path):
+    script = f"{INTACT}; {fails_to_unlock('Failure', 'exec sleep 5')}"
+    assert verification_error(checking(script, patience_s=2)) is None
+    assert (tmp_path / "runs").read_text().split() == ["locked"]
+
+
+def test_finished_prune_succeeds_if_its_lock_remains(install):
+    retries = fails_to_unlock("permission denied", "exit 0")
+    install(f'case "$*" in *" prune "*) {retries} ;; *) echo [] ;; esac').prune(VOLUME_ID)
+
+
+def test_reader_does_not_wait_for_the_removal_of_a_stale_lock(checking):
+    retries = fails_to_unlock("Failure", "exec sleep 600")
+    script = f'case "$*" in *" list "*) ;; *" unlock") {retries} ;; *) exit 11 ;; esac'
+    assert verification_error(checking(script, patience_s=600)) is None
+
+
+@pytest.mark.parametrize(
+    ("prefix", "can_prune"),
+    [(REFUSED, False), (RETRIED, False), ("Save(<data/1f>) failed: ", True)],
+)
+@pytest.mark.parametrize("words", ["no space left on device", "QuotaExceeded"])
+def test_pruning_is_advised_only_if_the_target_has_stored_the_lock(prefix, can_prune, words):
+    error = explain(SFTP, 1, [prefix + words])
+    assert isinstance(error, NoSpaceError)
+    assert ("prune the target" in error.hint) == can_prune
+
+
 def test_writer_waits_longer_for_its_lock(install):
     retries = says(*3 * [RETRIED + "Failure"], then="exit 0")
     install(f'case "$*" in *" prune "*) {retries} ;; *) echo [] ;; esac').prune(VOLUME_ID)

@@ -67,6 +67,9 @@ class _Cause(NamedTuple):
 
 
 _REPAIR: Final = "run `vastskyctl backup verify VOLUME --repair`, and then create a backup"
+_FULL: Final = (
+    r"no space left|quota ?exceeded|insufficient storage|minimum free drive|storage ?full"
+)
 _UNREACHABLE: Final = _Cause(
     r"connection (refused|reset|closed|lost|timed out)|no route to host|network is unreachable"
     r"|no such host|could not resolve|dial tcp|timeout|ssh command exited|host is down"
@@ -85,11 +88,13 @@ _PERMANENT: Final = (
         "free space in this host's temporary directory",
     ),
     _Cause(
-        r"no space left|quota ?exceeded|insufficient storage|minimum free drive|storage ?full",
+        rf"(Save\(<lock/|unable to create lock).*({_FULL})",
         NoSpaceError,
         "is full",
-        "add space, or delete backups and prune the target",
+        "add space, raise its quota, or remove files that are not part of the target: even deleting"
+        " or pruning backups needs space for a lock",
     ),
+    _Cause(_FULL, NoSpaceError, "is full", "add space, or delete backups and prune the target"),
     _Cause(
         r"host key verification failed",
         DeniedError,

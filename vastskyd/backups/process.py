@@ -37,6 +37,9 @@ _ATTEMPTS_MIN: Final = 5
 _OPTIONAL_LOCK_ATTEMPTS: Final = 3
 # restic first refreshes its lock after 5 minutes. By then, starting again costs more than waiting.
 _FIRST_LOCK_S: Final = 240.0
+# restic retries the removal of its lock for a minute when a command ends, and then exits with that
+# command's status (UnlockCancelDelay in internal/restic/lock.go). Its pauses are shorter than this.
+_UNLOCK_PAUSE_S: Final = 100.0
 # The reports of internal/backend/retry.
 _RETRY: Final = re.compile(r"(\w+\(.*?\)) (returned error, retrying|operation successful|failed:)")
 # After such an error, `restic restore --json` would fetch all other files before it fails.
@@ -77,6 +80,7 @@ class Process(io.RawIOBase):
         ssh_log: str,
         location: str,
         lock_is_optional: bool,
+        removes_other_locks: bool,
     ) -> None:
         assert child.stdout and child.stderr  # noqa: S101, PT018 - for mypy
         self._child = child
@@ -86,6 +90,8 @@ class Process(io.RawIOBase):
         self._ssh_log = ssh_log
         self._location = location
         self._lock_is_optional = lock_is_optional
+        self._removes_other_locks = removes_other_locks
+        self._unlocking_until_s = 0.0
         self._output, self._errors = child.stdout.fileno(), child.stderr.fileno()
         with suppress(OSError):
             fcntl.fcntl(self._output, fcntl.F_SETPIPE_SZ, MIB)
@@ -176,6 +182,10 @@ class Process(io.RawIOBase):
             return
         operation, outcome = found.groups()
         if outcome == "returned error, retrying":
+            if operation.startswith("Remove(<lock/") and not self._removes_other_locks:
+                # Stopping restic now would discard the result of a finished command.
+                self._unlocking_until_s = time.monotonic() + _UNLOCK_PAUSE_S
+                return
             if is_permanent(self._access, line):
                 raise explain(self._access, None, [line])
             first_s, count = self._failures.pop(operation, (time.monotonic(), 0))
@@ -215,7 +225,7 @@ class Process(io.RawIOBase):
                 or self._waits_for_source()
             ):
                 self._usage, self._active_s = usage, now_s
-        if now_s - self._active_s > patience_s:
+        if now_s - self._active_s > patience_s and now_s > self._unlocking_until_s:
             raise self._failure(None)
 
 

@@ -128,7 +128,8 @@ class Repository:
                 )
             except (OSError, subprocess.SubprocessError) as error:
                 raise DeviceError(f"cannot start restic: {error}") from None
-            supervision = (waits_for_source, ssh_log, location, lock_is_optional)
+            is_unlock = arguments[0] == "unlock"
+            supervision = (waits_for_source, ssh_log, location, lock_is_optional, is_unlock)
             yield files.enter_context(Process(child, self._access, self._limits, *supervision))
 
     def run(self, *arguments: str, limit_bytes: int = OUTPUT_MAX_BYTES, cwd: str = "/") -> bytes:
