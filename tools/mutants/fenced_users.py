@@ -90,7 +90,7 @@ MUTANTS = (
         "writers-on-loops",
         "programs that write through a loop device are not found",
         _STACK,
-        ("                yield name\n", "                yield from ()\n"),
+        ("= dict(_backing_files())", "= {}"),
         _KILLED.format("loop"),
     ),
     _fence(

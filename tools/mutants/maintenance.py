@@ -201,7 +201,7 @@ MUTANTS = (
         "stopped-volumes-are-attached",
         "volumes run while the hosts of a stopped cluster go down and come up",
         "vastskyd/manager/rules/attachment/states.py",
-        ("if stopped_nodes(context):", "if False:"),
+        ("if stopped_nodes(context) or ", "if "),
         f"{_STOP}::test_stop_survives_the_manager[1]",
     ),
     mutant(

@@ -34,7 +34,7 @@ MUTANTS = (
         "new-leader-forces-an-attach",
         "a forced attach gives up the legs of a host that has yet to connect",
         "vastskyd/manager/rules/attachment/states.py",
-        (".intersection(awaited_hosts(context))", ".intersection(())"),
+        (".intersection(awaited_hosts(context)):", ".intersection(()):"),
         f"{_NEW}::test_legs_of_a_late_host_are_kept",
     ),
     mutant(
