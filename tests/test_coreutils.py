@@ -47,7 +47,7 @@ def test_a_report_gives_up_on_a_hung_command(host):
 
 
 def test_the_manual_restores_the_pieces_of_a_backup(host):
-    page = (ROOT / "docs/internals/backups.md").read_text()
+    page = (ROOT / "docs/guide/backups.md").read_text()
     script = re.search(r"\| (tar -x .*?)```", page, re.DOTALL)[1]
     host.sh(f"cd /srv; printf a >0000; printf b >0010; SIZE=12; tar -c 0010 0000 | {script}")
     assert host.path("/srv/volume.img").read_bytes() == b"a" + bytes(9) + b"b\0"

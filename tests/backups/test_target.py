@@ -228,7 +228,7 @@ def test_verify_reports_progress_and_reads_parts(volume):
 def test_documented_restore_needs_only_restic_tar_and_dd(volume):
     volume.write(0, 17, 50)
     backup = volume.back_up()
-    page = (Path(__file__).parents[2] / "docs/internals/backups.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/guide/backups.md").read_text()
     (script,) = re.findall(r"```sh\n(restic .*?)```", page, re.DOTALL)
     values = {"REPOSITORY": volume.repository, "ID": backup.id, "SIZE": str(backup.size_bytes)}
     environment = {

@@ -26,7 +26,12 @@ QUESTIONS = {
     "how much RAM does a node need": "guide/planning.html#hardware-requirements",
     "which ports must the firewall allow": "guide/planning.html#firewalls",
     "resize a volume": "guide/volumes.html#growing-a-volume",
-    "the disks are full": "guide/thin-provisioning.html#when-the-disks-are-full",
+    "the disks are full": "guide/thin-provisioning.html#when-a-pool-or-the-disks-are-full",
+    "pool is full": "guide/thin-provisioning.html#when-a-pool-or-the-disks-are-full",
+    "how do I take a snapshot": "guide/snapshots.html#creating-a-snapshot",
+    "how do I recover after a power outage of the whole cluster": (
+        "guide/troubleshooting.html#after-a-power-outage"
+    ),
     "send email alerts": "guide/monitoring.html#notifications",
     "a host won't join": "guide/cluster-setup.html#if-a-host-cannot-join",
     "faults of other software": "reference/upstream-faults.html#faults-of-other-software",

@@ -84,6 +84,19 @@ def test_crash_of_a_storage_host(volumes: int) -> None:
 
 
 @sizes
+def test_disk_that_disappears(volumes: int) -> None:
+    async def body(writers: Writers) -> None:
+        await writers.start()
+        host = writers.cluster.world.hosts[writers.hosts_of("two-0")[0]]
+        host.pull(host.media[0].serial)
+        await asyncio.sleep(10)
+        assert await writers.lost_legs()
+        assert writers.longest_s() < 1
+
+    on_volumes(volumes, body)
+
+
+@sizes
 @pytest.mark.parametrize("latency_s", long_except([1.4, 2.5, 5, 7, 600], 600))
 def test_slow_or_hung_disk(volumes: int, latency_s: float) -> None:
     async def body(writers: Writers) -> None:
