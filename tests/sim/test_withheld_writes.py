@@ -190,7 +190,7 @@ async def test_a_search_that_fails_releases_nothing(cluster):
     await cluster.do(requests.FailoverVolume(volume="v", head=NEW))
     cluster.world.heal()
     await cluster.until("the old head's leg is in sync", 60, cluster.redundant)
-    assert "could not be examined" in (await withheld(cluster))[0].message
+    assert "the search has failed" in (await withheld(cluster))[0].message
     assert not write.done()
     faults.clear()
     with pytest.raises(PowerLostError):
