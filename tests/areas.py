@@ -97,8 +97,7 @@ AREAS = {
         " /test_lost_database_",
     ),
     "reboots": Area(
-        "shutdown blocked_volumes.py maintenance.py served/ postinst closing.py reliance.py"
-        " early_departures.py departed_legs.py stored_array",
+        "shutdown blocked_volumes.py maintenance.py served/ postinst closing.py reliance.py",
         "/test_readme_clients_ /test_plain_reboots_ /test_readme_shutdowns_",
     ),
     "tls": Area("vastskyd/peers/ certificate tls.py", "/test_certificates_ /test_encrypted_"),

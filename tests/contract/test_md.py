@@ -22,7 +22,6 @@ from tests.contract.md_fixtures import (
 from tests.contract.world import World
 from vastskyd.model import device_names
 from vastskyd.model.errors import BusyError, ConflictError, DeviceError, VastskyError
-from vastskyd.model.state.reported_state import StoredArray
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES
 from vastskyd.ports.md import FEW_WRITES, CheckStatus, MemberState
 
@@ -190,49 +189,6 @@ async def test_a_stale_leg_is_left_out(stack: Stack) -> None:
     await stack.assemble(0, 1, 2)
     assert await stack.states() == [MemberState.IN_SYNC, None, MemberState.IN_SYNC]
     assert await stack.world.read(stack.array, 0, 4096) == BLOCK
-
-
-@pytest.mark.parametrize("is_written", [False, True])
-async def test_a_leg_shows_whether_a_failed_one_has_missed_writes(
-    stack: Stack, is_written: bool
-) -> None:
-    await stack.create(2, 2)
-    md, disks = stack.world.kernel.md, stack.world.disks
-    await md.make_writable(stack.array)
-    await stack.world.write(stack.array, 0, BLOCK)
-    await md.stop(stack.array)
-    whole = await disks.read_array(stack.paths[0], 0)
-    assert whole == StoredArray(has_all_legs=True, is_unwritten=True)
-    await stack.assemble(0, 1)
-    await md.make_writable(stack.array)
-    await md.fail(stack.array, stack.legs[1])
-    await md.remove(stack.array, stack.legs[1])
-    if is_written:
-        await stack.world.write(stack.array, 0, BLOCK)
-    await md.stop(stack.array)
-    await stack.assemble(0)
-    await md.make_writable(stack.array)
-    await md.stop(stack.array)
-    assert await disks.read_array(stack.paths[0], 0) == StoredArray(is_unwritten=not is_written)
-    assert await disks.read_array(stack.paths[0], MIB) == StoredArray()
-
-
-async def test_a_leg_with_more_events_returns_to_the_array_of_an_older_one(stack: Stack) -> None:
-    await stack.create(2, 2)
-    md = stack.world.kernel.md
-    await md.make_writable(stack.array)
-    await stack.world.write(stack.array, 0, bytes(4096))
-    await md.stop(stack.array)
-    for _attachment in range(4):
-        await stack.assemble(0)
-        await md.make_writable(stack.array)
-        await md.stop(stack.array)
-    await stack.assemble(1)
-    await md.make_writable(stack.array)
-    await stack.world.write(stack.array, 0, BLOCK)
-    await md.add(stack.array, stack.legs[0], fresh=False)
-    await stack.whole()
-    assert await md.read_leg(stack.legs[0], 0, 4096) == BLOCK
 
 
 async def test_failed_assembly_leaves_nothing_behind(stack: Stack) -> None:

@@ -7,8 +7,7 @@ import msgspec
 import pytest
 
 from tests.kernel.device_fixtures import CAPTURED, UUID
-from vastskyd.kernel.md import attributes, lost_writes, stored_array, superblock
-from vastskyd.model.state.reported_state import StoredArray
+from vastskyd.kernel.md import attributes, lost_writes, superblock
 from vastskyd.model.units import MIB
 
 BITMAP_AT = 8192
@@ -71,32 +70,3 @@ def test_dirty_chunks_of_a_returning_leg_are_marked(
     monkeypatch.setattr(attributes, "directory", lambda _: tmp_path)
     assert lost_writes.adopt_bitmap("md1", leg(tmp_path / "a", DIRTY, 0x8003)) is bool(marked)
     assert (tmp_path / "bitmap_set_bits").read_text().strip() == marked
-
-
-def on_disk(path: Path, content: bytes) -> StoredArray:
-    path.write_bytes(bytes(MIB) + content)
-    return stored_array.read(str(path), MIB)
-
-
-@pytest.mark.parametrize(
-    ("resync_from", "dirty", "flags"),
-    [(CLEAN, 0, 0), (CLEAN, 0x8000, 0), (DIRTY, 0, 0), (CLEAN, 0, 2), (CLEAN, 0, 4)],
-    ids=["unwritten", "dirty-chunk", "not-clean", "stale-bitmap", "bitmap-write-error"],
-)
-def test_only_a_clean_array_with_a_valid_empty_bitmap_is_unwritten(
-    tmp_path: Path, resync_from: int | None, dirty: int, flags: int
-) -> None:
-    changed = bytearray(*content(leg(tmp_path / "a", resync_from, dirty)))
-    changed[BITMAP_AT + 48] = flags
-    expected = (resync_from, dirty, flags) == (CLEAN, 0, 0)
-    assert on_disk(tmp_path / "disk", bytes(changed)).is_unwritten is expected
-
-
-def test_an_array_has_all_legs_only_if_each_slot_is_filled(tmp_path: Path) -> None:
-    slots, state = superblock.slots(CAPTURED), superblock.state(CAPTURED)
-    for working in (slots, slots - 1):
-        roles = (*range(working), *[0xFFFE] * (len(state.roles) - working))
-        block = superblock.with_state(CAPTURED, msgspec.structs.replace(state, roles=roles))
-        found = on_disk(tmp_path / "disk", bytes(4096) + block + bytes(MIB))
-        assert found == StoredArray(has_all_legs=working == slots)
-    assert on_disk(tmp_path / "disk", bytes(MIB)) == StoredArray()

@@ -1,11 +1,11 @@
 """After all hosts have shut down on a UPS, any two of three start the volumes."""
 
 import asyncio
-from itertools import permutations, product
 
 import pytest
 
-from tests.sim.fixtures.hosts import SlowStep, begin_shutdown
+from tests.sim.cluster import data_grain
+from tests.sim.fixtures.hosts import begin_shutdown
 from tests.sim.fixtures.pauses import KINDS
 from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three
 from tests.sim.fixtures.releases import run_older
@@ -19,15 +19,14 @@ from tests.sim.fixtures.ups import (
 from tests.sim.served import kernel_of, mounted, until_state
 from tests.tiers import long_except
 from vastskyd.head.blocked_volumes import BLOCKED_S
-from vastskyd.manager.rules.legs.departed_legs import departed_leg
 from vastskyd.model.api import requests
 from vastskyd.model.cluster.maintenance import SHUTDOWN_S, JointStage
+from vastskyd.model.ids import ANY_HEAD
 from vastskyd.model.state.reliance import JOINT_STOP_S, SIGNALS_S
 from vastskyd.node.shutdown.departure import REPEAT_S
 from vastskyd.node.shutdown.joint_stop import JointStop
 
 # n1 is the leader.
-ORDERS = list(map("".join, permutations("123")))
 MIRRORED = [kind for kind in KINDS if kind != "raid5"]
 
 
@@ -41,7 +40,18 @@ async def restart(writers, late):
 
 
 def assert_named(waiting, late):
-    assert all(f"waits for {late}" in why or f"wait for {late}" in why for why in waiting.values())
+    assert waiting
+    for why in waiting.values():
+        assert f"waiting for {late}" in why or f"wait for {late}" in why
+
+
+def refuse_writes(cluster, name, host, block):
+    """Makes one block of the host's leg unwritable."""
+    state = cluster.state()
+    legs = state.volume(name).segments[0].legs
+    (extent,) = (leg.extent for leg in legs if state.disk_of(leg.extent).node == host)
+    (disk,) = cluster.world.hosts[host].media
+    disk.unwritable[data_grain(state.extents[extent]) + block] = None
 
 
 @pytest.mark.default_cases("n2-None")
@@ -109,78 +119,70 @@ def test_volumes_return_to_their_heads_without_a_resync(order, off_s):
 # --- the first host is gone before the second signal ----------------------------------------
 
 
-@pytest.mark.default_cases("123-5-n3-True", "321-5-n2-False")
-@pytest.mark.parametrize("standby", [True, False])
-@pytest.mark.parametrize("late", HOSTS)
-@pytest.mark.parametrize(("order", "apart_s"), [*product(ORDERS, [1, 5]), ("123", 2)])
-def test_idle_volumes_start_without_any_host(order, apart_s, late, standby):
-    async def body(writers, cluster):
-        await add_volumes(writers, "two", "three", standby=standby)
-        assert max(await power_all_off(cluster, order, apart_s)) < 2 * SIGNALS_S
-        await restart(writers, late)
-
-    simulate(body, compared=True)
-
-
-@pytest.mark.default_cases("n2-5")
-@pytest.mark.parametrize("apart_s", [5, 20, 120])
-@pytest.mark.parametrize("late", HOSTS)
-def test_a_leg_that_has_missed_a_write_is_never_used(late, apart_s):
-    """Half of the volumes are written after n1 has left. The others look the same to the hosts."""
-
+@pytest.mark.parametrize("late", long_except(["n2", "n3"], "n2"))
+def test_a_volume_names_the_host_of_its_last_leg(late):
     async def body(writers, cluster):
         await add_volumes(writers, "two", "two")
         await power_off(cluster, "n1")
-        needs_late = set()
-        for name in writers.names[::2]:
-            assert await cluster.checker.write(cluster.attached_on(name), name, 0)
-            if late != "n1" and set(writers.hosts_of(name)) == {"n1", late}:
-                needs_late.add(name)
-        await power_all_off(cluster, "23", apart_s)
+        await power_all_off(cluster, "23", 0)
         waiting = await start_without(writers, late)
-        assert needs_late == waiting.keys() if apart_s < SIGNALS_S else needs_late <= waiting.keys()
-        assert needs_late or late == "n1"
+        assert waiting.keys() == {
+            name for name in writers.names if set(writers.hosts_of(name)) == {"n1", late}
+        }
         assert_named(waiting, late)
         await verify_with(writers, [late])
 
     simulate(body)
 
 
-@pytest.mark.parametrize("is_stale", [False, True])
-def test_the_first_hosts_own_leg_is_trusted_unless_md_has_dropped_it(is_stale):
+async def restart_with_refused_block(writers, name, late):
+    """md's superblocks and bitmap do not show that one leg lacks the block."""
+    if waiting := await start_without(writers, late):  # unless the leg was rebuilt in time
+        assert_named(waiting, late)
+    await verify_with(writers, [late])
+    assert not writers.cluster.state_of(name).lost_ranges
+
+
+def test_a_write_that_the_first_hosts_own_leg_has_refused_is_kept():
     async def body(writers, cluster):
         name = await writers.add("two")
         (late,) = set(writers.hosts_of(name)) - {"n1"}
-        assert await cluster.checker.write("n1", name, 0)
+        assert await cluster.checker.write("n1", name, 3)
         begin_shutdown(cluster, "n1")
         await asyncio.sleep(2)
         cluster.world.kill_daemon("n1", down_s=3600)
-        (disk,) = cluster.world.hosts["n1"].media
-        disk.fails_writes = is_stale
-        assert await cluster.checker.write("n1", name, 0)
+        refuse_writes(cluster, name, "n1", 3)
+        assert await cluster.checker.write("n1", name, 3)
         cluster.world.power_cut("n1")
-        disk.fails_writes = False
         await asyncio.sleep(5)
         await power_all_off(cluster, "23", 0)
-        waiting = await start_without(writers, late)
-        assert list(waiting) == [name] * is_stale
-        assert_named(waiting, late)
-        await verify_with(writers, [late])
+        await restart_with_refused_block(writers, name, late)
 
-    simulate(body, compared=True)
+    simulate(body)
 
 
-def test_a_leg_whose_resync_has_begun_must_complete_it():
+@pytest.mark.default_cases("0-True")
+@pytest.mark.parametrize("is_head", [True, False])
+@pytest.mark.parametrize("write_s", [0, 0.05, 2])
+def test_a_write_that_a_dropped_leg_has_refused_is_kept(write_s, is_head):
     async def body(writers, cluster):
+        writers.head = "n2"
         name = await writers.add("two")
-        (host,) = set(writers.hosts_of(name)) - {"n1"}
-        await power_off(cluster, host)
-        assert departed_leg(cluster.state_of(name).segments[0])
-        cluster.world.plan = slow = SlowStep("n1", "md.add")
-        cluster.power_on(host)
-        await cluster.until("the resync begins", 30, lambda: slow.hits)
-        assert not departed_leg(cluster.state_of(name).segments[0])
-        await verify_with(writers, [])
+        (other,) = set(writers.hosts_of(name)) - {"n2"}
+        first, late = ("n2", other) if is_head else (other, "n2")
+        await cluster.ask(requests.SetStandby(volume=name, heads=(ANY_HEAD,)))
+        assert await cluster.checker.write("n2", name, 3)
+        device(cluster, "n2", name).open("a program")
+        refuse_writes(cluster, name, first, 3)
+        begin_shutdown(cluster, first)
+        await asyncio.sleep(write_s)
+        assert await cluster.checker.write("n2", name, 3)
+        await asyncio.sleep(0.3)
+        device(cluster, "n2", name).close("a program")
+        await power_off(cluster, first)
+        await asyncio.sleep(5)
+        await power_all_off(cluster, "123".replace(first[1], ""), 0)
+        await restart_with_refused_block(writers, name, late)
 
     simulate(body)
 
@@ -247,7 +249,8 @@ def test_a_power_cut_during_the_shutdown_loses_no_write(victims, late, cut_s):
             shutdowns.pop(f"n{number}").cancel()
             cluster.world.power_cut(f"n{number}")
         await asyncio.wait_for(asyncio.gather(*shutdowns.values()), 2 * BLOCKED_S + JOINT_STOP_S)
-        assert_named(await start_without(writers, late), late)
+        if waiting := await start_without(writers, late):
+            assert_named(waiting, late)
         await verify_with(writers, [late])
 
     simulate(body)
@@ -321,7 +324,8 @@ def test_a_host_of_the_previous_release_is_not_waited_for(older, late, monkeypat
         await add_volumes(writers, "two", "three")
         cluster.members[older].departure._joint.__class__ = EarlierStop
         assert max(await power_all_off(cluster, "123", 0, stop_s=2)) < 15
-        assert_named(await start_without(writers, late), late)
+        if waiting := await start_without(writers, late):
+            assert_named(waiting, late)
         await verify_with(writers, [late])
 
     run_older(monkeypatch, [older], "0.9.0")

@@ -16,7 +16,6 @@ _RESTARTS = "tests/sim/test_restarts.py"
 _REBOOTS = "tests/sim/test_plain_reboots.py::test_"
 _JOINT = "tests/sim/test_joint_shutdowns.py::test_"
 _UPS = "tests/sim/test_ups.py::test_"
-_EARLY = "vastskyd/manager/rules/hosts/early_departures.py"
 
 MUTANTS = (
     mutant(
@@ -25,27 +24,6 @@ MUTANTS = (
         "vastskyd/node/shutdown/departure.py",
         ("await self._joint.wait(closed_s)", "pass"),
         f"{_UPS}simultaneous_signals_keep_all_legs_of_every_layout[n2-None]",
-    ),
-    mutant(
-        "ups-trusts-a-leg-that-missed-writes",
-        "the first host's leg returns to the in-sync set whatever the bitmap says",
-        _EARLY,
-        ("array and status and array.is_unwritten", "array and status"),
-        f"{_UPS}a_leg_that_has_missed_a_write_is_never_used[n2-5]",
-    ),
-    mutant(
-        "ups-confuses-the-bitmaps-of-legs",
-        "the manager takes the empty bitmap of one leg for that of another",
-        "vastskyd/manager/state/node_status.py",
-        (" and status.array is None:", ":"),
-        f"{_UPS}a_leg_that_has_missed_a_write_is_never_used[n2-5]",
-    ),
-    mutant(
-        "ups-trusts-a-dropped-own-leg",
-        "the own leg of a head that has left is trusted although md has dropped it",
-        _EARLY,
-        ("each and each.has_all_legs for", "each for"),
-        f"{_UPS}the_first_hosts_own_leg_is_trusted_unless_md_has_dropped_it[True]",
     ),
     mutant(
         "shutdown-leaves-too-early",

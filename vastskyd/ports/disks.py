@@ -9,7 +9,6 @@ from vastskyd.model.cluster.smart import SmartReading
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.host_inventory import ArrayMember
 from vastskyd.model.protocol.peer_requests import ExtentRanges, StoredLog
-from vastskyd.model.state.reported_state import StoredArray
 
 
 class BlockDevice(msgspec.Struct, frozen=True):
@@ -87,9 +86,6 @@ class Disks(Protocol):
 
     async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
         """Reads md's superblock of the extent at this offset; None if it has no intact one."""
-
-    async def read_array(self, path: str, offset_bytes: int) -> StoredArray:
-        """Reads md's superblock and bitmap of the raid1 leg at this offset."""
 
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
         """Reads whole sectors with direct I/O. Returns None after an I/O error."""

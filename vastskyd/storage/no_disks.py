@@ -4,7 +4,6 @@ from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.host_inventory import ArrayMember
 from vastskyd.model.protocol.peer_requests import ExtentRanges, StoredLog
-from vastskyd.model.state.reported_state import StoredArray
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 
 
@@ -22,9 +21,6 @@ class NoDisks:
         raise _none(path)
 
     async def read_member(self, path: str, offset_bytes: int) -> ArrayMember | None:
-        raise _none(path)
-
-    async def read_array(self, path: str, offset_bytes: int) -> StoredArray:
         raise _none(path)
 
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:

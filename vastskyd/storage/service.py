@@ -61,7 +61,6 @@ from vastskyd.storage.inventory import superblocks, with_storage
 from vastskyd.storage.latency_monitor import LatencyMonitor
 from vastskyd.storage.progress import measure_progress
 from vastskyd.storage.smart_monitor import SmartMonitor
-from vastskyd.storage.stored_arrays import StoredArrays
 from vastskyd.storage.wiper import WIPE_CHUNK_BYTES, Wiper
 from vastskyd.storage.write_caches import WriteCaches
 
@@ -136,7 +135,6 @@ class StorageRole:
         self.database = DatabaseAge(self._enrolled, self._ages)
         self._caches = WriteCaches(self._enrolled, disks)
         self.reads = ExtentReads(self._enrolled, disks, clock)
-        self._arrays = StoredArrays(self._enrolled, disks)
         self._swap_problem = ""
         # The disks that this pass leaves unchanged: they hang, or still have a stale export.
         self._blocked: set[DiskId] = set()
@@ -193,10 +191,7 @@ class StorageRole:
 
         Changes nothing until a desired state was received.
         """
-        report = await self._converge(desired)
-        if desired is not None:
-            report = await self._arrays.add_to(report, desired)
-        return self._ages.with_outdated(report), revision
+        return self._ages.with_outdated(await self._converge(desired)), revision
 
     async def _converge(self, desired: StorageDesiredState | None) -> StorageReportedState:
         now_s = self._clock.monotonic_s()

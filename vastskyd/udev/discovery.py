@@ -13,7 +13,7 @@ import msgspec
 from vastskyd.kernel import device_users, direct_io, idle_zeroing, subprocesses, sysfs
 from vastskyd.kernel.call_client import Calls
 from vastskyd.kernel.devicemapper import rewrites
-from vastskyd.kernel.md import stored_array, stored_log, superblock
+from vastskyd.kernel.md import stored_log, superblock
 from vastskyd.model.device_names import ISCSI_VENDOR, MASK_FILE, NQN_PREFIX
 from vastskyd.model.errors import ConflictError, DeviceError, VastskyError
 from vastskyd.model.ids import ExtentId
@@ -26,7 +26,6 @@ from vastskyd.model.ondisk.disk_metadata import (
 )
 from vastskyd.model.protocol.host_inventory import ArrayMember
 from vastskyd.model.protocol.peer_requests import ExtentRanges, StoredLog
-from vastskyd.model.state.reported_state import StoredArray
 from vastskyd.model.units import MIB, format_size
 from vastskyd.ports.disks import Activity, BlockDevice, SlotBytes
 from vastskyd.udev import activity, parent_disk, removable_media, udev_names, write_cache
@@ -111,11 +110,6 @@ class LinuxDisks:
         if found is None or not superblock.is_intact(block):
             return None
         return ArrayMember(number=found.number, working=tuple(sorted(found.places)))
-
-    async def read_array(self, path: str, offset_bytes: int) -> StoredArray:
-        act = partial(stored_array.read, path, offset_bytes)
-        what = f"read a superblock on {path}"
-        return await self._calls.call(act, _SUPERBLOCK_TIMEOUT_S, what, exclusive_key=what)
 
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
         act = partial(direct_io.try_read, path, offset_bytes, length_bytes)

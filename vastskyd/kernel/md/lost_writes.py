@@ -18,12 +18,10 @@ from vastskyd.kernel.md import attributes, superblock
 from vastskyd.model.errors import DeviceError, NotFoundError
 from vastskyd.model.units import MD_DATA_OFFSET_BYTES, SECTOR_BYTES, align_up
 
-# struct bitmap_super_s in drivers/md/md-bitmap.h: magic, sectors covered, state, chunk size.
-_HEADER = struct.Struct("<4s36xQII")
+# struct bitmap_super_s in drivers/md/md-bitmap.h: magic, sectors covered, bytes for each bit.
+_HEADER = struct.Struct("<4s36xQ4xI")
 _HEADER_BYTES = 256
 _MAGIC = b"bitm"
-# BITMAP_STALE and BITMAP_WRITE_ERROR: md ignores the bits, and takes all chunks for dirty.
-_UNUSABLE = 0b110
 # A write to sysfs is limited to a page.
 _RANGES_AT_ONCE = 200
 
@@ -35,7 +33,6 @@ class _Bitmap(msgspec.Struct, frozen=True):
     content: bytes
     chunk_bytes: int
     chunks: int
-    is_usable: bool
 
     @property
     def all_chunks(self) -> int:
@@ -97,12 +94,6 @@ def adopt_bitmap(array: str, leg: str) -> bool:
     return True
 
 
-def has_empty_bitmap(disk: str, leg_offset_bytes: int, block: bytes) -> bool:
-    """Returns whether the leg with this superblock has a valid bitmap without dirty chunks."""
-    bitmap = _read_bitmap(disk, block, leg_offset_bytes)
-    return bitmap is not None and bitmap.is_usable and not bitmap.dirty
-
-
 def ranges(chunks: int) -> list[str]:
     """Returns the set bits as bitmap_store in drivers/md/md.c reads them.
 
@@ -128,18 +119,17 @@ def _read_superblock(leg: str) -> bytes:
     return direct_io.read(leg, superblock.OFFSET_BYTES, superblock.READ_BYTES, settled=True)
 
 
-def _read_bitmap(device: str, block: bytes, start_bytes: int = 0) -> _Bitmap | None:
-    """`start_bytes` is where the leg begins on the device."""
+def _read_bitmap(leg: str, block: bytes) -> _Bitmap | None:
     if not superblock.has_bitmap(block):
         return None
     offset_bytes = superblock.OFFSET_BYTES + superblock.bitmap_offset_bytes(block)
-    head = direct_io.read(device, start_bytes + offset_bytes, direct_io.BLOCK_BYTES, settled=True)
-    magic, sectors, state, chunk_bytes = _HEADER.unpack_from(head)
+    head = direct_io.read(leg, offset_bytes, direct_io.BLOCK_BYTES, settled=True)
+    magic, sectors, chunk_bytes = _HEADER.unpack_from(head)
     if magic != _MAGIC or not chunk_bytes:
         return None
     chunks = -(-sectors * SECTOR_BYTES // chunk_bytes)
     length_bytes = align_up(_HEADER_BYTES + -(-chunks // 8), direct_io.BLOCK_BYTES)
     if offset_bytes + length_bytes > MD_DATA_OFFSET_BYTES:
         return None
-    content = direct_io.read(device, start_bytes + offset_bytes, length_bytes, settled=True)
-    return _Bitmap(offset_bytes, content, chunk_bytes, chunks, not state & _UNUSABLE)
+    content = direct_io.read(leg, offset_bytes, length_bytes, settled=True)
+    return _Bitmap(offset_bytes, content, chunk_bytes, chunks)

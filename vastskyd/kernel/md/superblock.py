@@ -187,10 +187,6 @@ def state(block: bytes) -> ArrayState:
     )
 
 
-def slots(block: bytes) -> int:
-    return int(_ARRAY.unpack_from(block, _ARRAY_AT)[-1])
-
-
 def has_journal(block: bytes) -> bool:
     return bool(_HEAD.unpack_from(block)[2] & _FEATURE_JOURNAL)
 

@@ -83,8 +83,6 @@ class Dependents:
             self._add_extents(self._records.indexes.standby_legs)
         if _of_shutdown(old) is not _of_shutdown(new):
             self.nodes.add(node)
-            for volume in self._records.indexes.attached_on.get(node, ()):
-                self._add_storage_hosts(self._records.volumes[volume])
         if old is None or new is None:
             self.nodes.add(node)
         elif _of_node(old) != _of_node(new):

@@ -7,7 +7,6 @@ import msgspec
 from vastskyd.manager.derived.extent_sources import sources_of
 from vastskyd.manager.derived.uses import user_specs
 from vastskyd.manager.rules.attachment.states import is_omitted
-from vastskyd.manager.rules.legs.departed_legs import departed_leg, needs_metadata
 from vastskyd.manager.rules.legs.migration import leg_to_drop
 from vastskyd.manager.rules.legs.redundancy import is_condemned
 from vastskyd.manager.state.access import seal
@@ -115,7 +114,6 @@ def extent_spec(context: PlanningContext, disk: Disk, extent: Extent) -> ExtentS
         sector_bytes=0 if volume is None else _target_sector_bytes(volume, transport),
         in_pool=in_pool,
         accepted=extent.accepted,
-        reports_array=bool(volume and segment and needs_metadata(context, volume, segment)),
         unwiped=_unwiped(extent, volume, segment, leg) if extent.wipe_first else (0, 0),
         recovery=_recovery_metadata(
             context,
@@ -408,8 +406,6 @@ def _leg_spec(
     # Even a head that shuts down too must know it, because its programs may outlast that host.
     departing = _should_leave(node, segment, leg) and node.id != head.id
     ready = _is_ready(status, attachment, None if local else (head.id, transport))
-    if leg.state is _BEHIND and leg is departed_leg(segment):
-        ready = False  # early_departures.py relies on that
     returned = leg.state is _BEHIND and ready and node_status.online and not departing
     ready = ready and ((is_admitted and not departing) or _is_needed(context, volume, segment, leg))
     if not node_status.seen and not local:

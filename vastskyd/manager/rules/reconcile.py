@@ -21,7 +21,6 @@ from vastskyd.manager.rules.attachment.uses import follow_shared_attach_jobs, fo
 from vastskyd.manager.rules.creation import finish_creations, record_headers
 from vastskyd.manager.rules.hosts.disk_discovery import follow_candidates
 from vastskyd.manager.rules.hosts.disks import follow_disks, follow_extents, follow_moved_disks
-from vastskyd.manager.rules.hosts.early_departures import follow_early_departures
 from vastskyd.manager.rules.hosts.joint_shutdown import follow_joint_shutdown
 from vastskyd.manager.rules.hosts.maintenance import follow_maintenance
 from vastskyd.manager.rules.hosts.managers import add_managers, finish_manager_changes
@@ -185,7 +184,6 @@ _RULES: _Table = {
         fence_blocking_heads,
         follow_maintenance,
         follow_joint_shutdown,
-        follow_early_departures,
         accept_outdated_legs,
         follow_attachments,
         follow_moves,

@@ -399,7 +399,6 @@ class PlanningContext(SpaceContext, frozen=True, kw_only=True):
                 state=states[leg.extent],
                 since_s=self.wall_s,
                 unproven=leg.is_new and states[leg.extent] is not LegState.IN_SYNC,
-                departed_revision=0,
             )
             if leg.extent in states
             else leg

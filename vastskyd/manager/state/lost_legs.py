@@ -132,7 +132,7 @@ def absent_hosts_note(context: PlanningContext, segments: Iterable[Segment]) -> 
     disks = (context.records.disk_of(leg) for each in segments for leg in recovery_set(each))
     nodes = {disk.node for disk in disks if disk and disk.state in SERVING}
     absent = sorted(node for node in nodes if not context.node_status[node].online)
-    return f"; it waits for {join_names(absent)}" if absent else ""
+    return f"; waiting for {join_names(absent)}" if absent else ""
 
 
 def stale_leg_advice(context: PlanningContext, volume: Volume, note: str) -> str:

@@ -329,7 +329,7 @@ class SharedStatuses:
             known = extents.get(status.id)
             extent = status.id if known is None else known.id
             is_plain = status.condition is _READY and not status.message
-            if is_plain and not status.done_bytes and status.array is None:
+            if is_plain and not status.done_bytes:
                 key = (status.epoch, status.set_revision, status.exported_to, status.transport)
                 shared = ready.get(key)
                 if shared is None:

@@ -257,12 +257,7 @@ class LegState(StrEnum):
 class Leg(SparseRecord):
     """One copy of a segment."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {
-        "transport": 1,
-        "moving_to": 2,
-        "unproven": 5,
-        "departed_revision": 8,
-    }
+    ADDED: ClassVar[Mapping[str, int]] = {"transport": 1, "moving_to": 2, "unproven": 5}
 
     extent: ExtentId
     state: LegState
@@ -273,8 +268,6 @@ class Leg(SparseRecord):
     """The disk on which a new leg is to replace this one (manager/rules/legs/moves.py)."""
     unproven: bool = False
     """It has left the state REBUILDING, but has never been in sync."""
-    departed_revision: int = 0
-    """While the segment has this revision, the leg is as it was when its host shut down."""
 
     @property
     def is_new(self) -> bool:

@@ -122,7 +122,6 @@ class ExtentSpec(SparseRecord):
         "in_pool": 1,
         "unwiped": 2,
         "accepted": 6,
-        "reports_array": 8,
     }
 
     id: ExtentId
@@ -153,8 +152,6 @@ class ExtentSpec(SparseRecord):
     """With `wipe_first`: the start and end, within the extent, of a range that needs no zeros."""
     accepted: int = 0
     """Use the extent although this reversion of its disk has left it outdated."""
-    reports_array: bool = False
-    """Report md's metadata on the extent, once it has this epoch."""
 
 
 class ExportServerSpec(SparseRecord):

@@ -150,17 +150,6 @@ class ExtentCondition(StrEnum):
     FAILED = "failed"
 
 
-class StoredArray(SparseRecord):
-    """What md's metadata on one leg says about its raid1 array. An unreadable leg says nothing."""
-
-    ADDED: ClassVar[Mapping[str, int]] = {"has_all_legs": 8, "is_unwritten": 8}
-
-    has_all_legs: bool = False
-    """Every slot has a member that has not failed."""
-    is_unwritten: bool = False
-    """The array is clean and its bitmap is empty, so a returning leg would receive no data."""
-
-
 class ExtentStatus(SparseRecord):
     """An extent as recorded in its disk's metadata."""
 
@@ -170,7 +159,6 @@ class ExtentStatus(SparseRecord):
         "outdated": 6,
         "was_complete": 6,
         "reverted_to": 6,
-        "array": 8,
     }
 
     id: ExtentId
@@ -192,8 +180,6 @@ class ExtentStatus(SparseRecord):
     """With `outdated`: it was in sync at the time to which the disk has returned."""
     reverted_to: int = 0
     """With `outdated`: the disk's stamp at that time."""
-    array: StoredArray | None = None
-    """Set if the extent's spec asks for it. It was read after `epoch` was recorded."""
 
 
 class StorageReportedState(SparseRecord):

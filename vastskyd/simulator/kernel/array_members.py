@@ -5,8 +5,6 @@ from dataclasses import dataclass
 from vastskyd.ports.md import MemberState
 from vastskyd.simulator.kernel.blocks import Block
 
-BITMAP_GRAIN = 1
-
 
 @dataclass(frozen=True)
 class LegSuper:

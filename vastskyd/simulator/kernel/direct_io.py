@@ -13,10 +13,9 @@ from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.protocol.peer_requests import ExtentRanges, StoredLog
 from vastskyd.model.ranges import merged
-from vastskyd.model.state.reported_state import StoredArray
 from vastskyd.model.units import GRAIN_BYTES, MD_DATA_OFFSET_BYTES
 from vastskyd.simulator.faults import Door
-from vastskyd.simulator.kernel.array_members import BITMAP_GRAIN, LegBitmap, LegSuper
+from vastskyd.simulator.kernel.array_members import LegSuper
 from vastskyd.simulator.kernel.blocks import (
     Bio,
     Block,
@@ -49,9 +48,6 @@ class DirectAccess(ABC):
     async def try_read(self, path: str, offset_bytes: int, length_bytes: int) -> bytes | None:
         return await self._call(try_read, path, offset_bytes, length_bytes)
 
-    async def read_array(self, path: str, offset_bytes: int) -> StoredArray:
-        return await self._call(read_array, path, offset_bytes)
-
     async def read_log(self, path: str, offset_bytes: int) -> StoredLog:
         return await self._call(read_log, path, offset_bytes)
 
@@ -82,17 +78,6 @@ async def try_read(block: Block, offset_bytes: int, length_bytes: int) -> bytes 
             raise TypeError(f"grain {grain} reads as {number!r}")
         found += block.kernel.contents.of(number)[at : at + length]
     return bytes(found)
-
-
-async def read_array(disk: Block, offset_bytes: int) -> StoredArray:
-    found = await disk.submit(Bio(Op.READ_META, grains(offset_bytes)))
-    if not isinstance(found, LegSuper):
-        return StoredArray()
-    bitmap = await disk.submit(Bio(Op.READ_META, grains(offset_bytes) + BITMAP_GRAIN))
-    return StoredArray(
-        has_all_legs=len(found.roles) == found.copies,
-        is_unwritten=found.clean and isinstance(bitmap, LegBitmap) and not bitmap.bits,
-    )
 
 
 async def read_log(disk: Block, offset_bytes: int) -> StoredLog:

@@ -24,7 +24,7 @@ from vastskyd.ports.md import (
 from vastskyd.simulator.faults import Door
 from vastskyd.simulator.kernel import rewrites
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
-from vastskyd.simulator.kernel.array_members import BITMAP_GRAIN, LegBitmap, LegSuper, Member
+from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
 from vastskyd.simulator.kernel.blocks import (
     CALL_TIMEOUT_S,
     Bio,
@@ -50,6 +50,7 @@ from vastskyd.simulator.kernel.md_metadata import (
 )
 from vastskyd.simulator.kernel.parity import ParityArray
 from vastskyd.simulator.kernel.raid1 import (
+    BITMAP_GRAIN,
     Raid1Array,
     bad_ranges,
     overwritten,

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 
 from vastskyd.simulator.kernel.array import SUPER_GRAIN
-from vastskyd.simulator.kernel.array_members import BITMAP_GRAIN, LegBitmap, LegSuper
+from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper
 from vastskyd.simulator.kernel.blocks import (
     Bio,
     Block,
@@ -11,7 +11,10 @@ from vastskyd.simulator.kernel.blocks import (
     Op,
 )
 from vastskyd.simulator.kernel.journal import JournalSuper, read_journal_super
-from vastskyd.simulator.kernel.raid1 import Raid1Array
+from vastskyd.simulator.kernel.raid1 import (
+    BITMAP_GRAIN,
+    Raid1Array,
+)
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,7 @@ from vastskyd.model.ranges import Range, merged, without_ranges
 from vastskyd.model.units import GRAIN_BYTES, SECTOR_BYTES
 from vastskyd.ports.md import LOST_MARKER, MemberState, Part
 from vastskyd.simulator.kernel.array import DATA_GRAIN, FakeArray
-from vastskyd.simulator.kernel.array_members import BITMAP_GRAIN, LegBitmap, LegSuper, Member
+from vastskyd.simulator.kernel.array_members import LegBitmap, LegSuper, Member
 from vastskyd.simulator.kernel.blocks import (
     Bio,
     Block,
@@ -26,6 +26,7 @@ from vastskyd.simulator.kernel.blocks import (
 )
 from vastskyd.simulator.kernel.devicemapper.tables import MaskTable
 
+BITMAP_GRAIN = 1
 _MARKER = LOST_MARKER.ljust(SECTOR_BYTES, b"\xff")
 _GARBAGE = (1 << 62) - 2
 _LOG_MAX = 512

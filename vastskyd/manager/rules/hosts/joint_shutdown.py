@@ -7,7 +7,6 @@ are in sync again, and the volumes are detached. Any recovery quorum can then st
 import msgspec
 
 from vastskyd.manager.rules.hosts.cluster_stop import stop_volumes, users_of
-from vastskyd.manager.rules.hosts.early_departures import awaits_metadata, fence_departed_head
 from vastskyd.manager.rules.hosts.switch_off import attached_to, is_running
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.first_reports import first_report_left_s
@@ -23,8 +22,6 @@ _RETURNING = (LegState.BEHIND, LegState.JOINING)
 def follow_joint_shutdown(context: PlanningContext) -> None:
     """Stops the volumes once all hosts have closed them."""
     if update_joint_stages(context) is JointStage.STOPPING:
-        for node in _early_hosts(context):
-            fence_departed_head(context, node)
         running = _running_volumes(context)
         stop_volumes(context, [each for each in running if not _awaits_resync(context, each)])
     else:
@@ -91,29 +88,7 @@ def _running_volumes(context: PlanningContext) -> list[Volume]:
 
 
 def _has_work(context: PlanningContext) -> bool:
-    if _running_volumes(context) or _early_hosts(context):
-        return True
-    nodes, volumes = context.records.nodes, context.records.volumes.values()
-    return any(
-        awaits_metadata(context, volume, extent)
-        for volume in volumes
-        for segment in volume.segments
-        for extent in segment.in_sync()
-        if (host := context.node_of(extent))
-        and _reported_stage(context, nodes[host]) is Stage.CLOSED
-    )
-
-
-def _early_hosts(context: PlanningContext) -> list[Node]:
-    """Returns the hosts that have announced their shutdown, and have left without waiting."""
-    return [
-        node
-        for node in context.records.nodes.values()
-        if (plan := node.maintenance)
-        and (plan.shutting_down or is_departing(plan))
-        and not node.stops_volumes
-        if not _is_live(context, node)
-    ]
+    return bool(_running_volumes(context))
 
 
 def _awaits_resync(context: PlanningContext, volume: Volume) -> bool:

@@ -8,7 +8,6 @@ import msgspec
 
 from vastskyd.manager.rules.legs.bad_sectors import mirror_obstacle
 from vastskyd.manager.rules.legs.copy_budget import CopyBudget, disks_of
-from vastskyd.manager.rules.legs.departed_legs import noting_departure
 from vastskyd.manager.rules.legs.hung_disks import GIVE_UP_S, blocking_legs, hung_s
 from vastskyd.manager.state.cluster_state import ClusterState
 from vastskyd.manager.state.context import PlanningContext, disk_name, segment_name
@@ -95,8 +94,6 @@ def _follow_volume(
             changes |= _legs_to_fail(context, segment, reported)
         active = active_legs(reported.legs)
         after = context.with_leg_states(segment, changes)
-        if changes:
-            after = noting_departure(context, volume, segment, after)
         if reported.created and not segment.initialised and active.issuperset(after.in_sync()):
             after = msgspec.structs.replace(after, initialised=True)
         if reported.created and segment.in_doubt and active.issuperset(recovery_set(after)):
