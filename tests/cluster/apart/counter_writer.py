@@ -14,7 +14,7 @@ PAUSE_S = 0.15
 def main(path, log):
     block, descriptor = mmap.mmap(-1, 4096), os.open(path, os.O_RDWR | os.O_DIRECT | os.O_DSYNC)
     os.preadv(descriptor, [block], 0)
-    count = int(block[:20].strip(b"\0") or 0)
+    count = int(block[:20]) if block[:20].isdigit() else 0
     with open(log, "a", buffering=1) as acknowledged:
         while True:
             count += 1

@@ -58,14 +58,15 @@ RELEASED = {
     "xfs": Use(f"mkfs.xfs -q $D; mount $D $M; {FILE}", "$M/file", size="320M"),
     "btrfs": Use(BTRFS, "$M/file", size="64M"),
     "lazy": Use(EXT4, "$M/file", isolated="umount --lazy $M"),
-    "unmount": Use(EXT4, isolated=f"echo new >$M/new; {DETACHED} umount $M"),
+    "unmount": Use(EXT4, isolated=f"{DETACHED} sh -c 'echo new >$M/file; umount $M'"),
     "lvm": Use("vgcreate -q vg $D; lvcreate -q -Zn -L 4M -n lv vg", "/dev/mapper/vg-lv"),
     "luks": Use(
         f"cryptsetup luksFormat --type luks1 --pbkdf-force-iterations 1000 {LUKS} $D;"
         f" cryptsetup open {LUKS} $D own",
         "/dev/mapper/own",
     ),
-    "swap": Use("mkswap -q $D; swapon $D; losetup /dev/loop7 $D", "/dev/loop7"),
+    "swap": Use("mkswap -q $D; swapon $D", options="--thin"),
+    "loop": Use("losetup /dev/loop7 $D", "/dev/loop7"),
     "container": Use(
         f"{EXT4}; mkdir $M/upper $M/work; cp $M/file $M/upper; sync -f $M",
         "/media/file",
