@@ -220,6 +220,13 @@ def test_readers_are_killed_because_they_could_sync(site, path):
     assert not ask(reader)
 
 
+def test_a_reader_that_is_started_again_blocks_nothing(site):
+    reader = f"sh -c 'exec 3<{site.device}; echo ready; exec sleep 1d'"
+    loop = site.space.start("sh", "-c", f"while :; do {reader}; done")
+    assert loop.stdout.readline() == "ready\n"
+    assert site.fence() == "killed 1"
+
+
 def test_an_overlay_on_covered_data_is_left_alone(site):
     site.sh(f"{FILL}; {ABOVE}; {EXT4}")
     bystander = site.start(WRITE, TOP)

@@ -116,9 +116,12 @@ def _is_needed(user: User) -> bool:
 
 
 def _kill_all(stack: Stack, killed: dict[int, str], is_victim: Callable[[User], bool]) -> None:
-    for _ in range(_ROUNDS_MAX):  # parents may start new processes
+    """Parents may start new processes. Only the writers among these are killed, since a reader
+    exits at once, and could be started again for ever."""
+    for _ in range(_ROUNDS_MAX):
         if not _kill_some(processes.users(stack.refreshed()), killed, is_victim):
             return
+        is_victim = _is_writer
     names = ", ".join(_names(killed))
     raise DeviceError(f"new programs keep writing to {stack.devices[0]}: {names}")
 
