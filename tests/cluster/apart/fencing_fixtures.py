@@ -1,5 +1,7 @@
 """Isolates a head with Linux 6.12 and a leg of its own, fences it, and reconnects it."""
 
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -83,8 +85,9 @@ def isolate(cluster: Cluster) -> None:
 
 
 def fail_over(cluster: Cluster, volumes: list[str]) -> None:
-    for name in volumes:
-        cluster.ctl(f"volume failover {name} {SUCCESSOR} --yes", LIMIT_S)
+    commands = [f"volume failover {name} {SUCCESSOR} --yes" for name in volumes]
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(partial(cluster.ctl, timeout_s=LIMIT_S), commands))
 
 
 def reconnect(cluster: Cluster) -> None:

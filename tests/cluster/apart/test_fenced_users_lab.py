@@ -58,7 +58,7 @@ RELEASED = {
     "xfs": Use(f"mkfs.xfs -q $D; mount $D $M; {FILE}", "$M/file", size="320M"),
     "btrfs": Use(BTRFS, "$M/file", size="64M"),
     "lazy": Use(EXT4, "$M/file", isolated="umount --lazy $M"),
-    "unmount": Use(EXT4, isolated=f"{DETACHED} sh -c 'echo new >$M/file; umount $M'"),
+    "unmount": Use(EXT4, isolated=f"{DETACHED} umount $M"),
     "lvm": Use("vgcreate -q vg $D; lvcreate -q -Zn -L 4M -n lv vg", "/dev/mapper/vg-lv"),
     "luks": Use(
         f"cryptsetup luksFormat --type luks1 --pbkdf-force-iterations 1000 {LUKS} $D;"
@@ -82,10 +82,11 @@ RELEASED = {
     "thin": Use(EXT4, "$M/file", options="--thin"),
     "export": Use("vastskyctl volume serve export --initiator iqn.2027-01.test:client", "$D"),
     "served": Use(
-        "mkfs.btrfs -q --mixed $D; vastskyctl volume serve served --mount;"
-        f" M=/srv/vastsky/served; {FILE}",
-        "/srv/vastsky/served/file",
-        size="256M",
+        "vastskyctl volume serve served --mount --mkfs; cd /srv/vastsky/served; mkdir upper work;"
+        " mount -t overlay -o lowerdir=/usr/games,upperdir=$PWD/upper,workdir=$PWD/work none $M;"
+        f" {FILE}",
+        "$M/file",
+        size="32M",
     ),
 }
 # With the words that name the user, and the command that stops it.
