@@ -142,7 +142,7 @@ EXPECTED = {
     "a shutdown waits for other hosts to take over": format_duration(FINISH_MAX_S),
     "a shutdown waits for the host's own programs": format_duration(CLOSE_MAX_S),
     "a shutdown waits for a head that is shutting down too": format_duration(CLOSING_HEAD_S),
-    "two hosts that shut down wait for the others' signals": format_duration(SIGNALS_S),
+    "a power-off waits for other hosts to begin theirs": format_duration(SIGNALS_S),
     "a shutdown of all hosts waits for the volumes to be detached": format_duration(JOINT_STOP_S),
     "a shutdown waits for a running head": format_duration(RUNNING_HEAD_S),
     "its volumes fail over": f"{format_duration(TIMES.failover_delay_s)} later",

@@ -6,7 +6,7 @@ import pytest
 
 from vastskyd.kernel.file_location import locate
 from vastskyd.kernel.mounts import read_mounts
-from vastskyd.kernel.shutdown.systemd import phase_of
+from vastskyd.kernel.shutdown.systemd import phase_of, powers_off
 from vastskyd.kernel.stacks.stack import on_or_below
 from vastskyd.ports.shutdown import ShutdownPhase
 
@@ -29,6 +29,12 @@ QUEUED = """\
 )
 def test_phase(jobs, phase):
     assert phase_of(jobs) is phase
+
+
+@pytest.mark.parametrize("action", ["poweroff", "halt", "reboot", "kexec", "soft-reboot"])
+def test_only_a_poweroff_or_a_halt_leaves_the_host_off(action):
+    jobs = f"300 {action}.target start waiting\n301 systemd-{action}.service start waiting\n"
+    assert powers_off(jobs + QUEUED) is (action in ("poweroff", "halt"))
 
 
 def test_nested_mounts_are_found_by_their_parents():

@@ -44,7 +44,7 @@ async def verify(cluster: SimCluster, *wanted: str) -> None:
 
 
 async def reboot(cluster: SimCluster, name: str) -> None:
-    await shut_down(cluster, [name])
+    await shut_down(cluster, [name], reboots=True)
     await asyncio.sleep(40)
     cluster.power_on(name)
 
@@ -98,7 +98,7 @@ async def test_a_change_of_managers_is_no_return(cluster: SimCluster, name: str)
 async def test_a_stop_keeps_the_managers(cluster: SimCluster) -> None:
     await use(cluster)
     await cluster.do(requests.StopCluster())
-    await shut_down(cluster, THREE)
+    await shut_down(cluster, THREE, reboots=True)
     for name in reversed(THREE):
         cluster.power_on(name)
         await asyncio.sleep(20)

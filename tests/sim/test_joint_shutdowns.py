@@ -16,7 +16,7 @@ from tests.tiers import long_except
 from vastskyd.head.blocked_volumes import BLOCKED_S
 from vastskyd.model.api import requests
 from vastskyd.model.errors import InvalidError
-from vastskyd.model.state.reliance import CLOSING_HEAD_S, ONLY_COPY_S, RUNNING_HEAD_S, SIGNALS_S
+from vastskyd.model.state.reliance import CLOSING_HEAD_S, ONLY_COPY_S, RUNNING_HEAD_S
 from vastskyd.model.units import MIB
 from vastskyd.node.shutdown.departure import REPEAT_S
 
@@ -24,7 +24,7 @@ from vastskyd.node.shutdown.departure import REPEAT_S
 PROMPT_S = 4.0
 
 
-async def power_off(cluster, host, names=(), *, after_s=0.0, stop_s=0.0, grains=16):
+async def power_off(cluster, host, names=(), *, after_s=0.0, stop_s=0.0, grains=16, reboots=False):
     """Shuts the host down after `after_s`. A program writes to the volumes until `stop_s` later,
     in a unit that is not ordered after vastskyd. Returns how long the shutdown took."""
     now_s, kernel = cluster.world.now_s, kernel_of(cluster, host)
@@ -47,7 +47,7 @@ async def power_off(cluster, host, names=(), *, after_s=0.0, stop_s=0.0, grains=
 
     async def systemd():
         await asyncio.sleep(after_s)
-        await shut_down(cluster, [host])
+        await shut_down(cluster, [host], reboots=reboots)
 
     await asyncio.gather(program(), systemd())
     return now_s() - began_s
@@ -215,7 +215,9 @@ def test_a_single_reboot_does_not_wait_for_open_volumes(heads):
         elif heads == "down":
             cluster.world.power_cut("n2")
             await asyncio.sleep(20)
-        assert await power_off(cluster, "n3") < PROMPT_S + (10 if heads == "down" else 0)
+        assert await power_off(cluster, "n3", reboots=True) < PROMPT_S + (
+            10 if heads == "down" else 0
+        )
 
     on_three(body, list(KINDS), "n2")
 
@@ -224,7 +226,7 @@ def test_a_volume_that_was_mounted_by_hand_moves_cleanly():
     async def body(writers, cluster):
         await set_standby(writers, "n3")
         cluster.world.hosts["n2"].mount("two-0")
-        assert await power_off(cluster, "n2") < 2 * PROMPT_S
+        assert await power_off(cluster, "n2", reboots=True) < 2 * PROMPT_S
         assert is_on(cluster, "two-0", "n3")
 
     on_three(body, ["two"], "n2")
@@ -234,7 +236,7 @@ def test_a_volume_that_was_mounted_by_hand_moves_cleanly():
     ("case", "limit_s"),
     long_except(
         [
-            ("idle", SIGNALS_S),  # the second host to shut down waits for a third
+            ("idle", 0),
             ("only-copy", ONLY_COPY_S),
             ("running", RUNNING_HEAD_S),
             ("closing", CLOSING_HEAD_S),
@@ -250,7 +252,8 @@ def test_the_host_of_a_last_leg_leaves_at_its_limit(case, limit_s):
         await shut_down(cluster, stores[1:])
         if case == "closing":
             begin_shutdown(cluster, head)
-        assert limit_s < await power_off(cluster, stores[0]) < limit_s + 2 * PROMPT_S
+        took_s = await power_off(cluster, stores[0], reboots=True)
+        assert limit_s < took_s < limit_s + 2 * PROMPT_S
 
     on_three(body, [], "n1", compared=False)
 
@@ -276,7 +279,7 @@ def test_a_reboot_waits_for_a_slow_heads_pass(monkeypatch):
     async def body(writers):
         await writers.start(pause_s=0.2)
         charge_passes(monkeypatch, "h1", 1200 / len(writers.names))  # 3 s
-        await shut_down(writers.cluster, ["s1"])
+        await shut_down(writers.cluster, ["s1"], reboots=True)
         await asyncio.sleep(15)
         assert await writers.lost_legs()
         assert writers.longest_s() < 0.1

@@ -93,7 +93,7 @@ async def begin(cluster: SimCluster, cause: str) -> Job | None:
         case "crash":
             cluster.world.power_cut(SOURCE)
         case "shutdown":
-            await shut_down(cluster, [SOURCE])
+            await shut_down(cluster, [SOURCE], reboots=True)
         case "relapse":
             break_services(cluster, SOURCE)
         case "cable":

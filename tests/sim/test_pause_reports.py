@@ -55,7 +55,7 @@ def test_only_an_unplanned_loss_is_logged_with_its_reason(is_announced, caplog) 
         victim = writers.hosts_of("two-0")[0]
         await writers.start()
         if is_announced:
-            await shut_down(writers.cluster, [victim])
+            await shut_down(writers.cluster, [victim], reboots=True)
         else:
             writers.cluster.world.power_cut(victim)
         await asyncio.sleep(20)

@@ -45,7 +45,7 @@ def test_a_service_moves_while_another_volumes_user_is_stopping(
             await asyncio.sleep(5)
         slow.close("a slow program")
         await cluster.until("it follows", REPEAT_S + PAUSE_S, lambda: is_on(cluster, "two-0", "n2"))
-        await shut_down(cluster, [host])
+        await shut_down(cluster, [host], reboots=True)
         assert [job.kind for job in cluster.state().jobs.values()].count(JobKind.MAINTAIN) == 1
         assert not [each.message for each in caplog.records if each.levelno >= logging.ERROR]
         assert {"node-unreachable", "maintenance-ended"}.isdisjoint(await cluster.events())
@@ -112,7 +112,7 @@ def test_an_attach_unit_detaches_its_volume_before_any_move(leaves: bool) -> Non
 def test_volumes_move_before_the_managers_lose_their_majority() -> None:
     async def body(writers: Writers, cluster: SimCluster) -> None:
         await set_standby(writers, "n2")
-        await shut_down(cluster, ["n3", "n1"])
+        await shut_down(cluster, ["n3", "n1"], reboots=True)
         async with asyncio.timeout(1):
             assert await cluster.checker.write("n2", "three-0", 0)
 
@@ -123,7 +123,7 @@ def test_volumes_move_before_the_managers_lose_their_majority() -> None:
 def test_other_heads_do_not_notice_the_leaders_reboot(kinds: Sequence[str]) -> None:
     async def body(writers: Writers, cluster: SimCluster) -> None:
         await writers.start(pause_s=0.2)
-        await shut_down(cluster, ["n1"])
+        await shut_down(cluster, ["n1"], reboots=True)
         await asyncio.sleep(8)
         assert await writers.lost_legs()
         assert writers.longest_s() < 0.5
@@ -163,7 +163,7 @@ def test_all_hosts_shut_down_together(apart_s: float) -> None:
         async def stop(number: int) -> None:
             await asyncio.sleep(number * apart_s)
             async with asyncio.timeout(2 * STALLED_S):
-                await shut_down(cluster, [HOSTS[number]])
+                await shut_down(cluster, [HOSTS[number]], reboots=True)
 
         await set_standby(writers, *HOSTS)
         for name in writers.names:
@@ -186,12 +186,14 @@ def test_a_joint_shutdown_costs_no_resync(open_s: float) -> None:
             assert await cluster.checker.write("n2", name, 0)
             device(cluster, "n2", name).open("a program")
         begin_shutdown(cluster, "n2")
-        others = asyncio.gather(shut_down(cluster, ["n1"]), shut_down(cluster, ["n3"]))
+        others = asyncio.gather(
+            shut_down(cluster, ["n1"], reboots=True), shut_down(cluster, ["n3"], reboots=True)
+        )
         await asyncio.sleep(open_s)
         for name in writers.names:
             device(cluster, "n2", name).close("a program")
         await asyncio.sleep(1.5 * open_s)
-        await asyncio.gather(others, shut_down(cluster, ["n2"]))
+        await asyncio.gather(others, shut_down(cluster, ["n2"], reboots=True))
         for host in HOSTS:
             cluster.power_on(host)
         await asyncio.sleep(10)
@@ -206,7 +208,7 @@ def test_a_slow_head_outlasts_another_host_that_shuts_down() -> None:
         await writers.start()
         device(cluster, "n2", "three-0").open("a slow program")
         begin_shutdown(cluster, "n2")
-        await shut_down(cluster, ["n1"])
+        await shut_down(cluster, ["n1"], reboots=True)
         await asyncio.sleep(8)
         assert writers.longest_s() < 0.5
 
@@ -239,7 +241,7 @@ def test_an_isolated_head_fails_its_held_writes(kind: str, restarts: bool) -> No
         assert not write.done()
         assert not await asyncio.wait_for(write, 10)
         await cluster.until("removed", 5, lambda: device(cluster, "n1", name) is None)
-        await asyncio.wait_for(shut_down(cluster, ["n1"]), 5)
+        await asyncio.wait_for(shut_down(cluster, ["n1"], reboots=True), 5)
         cluster.world.heal()
         cluster.power_on("n1")
         await asyncio.sleep(10)
@@ -259,7 +261,7 @@ def test_a_volume_that_was_given_up_is_neither_assembled_nor_detached_cleanly() 
         await set_standby(writers, "n2")
         await asyncio.sleep(5)
         assert "volume-detached" not in await cluster.events()
-        await shut_down(cluster, ["n1"])
+        await shut_down(cluster, ["n1"], reboots=True)
         await cluster.until("it fails over", 20, lambda: is_on(cluster, "two-0", "n2"))
         await cluster.checker.read_all("n2", "two-0")
 

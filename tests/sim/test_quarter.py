@@ -114,7 +114,7 @@ async def follow_advice(office: Office, *accepted: str, head: str = "") -> None:
 
 async def reboot(host: str, office: Office) -> None:
     async with incident(office, "manager-away", at_fault=host):
-        await shut_down(office, [host])
+        await shut_down(office, [host], reboots=True)
         await write(office)
         await asyncio.sleep(80)
         await follow_advice(office, head=min({*HOSTS} - {host}))

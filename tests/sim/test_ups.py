@@ -1,12 +1,13 @@
 """After all hosts have shut down on a UPS, any two of three start the volumes."""
 
 import asyncio
+from itertools import permutations
 
 import pytest
 
 from tests.sim.cluster import data_grain
-from tests.sim.fixtures.hosts import begin_shutdown
-from tests.sim.fixtures.pauses import KINDS
+from tests.sim.fixtures.hosts import begin_shutdown, maintain, shut_down
+from tests.sim.fixtures.pauses import KINDS, measure
 from tests.sim.fixtures.reboots import HOSTS, device, is_on, on_three
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.ups import (
@@ -17,6 +18,7 @@ from tests.sim.fixtures.ups import (
     verify_with,
 )
 from tests.sim.served import kernel_of, mounted, until_state
+from tests.sim.shapes import all_roles
 from tests.tiers import long_except
 from vastskyd.head.blocked_volumes import BLOCKED_S
 from vastskyd.model.api import requests
@@ -27,7 +29,7 @@ from vastskyd.node.shutdown.departure import REPEAT_S
 from vastskyd.node.shutdown.joint_stop import JointStop
 
 # n1 is the leader.
-MIRRORED = [kind for kind in KINDS if kind != "raid5"]
+ORDERS = list(map("".join, permutations("123")))
 
 
 def simulate(body, *, compared=False):
@@ -71,28 +73,49 @@ def test_simultaneous_signals_keep_all_legs_of_every_layout(late, stop_s):
 @pytest.mark.parametrize("apart_s", [1, 2.5, 5])
 @pytest.mark.parametrize("order", ["123", "321"])
 def test_written_volumes_keep_their_legs_if_the_first_host_is_still_up(order, apart_s, late):
-    """Parity cannot be resynced, so it also needs all signals to arrive before its legs leave."""
-
     async def body(writers, cluster):
-        kinds = KINDS if 2 * apart_s < SIGNALS_S else MIRRORED
-        await add_volumes(writers, *kinds, standby=False)
+        await add_volumes(writers, *KINDS, standby=False)
         assert max(await power_all_off(cluster, order, apart_s, stop_s=12)) < 2 * apart_s + 22
         await restart(writers, late)
 
     simulate(body)
 
 
-@pytest.mark.parametrize("late", long_except(HOSTS, "n3"))
-@pytest.mark.parametrize("apart_s", long_except([0, 1], 1))
-def test_mounted_and_served_volumes_start_without_a_host(apart_s, late):
+async def unmount_and_power_off(cluster, host, after_s):
+    """An unmount writes to each volume that the host has at its signal."""
+    await asyncio.sleep(after_s)
+    began_s = cluster.world.now_s()
+    names = [each.name for each in cluster.state().volumes.values()]
+    blocks = {name: block for name in names if (block := device(cluster, host, name))}
+    for block in blocks.values():
+        block.open("umount")
+    begin_shutdown(cluster, host, reboots=False)
+    for name, block in blocks.items():
+        assert await cluster.checker.write(host, name, 2), f"{host}: {name}"
+        block.close("umount")
+    await shut_down(cluster, [host])
+    return cluster.world.now_s() - began_s
+
+
+@pytest.mark.default_cases("123-5-n3-False", "231-3-n1-True")
+@pytest.mark.parametrize("standby", [False, True])
+@pytest.mark.parametrize("late", HOSTS)
+@pytest.mark.parametrize("apart_s", [0, 1, 3, 5])
+@pytest.mark.parametrize("order", ORDERS)
+def test_mounted_and_served_volumes_start_without_a_host(order, apart_s, late, standby):
     async def body(writers, cluster):
-        await add_volumes(writers, "two")
-        for host, name in zip(HOSTS, writers.names, strict=True):
-            cluster.world.hosts[host].mount(name)
-        await mounted(cluster, "n1", units=())
-        await power_all_off(cluster, "123", apart_s)
+        await add_volumes(writers, "two", "raid5", standby=standby)
+        for name in writers.names:
+            cluster.world.hosts[cluster.attached_on(name)].mount(name)
+        await mounted(cluster, f"n{order[0]}", units=())
+        took_s = await asyncio.gather(*(
+            unmount_and_power_off(cluster, f"n{number}", turn * apart_s)
+            for turn, number in enumerate(order)
+        ))  # fmt: skip
+        assert max(took_s) < 2 * apart_s + 10
         assert await start_without(writers, late) == {}
         await until_state(cluster, "serving")
+        await cluster.checker.read_all(cluster.attached_on("v"), "v")
         await verify_with(writers, [late])
 
     simulate(body)
@@ -179,7 +202,7 @@ def test_a_write_that_a_dropped_leg_has_refused_is_kept(write_s, is_head):
         assert await cluster.checker.write("n2", name, 3)
         await asyncio.sleep(0.3)
         device(cluster, "n2", name).close("a program")
-        await power_off(cluster, first)
+        await power_off(cluster, first, reboots=True)
         await asyncio.sleep(5)
         await power_all_off(cluster, "123".replace(first[1], ""), 0)
         await restart_with_refused_block(writers, name, late)
@@ -209,17 +232,41 @@ def test_a_single_reboot_takes_no_longer_than_in_0_9_0(host, stop_s, released_s)
 
     async def body(writers, cluster):
         await add_volumes(writers, "two", "three", "raid5")
-        assert await power_off(cluster, host, stop_s=stop_s) < released_s + 0.05
+        assert await power_off(cluster, host, stop_s=stop_s, reboots=True) < released_s + 0.05
         await verify_with(writers, [host])
 
     simulate(body)
+
+
+@pytest.mark.parametrize("is_maintained", [False, True])
+def test_a_single_power_off_waits_for_other_signals_unless_it_was_planned(is_maintained):
+    async def body(writers, cluster):
+        await add_volumes(writers, "two")
+        if is_maintained:
+            await cluster.do(maintain("n2"))
+        wait_s = 0 if is_maintained else SIGNALS_S
+        assert wait_s < await power_off(cluster, "n2") < wait_s + 3
+        await verify_with(writers, ["n2"])
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("hosts", [1, 3])
+def test_a_host_without_others_powers_off_at_once(hosts):
+    async def body(writers):
+        for other in HOSTS[1:hosts]:
+            writers.cluster.world.power_cut(other)
+        await asyncio.sleep(30)
+        assert await power_off(writers.cluster, "n1") < SIGNALS_S / 2
+
+    measure(body, [], shape=all_roles(hosts, disks=1), head="n1")
 
 
 @pytest.mark.parametrize("apart_s", long_except([0, 3], 0))
 def test_two_hosts_wait_briefly_and_leave_the_volumes_to_the_third(apart_s):
     async def body(writers, cluster):
         await add_volumes(writers, "three")
-        assert max(await power_all_off(cluster, "12", apart_s)) < SIGNALS_S + 6
+        assert max(await power_all_off(cluster, "12", apart_s)) < 2 * SIGNALS_S + 4
         for name in writers.names:
             assert await asyncio.wait_for(cluster.checker.write("n3", name, 2), 1)
         await verify_with(writers, ["n1", "n2"])
@@ -274,6 +321,23 @@ def test_a_cancelled_shutdown_releases_the_other_hosts(host):
     simulate(body)
 
 
+@pytest.mark.parametrize("cancel_s", long_except([0.2, 0.5], 0.5))
+def test_a_host_keeps_its_closed_volumes_if_its_shutdown_is_cancelled(cancel_s):
+    async def body(writers, cluster):
+        await add_volumes(writers, "three", standby=False)
+        shutdowns = asyncio.gather(power_off(cluster, "n1"), power_off(cluster, "n2"))
+        begin_shutdown(cluster, "n3", reboots=False)
+        cluster.world.daemons["n3"].door.spawn(cluster.members["n3"].departure.finish())
+        await asyncio.sleep(cancel_s)
+        kernel_of(cluster, "n3").is_shutting_down = False
+        await shutdowns
+        await asyncio.sleep(60)
+        assert await asyncio.wait_for(cluster.checker.write("n3", "three-2", 2), 1)
+        await verify_with(writers, ["n1", "n2"])
+
+    simulate(body)
+
+
 def test_a_volume_that_cannot_be_closed_does_not_hold_up_the_others():
     async def body(writers, cluster):
         await add_volumes(writers, "two", "two", standby=False)
@@ -316,6 +380,9 @@ def test_a_host_of_the_previous_release_is_not_waited_for(older, late, monkeypat
 
     class EarlierStop(JointStop):
         has_all_hosts = False
+
+        async def _is_powering_off(self):
+            return False
 
         async def wait(self, closed_s):
             self._report = lambda _stage: None

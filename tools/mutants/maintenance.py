@@ -26,6 +26,20 @@ MUTANTS = (
         f"{_UPS}simultaneous_signals_keep_all_legs_of_every_layout[n2-None]",
     ),
     mutant(
+        "ups-first-host-leaves-at-once",
+        "a host that powers off is gone before the others get their signal",
+        "vastskyd/node/shutdown/joint_stop.py",
+        ("not await self._is_powering_off()", "True"),
+        f"{_UPS}mounted_and_served_volumes_start_without_a_host[123-5-n3-False]",
+    ),
+    mutant(
+        "ups-ignores-a-cancellation",
+        "a host whose shutdown was cancelled has its volumes detached",
+        "vastskyd/node/shutdown/departure.py",
+        ("self._joint.has_all_hosts and await self._is_cancelled()", "False"),
+        f"{_UPS}a_host_keeps_its_closed_volumes_if_its_shutdown_is_cancelled[0.5]",
+    ),
+    mutant(
         "shutdown-leaves-too-early",
         "a host leaves while the programs of another one are still stopping",
         "vastskyd/model/state/reliance.py",

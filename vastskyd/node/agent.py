@@ -231,6 +231,9 @@ class NodeAgent:
     def joint_stage(self) -> JointStage:
         return JointStage.NONE if self._desired is None else self._desired.joint
 
+    def is_maintained(self) -> bool:
+        return self._desired is not None and self._desired.is_maintained
+
     def extents(self) -> tuple[ExtentSpec, ...]:
         return () if self._desired is None else self._desired.storage.extents
 

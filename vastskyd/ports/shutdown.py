@@ -15,6 +15,9 @@ class HostShutdown(Protocol):
 
     async def phase(self) -> ShutdownPhase: ...
 
+    async def is_powering_off(self) -> bool:
+        """Returns whether the shutdown ends in a power-off or a halt, as opposed to a reboot."""
+
     async def stop_programs(self, devices: tuple[str, ...], *, kill: bool) -> tuple[str, ...]:
         """Asks each process that uses the devices once to exit, or kills it. Returns their names
         for as long as they run."""

@@ -18,6 +18,7 @@ from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.lab
 
+SIGNALS_APART_S = 3
 PERSISTENT_JOURNAL = (
     "sed -i s/volatile/persistent/ /etc/systemd/journald.conf.d/lab.conf"
     " && systemctl restart systemd-journald && journalctl --flush"
@@ -126,42 +127,44 @@ def test_a_slow_program_keeps_its_last_writes_when_all_hosts_power_off(site):
     assert len(site.volume("thin").segments) > segments
 
 
-def start_without(site, late, names):
-    """Boots the other hosts, and waits until each volume has the text of its name there."""
+def find_head(site, name, hosts):
+    def search():
+        tests = {
+            each: site[each].run(f"test -b /dev/vastsky/{name}", check=False) for each in hosts
+        }
+        return next((each for each, test in tests.items() if test.exit == 0), None)
+
+    return site[eventually(f"{name} runs on one of {hosts}", search, LIMIT_S)]
+
+
+def test_two_hosts_start_all_volumes_after_a_shutdown_on_a_ups(site):
+    """The files reach the disks only with the unmount. The missing host shares a volume with the
+    first one to power off."""
+    names = [f"ups-{number}" for number in range(2 * len(HOSTS))]
+    for name, head in zip(names, cycle(HOSTS)):
+        site.ctl(f"volume create {name} 16M --standby any --attach {head}", LIMIT_S)
+        device, folder = f"/dev/vastsky/{name}", f"/mnt/{name}"
+        site[head].run(f"mkfs.ext4 -q {device} && mount -m -o _netdev {device} {folder}", LIMIT_S)
+    first, late = (leg.node for leg in site.volume(names[0]).segments[0].legs)
     others = [host for host in HOSTS if host != late]
+    order = sorted(HOSTS, key=lambda host: host != first)
+
+    def signal(guest):
+        time.sleep(SIGNALS_APART_S * order.index(guest.name))
+        guest.run("for folder in /mnt/ups-*; do basename $folder >$folder/file; done")
+        guest.shutdown(LIMIT_S)
+
+    site.lab.each(signal, HOSTS)
     site.lab.each(lambda guest: site.power_on(guest.name), others)
     for name in names:
-        device = f"/dev/vastsky/{name}"
-
-        def find_head(device=device):
-            tests = {each: site[each].run(f"test -b {device}", check=False) for each in others}
-            return next((each for each, test in tests.items() if test.exit == 0), None)
-
-        head = site[eventually(f"{name} runs without {late}", find_head, LIMIT_S)]
-        assert head.run(f"head -n 1 {device}").stdout == f"{name}\n"
-        head.run(f"echo without {late} | dd of={device} bs=4096 seek=1 conv=fsync")
-
-
-@pytest.mark.parametrize("first_is_gone", [False, True], ids=["together", "first-is-gone"])
-def test_two_hosts_start_all_volumes_after_a_shutdown_on_a_ups(site, first_is_gone):
-    """If the first host is gone before the others get their signal, only md's metadata shows that
-    its legs are current."""
-    names = [f"ups-{int(first_is_gone)}-{number}" for number in range(2 * len(HOSTS))]
-    for name, head in zip(names, cycle(HOSTS)):
-        site.ctl(f"volume create {name} 8M --standby any --attach {head}", LIMIT_S)
-        site[head].run(f"echo {name} | dd of=/dev/vastsky/{name} conv=fsync")
-        site.ctl(f"volume detach {name}", LIMIT_S)  # that empties the bitmap
-        site.ctl(f"volume attach {name} {head}", LIMIT_S)
-    first, late = (leg.node for leg in site.volume(names[0]).segments[0].legs)
-    if first_is_gone:
-        site[first].shutdown(LIMIT_S)
-    rest = [host for host in HOSTS if host != first or not first_is_gone]
-    site.lab.each(lambda guest: guest.shutdown(LIMIT_S), rest)
-    start_without(site, late, names)
+        head, device = find_head(site, name, others), f"/dev/vastsky/{name}"
+        assert read_unmounted(head, device) == name
+        write = f"echo without {late} >/mnt/later/file"
+        head.run(f"mount -m {device} /mnt/later && {write} && umount /mnt/later", LIMIT_S)
     boot(site, [late])
     for name in names:
-        head, device = site[site.volume(name).head], f"/dev/vastsky/{name}"
-        assert head.run(f"dd if={device} bs=4096 skip=1 | head -n 1").stdout == f"without {late}\n"
+        head = site[site.volume(name).head]
+        assert read_unmounted(head, f"/dev/vastsky/{name}") == f"without {late}"
         assert "no difference" in site.ctl(f"volume scrub {name} --json", LIMIT_S).stdout
 
 

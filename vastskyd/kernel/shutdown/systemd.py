@@ -19,6 +19,7 @@ log = logging.getLogger(__name__)
 _JOBS = ("systemctl", "list-jobs", "--plain", "--full", "--no-legend")
 _RESTART = ("systemctl", "--no-block", "restart", "vastskyd.service")
 _OWN_UNITS = ("vastskyd.service", "vastsky-let-go.service")
+_OFF_TARGETS = ("poweroff.target", "halt.target")
 _ASK_TIMEOUT_S = 8.0
 _SCAN_TIMEOUT_S = 30.0
 # An unmount first writes all cached data.
@@ -26,9 +27,18 @@ _RELEASE_TIMEOUT_S = 300.0
 _SYNC_TIMEOUT_S = 90.0
 
 
+def _job_states(jobs: str) -> dict[str, str]:
+    return {row[1]: row[3] for row in map(str.split, jobs.splitlines()) if len(row) > 3}
+
+
+def powers_off(jobs: str) -> bool:
+    """Interprets the output of `systemctl list-jobs`, which has the final target until the end."""
+    return not _job_states(jobs).keys().isdisjoint(_OFF_TARGETS)
+
+
 def phase_of(jobs: str) -> ShutdownPhase:
     """Interprets the output of `systemctl list-jobs`. A device's job only waits for its removal."""
-    states = {row[1]: row[3] for row in map(str.split, jobs.splitlines()) if len(row) > 3}
+    states = _job_states(jobs)
     if "shutdown.target" not in states:
         return ShutdownPhase.NONE
     others = (unit for unit in states if unit not in _OWN_UNITS and not unit.endswith(".device"))
@@ -44,6 +54,9 @@ class SystemdShutdown:
 
     async def phase(self) -> ShutdownPhase:
         return phase_of((await subprocesses.run(_JOBS, _ASK_TIMEOUT_S)).output)
+
+    async def is_powering_off(self) -> bool:
+        return powers_off((await subprocesses.run(_JOBS, _ASK_TIMEOUT_S)).output)
 
     async def stop_programs(self, devices: tuple[str, ...], *, kill: bool) -> tuple[str, ...]:
         scan = partial(dismantling.programs, devices)

@@ -10,7 +10,7 @@ from vastskyd.manager.state.indexes import standby_legs
 from vastskyd.model.clone_sources import source_volume
 from vastskyd.model.cluster.backups import BackupTask
 from vastskyd.model.cluster.disks import Disk, Extent, ExtentState
-from vastskyd.model.cluster.maintenance import JointStage, gives_up_legs, joint_stage
+from vastskyd.model.cluster.maintenance import JointStage, gives_up_legs, is_maintained, joint_stage
 from vastskyd.model.cluster.manager_records import Candidate, Retired
 from vastskyd.model.cluster.records import AttachmentState, Cluster, Node, Volume
 from vastskyd.model.cluster.uses import UseState
@@ -81,7 +81,7 @@ class Dependents:
         self.hardware |= _of_node(old) != _of_node(new)
         if _of_head(old) != _of_head(new):
             self._add_extents(self._records.indexes.standby_legs)
-        if _of_shutdown(old) is not _of_shutdown(new):
+        if _of_shutdown(old) != _of_shutdown(new):
             self.nodes.add(node)
         if old is None or new is None:
             self.nodes.add(node)
@@ -192,8 +192,9 @@ def _of_maintenance(record: Record | None) -> object:
     return gives_up_legs(plan), plan.keeps_parity, plan.stopped or plan.joint.stops_volumes
 
 
-def _of_shutdown(record: Record | None) -> JointStage:
-    return joint_stage(record.maintenance if isinstance(record, Node) else None)
+def _of_shutdown(record: Record | None) -> tuple[JointStage, bool]:
+    plan = record.maintenance if isinstance(record, Node) else None
+    return joint_stage(plan), is_maintained(plan)
 
 
 def _of_disk(record: Record | None) -> object:

@@ -28,7 +28,7 @@ from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.pending_volumes import Unsent
 from vastskyd.model.cluster.disks import DiskState
 from vastskyd.model.cluster.identity import ManagerHost
-from vastskyd.model.cluster.maintenance import joint_stage
+from vastskyd.model.cluster.maintenance import is_maintained, joint_stage
 from vastskyd.model.cluster.records import HEAD_HAS_VOLUME, Node
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.protocol.peer_requests import ApplyDesiredState, PatchDesiredState
@@ -193,6 +193,7 @@ class DesiredStateBuilder:
             lineage=lineage_of(records),
             managers_off=_are_managers_off(context),
             joint=joint_stage(node.maintenance),
+            is_maintained=is_maintained(node.maintenance),
         )
 
     def _storage_without_extents(self, context: PlanningContext, node: Node) -> StorageDesiredState:

@@ -88,6 +88,11 @@ def is_departing(plan: Maintenance | None) -> bool:
     return plan is not None and plan.departs_until_s > 0
 
 
+def is_maintained(plan: Maintenance | None) -> bool:
+    """Returns whether an administrator has planned the host's downtime."""
+    return plan is not None and not plan.shutting_down
+
+
 def joint_stage(plan: Maintenance | None) -> JointStage:
     return JointStage.NONE if plan is None else plan.joint
 

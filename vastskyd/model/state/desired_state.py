@@ -553,6 +553,7 @@ class NodeDesiredState(SparseRecord):
         "lineage": 6,
         "managers_off": 8,
         "joint": 8,
+        "is_maintained": 8,
     }
 
     revision: int
@@ -568,3 +569,5 @@ class NodeDesiredState(SparseRecord):
     managers_off: bool = False
     """All managers are in maintenance or shutting down, which explains it if none answers."""
     joint: JointStage = JointStage.NONE
+    is_maintained: bool = False
+    """The host is in a maintenance that its own shutdown has not started."""

@@ -14,7 +14,7 @@ RELEASE_S = 45.0
 # A single reboot always interrupts a volume without redundancy. The host waits only for as long as
 # the hosts of one UPS usually take to receive its signal.
 ONLY_COPY_S = 5.0
-# Once two hosts are shutting down, they wait this long for the notices of the remaining ones.
+# A host that powers off waits this long for the notices of the others; twice if one has arrived.
 SIGNALS_S = ONLY_COPY_S + 1.0
 # When all hosts have closed their volumes: for the resync of dropped legs, and for the whole stop.
 RESYNC_S, JOINT_STOP_S = 30.0, 45.0

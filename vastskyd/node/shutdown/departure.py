@@ -122,7 +122,7 @@ class Departure:
         self._dependents = dependents
         self._kernel = kernel
         self._clock = clock
-        self._joint = JointStop(agent, client, dependents, clock)
+        self._joint = JointStop(agent, client, dependents, kernel.shutdown, clock)
         self._due = asyncio.Event()
         self._noticed_s: float | None = None
         self._volumes: list[VolumeId] = []
@@ -194,10 +194,14 @@ class Departure:
             await closing.run()
             if closing.phase is ShutdownPhase.NONE and await self._is_cancelled():
                 return
-        self._joint.give_up_parity()
+        await self._joint.await_signals()
         await self._await_takeover()
         closed_s = self._clock.monotonic_s()
         await self._dependents.await_programs()
+        await self._joint.await_late_notices()
+        # After this, the manager detaches the host's volumes, and the other hosts leave.
+        if self._joint.has_all_hosts and await self._is_cancelled():
+            return
         await self._joint.wait(closed_s)
         if self._dependents.is_joint() and not await self._is_cancelled():
             # vastsky-let-go.service would find the other hosts' disks gone.

@@ -58,6 +58,9 @@ class DependentHeads:
         """Returns whether another host is shutting down too."""
         return bool(self.departing()) or self._clock.monotonic_s() < self._asked_s + SILENT_S
 
+    def has_other_hosts(self) -> bool:
+        return bool(self._peers.connected() - {self._managers.here})
+
     def departing(self) -> set[NodeId]:
         return {node for node, head in self._heads().items() if head.stage is not Stage.RUNNING}
 

@@ -241,6 +241,7 @@ class KernelState:
         self.dead = False
         self.udev_is_stopped = False
         self.is_shutting_down = False  # systemd then starts no unit with default dependencies
+        self.powers_off = False  # otherwise a shutdown ends in a reboot
         self.has_links = True  # until the end of a shutdown
         self.servers: set[str] = set()  # the users of devices that cannot be killed
         self.stopping_units = 0  # of other software

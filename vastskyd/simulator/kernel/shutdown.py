@@ -22,6 +22,9 @@ class FakeShutdown:
                 return ShutdownPhase.NONE
             return ShutdownPhase.STOPPING if self._kernel.stopping_units else ShutdownPhase.WAITING
 
+    async def is_powering_off(self) -> bool:
+        return self._kernel.is_shutting_down and self._kernel.powers_off
+
     async def stop_programs(self, devices: tuple[str, ...], *, kill: bool) -> tuple[str, ...]:
         async with self._door.step("shutdown.stop_programs"):
             blocks = self._blocks(devices)

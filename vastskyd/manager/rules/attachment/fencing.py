@@ -6,7 +6,7 @@ from vastskyd.manager.state.lost_legs import waiting_advice
 from vastskyd.model.cluster.disks import SERVING
 from vastskyd.model.cluster.maintenance import gives_up_legs
 from vastskyd.model.cluster.parity import is_journal
-from vastskyd.model.cluster.records import Attachment, Segment, Volume
+from vastskyd.model.cluster.records import Attachment, Node, Segment, Volume
 from vastskyd.model.ids import ExtentId
 from vastskyd.model.state.quorum import recovery_candidates, recovery_quorum, recovery_set
 from vastskyd.model.state.reported_state import ExtentCondition
@@ -49,11 +49,16 @@ def dispensable_legs(
     quorum. A new head would only have to drop them again."""
     legs, nodes = set(recovery_set(segment)), context.records.nodes
     hosts = ((leg, context.node_of(leg)) for leg in legs)
-    leaving = {leg for leg, host in hosts if host and gives_up_legs(nodes[host].maintenance)}
+    leaving = {leg for leg, host in hosts if host and _gives_up(nodes[host], segment)}
     if not leaving:
         return leaving
     need = recovery_quorum(len(legs), segment.parity, in_doubt=segment.in_doubt)
     return leaving if len(legs.intersection(fenced) - leaving) >= need else set()
+
+
+def _gives_up(node: Node, segment: Segment) -> bool:
+    plan = node.maintenance
+    return gives_up_legs(plan) and not (plan and plan.keeps_parity and segment.parity)
 
 
 def missing_quorum(context: PlanningContext, volume: Volume, attachment: Attachment) -> str:
