@@ -96,12 +96,17 @@ def reconnect(cluster: Cluster) -> None:
     cluster.online(LIMIT_S)
 
 
-def has_device(guest: Guest, volume: str) -> bool:
-    return guest.run(f"dmsetup info vastsky-volume-{volume}", check=False).exit == 0
+def with_devices(guest: Guest, *volumes: str) -> set[str]:
+    names = guest.run("dmsetup ls", LIMIT_S).stdout.split()
+    return {each for each in volumes if f"vastsky-volume-{each}" in names}
 
 
-def await_release(cluster: Cluster, volume: str) -> None:
-    eventually(f"{volume} is released", lambda: not has_device(cluster[HEAD], volume), LIMIT_S / 3)
+def await_release(cluster: Cluster, *volumes: str) -> None:
+    head = cluster[HEAD]
+    try:
+        eventually(f"{volumes} are released", lambda: not with_devices(head, *volumes), LIMIT_S / 3)
+    finally:
+        print(with_devices(head, *volumes), cluster[MANAGER].run("vastskyctl status").stdout)
 
 
 def await_withheld(cluster: Cluster, volume: str, user: str) -> None:
@@ -119,4 +124,4 @@ def await_withheld(cluster: Cluster, volume: str, user: str) -> None:
         print(cluster[MANAGER].run("vastskyctl status").stdout)
     assert problem.kind == "writes-withheld"
     assert f"reboot {HEAD}" in problem.hint
-    assert has_device(cluster[HEAD], volume)
+    assert with_devices(cluster[HEAD], volume)

@@ -9,6 +9,7 @@ import pytest
 from tests.cluster.apart.fencing_fixtures import (
     HEAD,
     LIMIT_S,
+    SUCCESSOR,
     Counter,
     await_release,
     await_withheld,
@@ -22,7 +23,7 @@ from tests.cluster.apart.fencing_fixtures import (
 )
 from tools.cluster.cluster import Cluster, eventually
 from tools.cluster.hosts import MANAGER
-from tools.cluster.shares import LabShare, mount_nfs
+from tools.cluster.shares import LabShare, mount_nfs, wait_until_served
 
 pytestmark = pytest.mark.lab
 
@@ -140,7 +141,7 @@ def write(cluster: Cluster, name: str, use: Use) -> None:
         writer.guest.run(f"pkill -STOP -f '[ ]{writer.log}$'")
 
 
-def fence_all(cluster: Cluster, uses: dict[str, Use], *others: str) -> dict[str, int]:
+def fence_all(cluster: Cluster, uses: dict[str, Use], meanwhile=lambda: None) -> dict[str, int]:
     """Returns the last write that each writer was told of before its head was fenced."""
     head = cluster[HEAD]
     for name, use in uses.items():
@@ -149,7 +150,8 @@ def fence_all(cluster: Cluster, uses: dict[str, Use], *others: str) -> dict[str,
     head.run("pkill -CONT -f '[c]ounter_writer'")
     for name, use in uses.items():
         head.run(expand(name, use.isolated), LIMIT_S)
-    fail_over(cluster, [*uses, *others])
+    fail_over(cluster, list(uses))
+    meanwhile()
     before = {name: Counter(head, name).acknowledged() for name in uses if uses[name].written}
     reconnect(cluster)
     return before
@@ -168,16 +170,15 @@ def test_known_users_are_released_without_a_reboot(cluster: Cluster) -> None:
     client.run(f"mount --mkdir -t nfs4 {head.address()}:/var/tmp /mnt/unrelated", LIMIT_S)
     for name, use in RELEASED.items():
         begin(cluster, name, use)
-    share = LabShare(cluster, SHARE, f"--head {HEAD} --nfs 10.77.0.0/24")
+    share = LabShare(cluster, SHARE, f"--head {HEAD} --standby {SUCCESSOR} --nfs 10.77.0.0/24")
     mount_nfs(client, share.address, "/mnt/share")
     client.run(FILE.replace("$M", "/mnt/share"), LIMIT_S)
     Counter(client, SHARE).start("/mnt/share/file")
     head.run(f"mount --mkdir -t tmpfs none {Path(BYSTANDER).parent}; sync -f /mnt/mount")
     head.run(f"{DETACHED} sleep 1d 3>{BYSTANDER}; cd /mnt/mount; {DETACHED} sleep 2d")
 
-    before = fence_all(cluster, RELEASED, SHARE)
-    for name in (*RELEASED, SHARE):
-        await_release(cluster, name)
+    before = fence_all(cluster, RELEASED, lambda: wait_until_served(cluster, SHARE, SUCCESSOR))
+    await_release(cluster, *RELEASED, SHARE)
     writers = "pgrep -f '[c]ounter_writer|[f]io --thread'"
     eventually("all writers have ended", lambda: head.run(writers, check=False).exit == 1, LIMIT_S)
     assert before == {name: Counter(head, name).acknowledged() for name in before}
