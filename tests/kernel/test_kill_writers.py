@@ -4,6 +4,7 @@ A loop device stands in for the volume. The processes are in a private PID names
 """
 
 import os
+import re
 import sys
 import threading
 from contextlib import ExitStack, contextmanager
@@ -259,8 +260,17 @@ def blockable_site(tmp_path, set_up=EXT4):
         yield site, block
 
 
-def has_writes(site):
-    return Path(f"/sys/block/{Path(site.device).name}/inflight").read_text().split()[1] != "0"
+def await_write(site, process):
+    """Waits until the program waits for a write. The file system also writes without being asked."""
+    in_flight = Path(f"/sys/block/{Path(site.device).name}/inflight")
+    children = Path(f"/proc/{process.pid}/task/{process.pid}/children")  # those of nsenter
+
+    def waits():
+        stacks = (Path(f"/proc/{pid}/stack").read_text() for pid in children.read_text().split())
+        is_in_file_system = any(re.search("ext4|jbd2|btrfs|sync|dio", each) for each in stacks)
+        return is_in_file_system and in_flight.read_text().split()[1] != "0"
+
+    block_until(waits, "the program waits for its write")
 
 
 def test_a_program_that_waits_for_a_directory_is_killed(tmp_path):
@@ -269,7 +279,7 @@ def test_a_program_that_waits_for_a_directory_is_killed(tmp_path):
         program = site.start("os.chdir(path); serve()", "/mnt/volume")
         block()
         os.write(program.stdin.fileno(), b"os.rename('file', 'new')\n")
-        block_until(lambda: has_writes(site), "the rename waits")
+        await_write(site, program)
         assert site.fence("WRITES") == "killed 1"
 
 
@@ -281,8 +291,8 @@ def test_the_search_does_not_wait_for_the_volume(tmp_path):
         site.start(WRITE, "/mnt/volume/id/merged/file")
         site.sh("fsfreeze --freeze volume; fsfreeze --unfreeze volume; blockdev --flushbufs $D")
         block()
-        site.space.start("dd", "if=/dev/zero", f"of={VOLUME}", "oflag=direct", "conv=notrunc")
-        block_until(lambda: has_writes(site), "the write waits")
+        words = ("dd", "if=/dev/zero", f"of={VOLUME}", "oflag=direct", "conv=notrunc")
+        await_write(site, site.space.start(*words))
         assert site.fence("WRITES") == "killed 2"
 
 
@@ -309,8 +319,7 @@ def test_the_unmount_of_another_device_explains_nothing(tmp_path, tmp_path_facto
         site.start(IN_TRANSIT, "$D")
         other.sh("echo new >volume/file")
         block()
-        other.space.start("umount", "/mnt/volume")
-        block_until(lambda: has_writes(other), "the unmount waits")
+        await_write(other, other.space.start("umount", "/mnt/volume"))
         assert site.fence() == f"refused: an unknown user of {device}"
 
 
@@ -319,8 +328,7 @@ def test_an_unmount_in_progress_is_no_unknown_user(tmp_path, set_up):
     with blockable_site(tmp_path, set_up) as (site, block):
         site.sh("echo new >volume/file")
         block()
-        site.space.start("umount", "/mnt/volume")
-        block_until(lambda: has_writes(site), "the unmount waits")
+        await_write(site, site.space.start("umount", "/mnt/volume"))
         assert site.fence("WRITES") == "killed 0"
 
 
