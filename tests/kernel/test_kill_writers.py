@@ -3,6 +3,7 @@
 A loop device stands in for the volume. The processes are in a private PID namespace.
 """
 
+import asyncio
 import os
 import re
 import sys
@@ -16,6 +17,7 @@ from tests.kernel.loops import loop_device, nobody_looks_for_one
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
 from tests.waiting import HANG_LIMIT_S, block_until
+from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.file_location import locate
 from vastskyd.kernel.stacks import servers
 from vastskyd.kernel.stacks.probes import probe
@@ -377,6 +379,21 @@ def test_a_covered_btrfs_is_reported_until_it_is_uncovered(site):
     site.sh("umount volume")
     assert site.fence() == "killed 1"
     assert not ask(writer)
+
+
+async def test_volumes_are_searched_one_at_a_time():
+    """Together they would all time out on a slow host, and be repeated for ever."""
+    running, most = set(), []
+
+    class Calls:
+        async def call(self, act, timeout_s, what, *, exclusive_key):
+            running.add(exclusive_key)
+            await asyncio.sleep(0)
+            most.append(len(running))
+            running.remove(exclusive_key)
+
+    await asyncio.gather(*map(LinuxDeviceMapper(Calls()).end_writers, "abc"))
+    assert most == [1, 1, 1]
 
 
 def put(path, text):

@@ -16,6 +16,7 @@ from vastskyd.model.errors import BusyError
 from vastskyd.model.units import MIB
 from vastskyd.simulator.faults import Fault, FaultKind
 from vastskyd.simulator.kernel.blocks import IoError, PowerLostError
+from vastskyd.simulator.kernel.devicemapper.dm import FakeDm
 
 OLD, NEW, THIRD, MANAGER = "n2", "n3", "n4", "n1"
 SERVER = "the host's NFS server"
@@ -137,6 +138,21 @@ async def test_a_shutdown_releases_it_only_without_a_network(cluster):
     cluster.power_on(OLD)
     await asyncio.sleep(120)
     assert not (await cluster.status()).problems
+
+
+@simulated(hosts)
+async def test_a_shutdown_ends_although_the_search_hangs(cluster):
+    write = await fenced_during_a_write(cluster)
+    world = cluster.world
+    world.kill_daemon(OLD, down_s=3600)
+    ports, kernel = world.ports(OLD), world.hosts[OLD].kernel
+    kernel.is_shutting_down = True
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FakeDm, "end_writers", lambda *_: asyncio.Event().wait())
+        await asyncio.wait_for(HeadShutdown(ports.kernel, ports.clock).run(), 600)
+    assert not kernel.has_links
+    with pytest.raises(PowerLostError):
+        await asyncio.wait_for(write, 1)
 
 
 @simulated(hosts)

@@ -17,6 +17,7 @@ could be acknowledged.
 import asyncio
 import logging
 from collections.abc import Awaitable
+from contextlib import suppress
 
 from vastskyd.head.closing import Closing
 from vastskyd.head.observer import LOCAL, observe
@@ -70,6 +71,7 @@ class HeadShutdown:
         self._servers: tuple[str, ...] = ()
         self._devices, self._gently_s = 0, GENTLY_S
         self._withheld = Withheld(kernel, clock)
+        self._searched: set[VolumeId] = set()  # their searches for users have not ended
         self._is_isolated = False
         self._closing = Closing(kernel, clock, self._withheld.volumes)
         self._given_up: frozenset[VolumeId] = frozenset()
@@ -84,7 +86,7 @@ class HeadShutdown:
                 await self._look(0.0)  # a program may be unable to exit until its I/O fails
             self._given_up = closing.result()
             await self._remove_all()
-            if self._withheld.volumes() and not needs_network:
+            if (self._withheld.volumes() or self._searched) and not needs_network:
                 await self._try_to_isolate()
             if self._is_isolated:
                 await self._remove_all()
@@ -111,7 +113,8 @@ class HeadShutdown:
             return
         log.warning("the network is stopped, so that blocked writes reach no client")
         await self._kernel.shutdown.stop_network()
-        self._given_up |= self._withheld.volumes()
+        self._given_up |= self._withheld.volumes() | self._searched
+        await cancel_all(*(self._busy[each] for each in self._searched if each in self._busy))
         self._withheld = Withheld(self._kernel, self._clock)
         self._is_isolated = True
 
@@ -210,9 +213,15 @@ class HeadShutdown:
         if not isinstance(action, EndWriters):
             await action.run(self._kernel)
         elif self._is_isolated:
-            await self._tried(action.dm_name, EndWriters(action.dm_name).run(self._kernel))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(GENTLY_S):
+                    await self._tried(action.dm_name, EndWriters(action.dm_name).run(self._kernel))
         else:
-            await self._withheld.end_writers(volume, action)
+            self._searched.add(volume)
+            try:
+                await self._withheld.end_writers(volume, action)
+            finally:
+                self._searched.discard(volume)
 
     async def _tried(self, what: str, act: Awaitable[object]) -> bool:
         try:

@@ -104,7 +104,7 @@ def with_devices(guest: Guest, *volumes: str) -> set[str]:
 def await_release(cluster: Cluster, *volumes: str) -> None:
     head = cluster[HEAD]
     try:
-        eventually(f"{volumes} are released", lambda: not with_devices(head, *volumes), LIMIT_S / 3)
+        eventually(f"{volumes} are released", lambda: not with_devices(head, *volumes), LIMIT_S)
     finally:
         print(with_devices(head, *volumes), cluster[MANAGER].run("vastskyctl status").stdout)
 

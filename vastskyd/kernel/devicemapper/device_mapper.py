@@ -61,9 +61,8 @@ T = TypeVar("T")
 CALL_TIMEOUT_S = 10.0
 REMOVE_TIMEOUT_S = 5.0
 _REMOVE_RETRY_S = 0.1
-KILL_TIMEOUT_S = 30.0
-# Searches for a device's users share one CPU. Many at once would all exceed their timeout.
-_SEARCHES_MAX = 3
+# A search that times out continues, and slows the next one. So only a hang may reach this limit.
+KILL_TIMEOUT_S = 180.0
 UMOUNT_TIMEOUT_S = 20.0
 _STAT_WRITTEN = 6  # sectors written: Documentation/block/stat.rst
 
@@ -72,7 +71,8 @@ class LinuxDeviceMapper:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
         self._journal = asyncio.Lock()
-        self._searches = asyncio.Semaphore(_SEARCHES_MAX)
+        # Searches for users share one CPU. Many at once would all exceed their timeout.
+        self._search = asyncio.Lock()
         # One change at a time per device: two callers would load tables over each other.
         self._locks: dict[str, asyncio.Lock] = {}
         self.uses_filters = False
@@ -202,8 +202,8 @@ class LinuxDeviceMapper:
     async def end_writers(self, name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
         what = f"kill the writers of {name}"
         act = partial(_translate_errors, what, partial(_end_writers, name, at_risk))
-        async with self._searches:
-            return await self._calls.call(act, KILL_TIMEOUT_S, what)
+        async with self._search:
+            return await self._calls.call(act, KILL_TIMEOUT_S, what, exclusive_key=f"users:{name}")
 
     async def rename(self, name: str, new_name: str) -> None:
         device = await self.change(name, "rename", partial(_rename, name, new_name))
