@@ -263,7 +263,7 @@ def blockable_site(tmp_path, set_up=EXT4):
 
 
 def await_write(site, process):
-    """Waits until the program waits for a write. The file system also writes without being asked."""
+    """Waits until the program waits for a write. The file system has writes of its own."""
     in_flight = Path(f"/sys/block/{Path(site.device).name}/inflight")
     children = Path(f"/proc/{process.pid}/task/{process.pid}/children")  # those of nsenter
 
