@@ -503,6 +503,8 @@ class HeadRole:
         releases = free_releases(plan.releases, act.legs)
         if batch := [*releases, *paths]:
             both = asyncio.gather(act.task, self._run(volume, batch, releases))
+            # A task that is cancelled before it starts would never retrieve the result.
+            both.add_done_callback(lambda done: done.cancelled() or done.exception())
             task = asyncio.create_task(self._act_beside(both), name=f"paths {volume}")
             legs = act.legs | legs_changed(batch)
             self._acts[volume] = msgspec.structs.replace(act, task=task, legs=legs)
