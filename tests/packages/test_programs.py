@@ -11,6 +11,7 @@ import pytest
 
 from tests.requirements import require_program
 from vastskyd.transports.served import target
+from vastskyd.transports.served.directory import steps_script
 
 ROOT = Path(__file__).resolve().parents[2]
 SPEC = (ROOT / "packaging/rpm/vastskyd.spec").read_text()
@@ -39,7 +40,7 @@ REPORTED = {
     ("vastsky-objects", "vastsky-objects"): "vastsky-objects",  # by served/objects.py
     ("nfs-kernel-server", "nfs-utils"): "exportfs nfsdcld rpc.mountd",  # by served/target.py
     ("samba", "samba"): "net smbcontrol smbd",  # likewise; samba depends on its tools
-    ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `must` in steps.bash
+    ("xfsprogs", "xfsprogs"): "xfs_growfs",  # by `must` in served/steps/
     ("btrfs-progs", "btrfs-progs"): "btrfs",  # likewise
 }
 BESIDE_THEIR_CALLERS = {"refuse-removal", "vastskyd", "vastsky-csi", "vastsky-libvirt-hook"}
@@ -107,7 +108,9 @@ def command_lines():
 
 def scripts():
     patterns = ("packaging/debian/*.p[or][se]*", "vastskyd/**/*.*sh")
-    yield from (path.read_text() for pattern in patterns for path in ROOT.glob(pattern))
+    paths = (path for pattern in patterns for path in ROOT.glob(pattern))
+    yield from (path.read_text() for path in paths if path.parent.name != "steps")
+    yield steps_script().decode()
     files = (each.read_text() for each in ROOT.glob("packaging/*") if each.is_file())
     yield from (text for text in files if text.startswith("#!/bin/"))
     scriptlets = re.search(r"^%p(?:re|ost)\b.*?(?=^%files)", SPEC, re.MULTILINE | re.DOTALL)[0]

@@ -27,7 +27,7 @@ def short(unit):
 
 
 class Host:
-    """systemd and the iSCSI target. Units maintain their markers as steps.bash does."""
+    """systemd and the iSCSI target. Units maintain their markers as the steps do."""
 
     def __init__(self, root):
         self.root, self.directory = root, root / ID

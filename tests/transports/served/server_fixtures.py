@@ -1,4 +1,4 @@
-"""The real smbd, started by steps.bash and the commands of vastsky-smb@.service."""
+"""The real smbd, started by the steps and the commands of vastsky-smb@.service."""
 
 import re
 import shlex

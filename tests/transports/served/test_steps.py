@@ -1,4 +1,4 @@
-"""Runs steps.bash in private namespaces, with loop devices and virtual links."""
+"""Runs the steps of a served volume in private namespaces, with loop devices and virtual links."""
 
 import asyncio
 import re

@@ -40,7 +40,7 @@ class LinuxCrypt:
         key = await self._key_files().key(key_id)
         header = await luks.new_header(key, sector_bytes)
         # Noise at the start could look like a signature to blkid, and like data to an import.
-        # check_blank in steps.bash depends on the length.
+        # check_blank in served/steps/file_system.bash depends on the length.
         zeros = await asyncio.to_thread(luks.encrypted_zeros, await luks.unlock(header, key), MIB)
         act = partial(luks.write_header, device, header, zeros)
         await self._dm.change(device, "write the LUKS header of", act)

@@ -24,8 +24,13 @@ class Applied(msgspec.Struct, frozen=True):
     """Whether all units have started or reloaded with them."""
 
 
-def _steps() -> bytes:
-    return resources.files(__package__).joinpath("steps.bash").read_bytes()
+def steps_script() -> bytes:
+    """Joins the files in steps/. All but the first and the last only define functions."""
+    folder = resources.files(__package__).joinpath("steps")
+    first, last = "common.bash", "main.bash"
+    names = {each.name for each in folder.iterdir() if each.name.endswith(".bash")}
+    ordered = (first, *sorted(names - {first, last}), last)
+    return b"\n".join(folder.joinpath(name).read_bytes() for name in ordered)
 
 
 class SettingsDirectory:
@@ -42,7 +47,7 @@ class SettingsDirectory:
         try:
             self.path.mkdir(0o700, parents=True, exist_ok=True)
             if not self.has("steps"):
-                self._replace("steps", _steps())
+                self._replace("steps", steps_script())
             for name, text in files.items():
                 if name.startswith("etc/"):
                     self._publish(name, text.encode())
@@ -76,11 +81,11 @@ class SettingsDirectory:
         temporary.replace(self.path / name)
 
     def has(self, marker: str) -> bool:
-        """Returns whether a file exists, such as `mounted` or `announced` of steps.bash."""
+        """Returns whether a file exists, such as `mounted` or `announced` of the steps."""
         return (self.path / marker).exists()
 
     def has_current_steps(self) -> bool:
-        return self.has("steps") and (self.path / "steps").read_bytes() == _steps()
+        return self.has("steps") and (self.path / "steps").read_bytes() == steps_script()
 
     def announced_link(self) -> str:
         """Returns the interface with the floating address, or "" if that is withdrawn or fenced."""

@@ -48,7 +48,7 @@ def namespace_problem(volume: ServedVolume, own: Sequence[Interface], process: P
 
 
 def leases_problem(volume: ServedVolume, proc: Path) -> str:
-    """See disable_leases in steps.bash."""
+    """See disable_leases in steps/nfs.bash."""
     with suppress(FileNotFoundError):
         if plan.unit("nfs", volume.volume) in plan.file_servers(volume) and int(
             (proc / _LEASES).read_bytes()

@@ -137,7 +137,7 @@ def _mount_options(share: Share | None) -> str:
 
 
 def _variables(volume: ServedVolume) -> dict[str, str]:
-    """Returns the variables that steps.bash reads."""
+    """Returns the variables that the steps read."""
     serving = volume.serving
     mount, is_share = serving.mount or Mount(), serving.share is not None
     # A share's volume is new. Zeroing its inode tables would only allocate space in a thin pool.

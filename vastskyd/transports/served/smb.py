@@ -44,7 +44,7 @@ def settings(volume: ServedVolume, directory: str) -> dict[str, str]:
     return {
         "etc/smb.conf": _section("global", server)
         + _section(volume.name, options)
-        + "include = /etc/volume.conf\n",  # written by steps.bash
+        + "include = /etc/volume.conf\n",  # written by steps/share.bash
         "etc/streams.conf": _lines(_stream_options(share)),
         "smbpasswd": "".join(map(_password_entry, share.users)),
         "etc/passwd": _account("root", 0, 0)

@@ -1,0 +1,7 @@
+# Runs the step that the first argument names.
+
+case ${1:-} in
+mount_start | mount_reload | mount_stop | net_start | net_settings | net_stop) "$1" ;;
+address_start | address_stop | nfs_run) "$1" ;;
+*) fail "unknown step '${1:-}'" ;;
+esac

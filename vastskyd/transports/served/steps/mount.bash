@@ -1,0 +1,71 @@
+# Mounts and unmounts the volume.
+
+# `mounted` exists while the mount point is ours.
+mount_start() {
+    if ! is_mounted "$MOUNT"; then
+        # DEVICE may have been removed, and its number given to another volume.
+        [[ ! -e $SETTINGS/fenced ]] || fail "this head was fenced while it served the volume"
+        [[ ! -L ${MOUNT%/*} && ! -L ${MOUNT%/*/*} ]] ||
+            fail "the path ${MOUNT%/*} contains a symbolic link; replace it with a bind mount"
+        prepare_file_system
+        [[ -z $SMB_GROUP ]] || tune_for_share
+        # smbd's sandbox needs the directory of the versions even while there are none.
+        mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
+        : >"$SETTINGS/mounted"
+        must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
+    fi
+    [[ -e $SETTINGS/mounted ]] || fail "another file system is mounted at $MOUNT"
+    [[ -z $ADOPTED_PART ]] || check_part
+    [[ -z $OWNER ]] || set_owner
+    [[ -z $SMB_GROUP ]] || prepare_share
+    prepare_record
+    bind_units
+}
+
+# For tickle.py. Without lost+found, the service may not tolerate a directory that it cannot read.
+prepare_record() {
+    [[ -n $IN_NAMESPACE${HOST_NETWORK_IP:-} && -z $SMB_GROUP && -d $MOUNT/lost+found ]] || return 0
+    [[ -e $MOUNT/.vastsky ]] || mkdir -m 700 "$MOUNT/.vastsky" || true # the volume may be full
+}
+
+# An object store must not take over a volume that was named by mistake. Part 0 is the index.
+check_part() {
+    local id='????????????????????????????????' wanted="set $ADOPTED_PART"
+    # shellcheck disable=SC2206
+    local found=("$MOUNT/set-$ADOPTED_PART-"$id/)
+    if ((ADOPTED_PART == 0)); then
+        wanted=index found=("$MOUNT"/postgresql/*/PG_VERSION)
+    fi
+    ((${#found[@]})) || unusable "the volume is not this part of an object store: it has no $wanted"
+}
+
+mount_reload() {
+    [[ -z $SMB_GROUP ]] || set_synchronous
+    prepare_record
+    bind_units
+    # Neither the duration of the rest nor its failure may keep clients from the services.
+    [[ -e $SETTINGS/started ]] || return 0
+    mount_versions
+    grow_file_system
+}
+
+mount_stop() {
+    [[ -e $SETTINGS/mounted ]] || return 0
+    SNAPSHOTS='' mount_versions
+    # A snapshot keeps the mount busy for a moment.
+    local pause_s
+    for pause_s in 0.2 0.8 2; do
+        ! is_mounted "$MOUNT" || unmount 2>/dev/null || sleep "$pause_s"
+    done
+    ! is_mounted "$MOUNT" || must "unmount $MOUNT" unmount
+    UNITS='' bind_units
+    rmdir "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || true
+    rm "$SETTINGS/mounted"
+}
+
+# A fenced volume's mount point must be free for the next attachment, whoever still uses it.
+unmount() {
+    local lazy=()
+    [[ ! -e $SETTINGS/fenced ]] || lazy=(--lazy)
+    umount --no-canonicalize "${lazy[@]}" "$MOUNT"
+}

@@ -1,0 +1,95 @@
+# Runs a share's NFS server.
+
+# nfsd grants delegations for reclaimed opens during its grace period (nfs4state.c,
+# nfs4_open_delegation). Such a client locks files locally, although another client has yet to
+# reclaim its lock. Only this host-wide setting prevents delegations.
+disable_leases() {
+    local setting=/proc/sys/fs/leases-enable
+    [[ $(<"$setting") != 0 ]] || return 0
+    must "disable file leases" tee "$setting" <<<0
+    echo "fs.leases-enable is now 0, so that NFS locks stay exclusive during a failover"
+}
+
+# The grace period ends early only when all clients are back, which a failed head will not be. Linux
+# clients reconnect within a lease time, and repeat a refused open every 15 s at the latest.
+grace_seconds() {
+    local head=''
+    [[ ! -f $MOUNT/state/nfs/head ]] || read -r -n 64 head <"$MOUNT/state/nfs/head" || true
+    if [[ -f $MOUNT/state/connections ]] && grep -qF " 2049 $head " "$MOUNT/state/connections"; then
+        echo 30
+    else
+        echo 90
+    fi
+}
+
+# A stopping nfsd deletes its pipe, which nfsdcld then reads in a loop (cldcb in nfsdcld.c). nfsdcld
+# cannot be stopped first, because an upcall would wait for it.
+log_tracker() {
+    local line previous=''
+    while IFS= read -r line; do
+        [[ $line == "$previous" && $line == *"pipe read failed: Broken pipe" ]] || printf '%s\n' "$line"
+        previous=$line
+    done
+}
+
+# nfsd keeps a client with an open file after its lease has expired, and the next server would wait
+# for it for the whole grace period. All clients are silent if the head has lost its link, and must
+# then keep their locks. So another host must have reached the server a lease time later.
+expire_absent_clients() {
+    [[ ! -e $SETTINGS/fenced ]] || return 0
+    local client info own='' latest_s=$((1 << 40))
+    local -A silent_s=()
+    # client_info_show in fs/nfsd/nfs4state.c
+    local fields='address: "\[?([^]"]+)]?:[0-9]+".status: ([a-z]+).seconds from last renew: ([0-9]+)'
+    read -r own <"$SETTINGS/host-address" || return 0
+    for client in /proc/fs/nfsd/clients/*; do
+        info=''
+        read -r -d '' info <"$client/info" || true
+        [[ $info =~ $fields ]] || continue
+        [[ ${BASH_REMATCH[2]} != courtesy ]] || silent_s[$client]=${BASH_REMATCH[3]}
+        [[ ${BASH_REMATCH[1]} == "$own" || ${BASH_REMATCH[3]} -ge $latest_s ]] || latest_s=${BASH_REMATCH[3]}
+    done
+    for client in "${!silent_s[@]}"; do
+        ((${silent_s[$client]} > latest_s + LEASE_S)) || continue
+        echo "expiring an NFS client that has been silent for ${silent_s[$client]} s"
+        echo expire >"$client/ctl" || true
+    done
+}
+
+# Runs in the unit's own mount namespace. It uses the files of nfsd(7) because rpc.nfsd would also
+# set the grace time of the host's lock manager.
+nfs_run() {
+    local nfsd=/proc/fs/nfsd pipes=/var/lib/nfs/rpc_pipefs
+    disable_leases
+    : >/var/lib/nfs/etab
+    must "mount the nfsd file system" mount -t nfsd nfsd "$nfsd"
+    must "mount rpc_pipefs" mount -t rpc_pipefs -o X-mount.mkdir sunrpc "$pipes"
+    trap 'echo 0 >/proc/fs/nfsd/threads' EXIT
+    trap 'expire_absent_clients; exit 0' TERM
+    nfsdcld --foreground --pipefsdir "$pipes" --storagedir "$MOUNT/state/nfs" 2> >(log_tracker) &
+    local tracker=$!
+    must "export the files" exportfs -r
+    rpc.mountd --foreground --no-nfs-version 2 --no-nfs-version 3 &
+    local exporter=$!
+    # nfsd waits only a second for nfsdcld, and then cannot end the grace period early
+    # (nfs4recover.c, nfsd4_cld_tracking_init).
+    until grep -qs '^inotify' "/proc/$tracker/fdinfo/"* </dev/null; do
+        kill -0 "$tracker" 2>/dev/null || fail "nfsdcld did not start"
+        sleep 0.05
+    done
+    echo "-3 +4 -4.0 +4.1 +4.2" >"$nfsd/versions"
+    echo "$LEASE_S" >"$nfsd/nfsv4leasetime"
+    grace_seconds >"$nfsd/nfsv4gracetime"
+    # A full volume must still be served.
+    dd "if=$SETTINGS/host-address" "of=$MOUNT/state/nfs/head" oflag=nofollow,sync status=none || true
+    echo "tcp 2049" >"$nfsd/portlist"
+    # Clients reclaim locks only from a server with the same scope, which is the host name.
+    must "start nfsd" unshare --uts bash -c \
+        "echo $NAMESPACE >/proc/sys/kernel/hostname && echo 16 >$nfsd/threads"
+    kill -0 "$exporter" 2>/dev/null || fail "rpc.mountd did not start"
+    [[ ! -e $SETTINGS/problem ]] || rm -f "$SETTINGS/problem"
+    systemd-notify --ready
+    # `wait -n` ignores a process that has already ended.
+    ! { kill -0 "$tracker" && kill -0 "$exporter"; } 2>/dev/null || wait -n || true
+    fail "nfsdcld or rpc.mountd has stopped"
+}
