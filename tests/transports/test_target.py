@@ -17,14 +17,14 @@ from tests.contract.exports_world import QemuWorld, qemu_world
 from tests.free_port import free_port
 from tests.transports.authority import Authority
 from tests.transports.nbd_client import NbdClient, RefusedError
-from tests.waiting import HANG_LIMIT_S, until
+from tests.waiting import HANG_LIMIT_S, process_state, until
 from vastskyd.model.cluster.records import Encryption
 from vastskyd.model.errors import DamagedError, DeviceError, InvalidError, UnreachableError
 from vastskyd.model.ids import ExtentId, NodeId
 from vastskyd.node.transports import HostTarget
 from vastskyd.ports.transport import Export, ExportServer
 from vastskyd.transports.nbd import qmp_commands, target
-from vastskyd.transports.nbd.qmp import Qmp, connect
+from vastskyd.transports.nbd.qmp import Qmp, connect, listens
 
 HEAD1 = NodeId("head1")
 UNIT = "vastsky-export@head1.service"
@@ -153,6 +153,34 @@ async def test_partly_configured_server_is_replaced(world: QemuWorld) -> None:
     await until(socket_of(world).exists)
     await served(world)
     assert await world.exports.exports() == (EXPORT,)
+
+
+async def start_without_a_client(world: QemuWorld) -> asyncio.subprocess.Process:
+    await world.systemd(("systemctl", "start", UNIT), 5)
+    process = world.systemd.processes[UNIT]
+    await until(lambda: listens(socket_of(world)) and process_state(process.pid) == "S")
+    return process
+
+
+async def test_only_one_thread_can_accept_the_first_client(world: QemuWorld) -> None:
+    """If the monitor's thread started before, a busy host could leave either one in accept(2)."""
+    threads = Path(f"/proc/{(await start_without_a_client(world)).pid}/task")
+    before = len(os.listdir(threads))
+    async with connect(socket_of(world), HANG_LIMIT_S):
+        assert len(os.listdir(threads)) > before
+
+
+async def test_a_server_that_never_had_a_client_stops(world: QemuWorld, monkeypatch) -> None:
+    process = await start_without_a_client(world)
+
+    async def terminate(_unit: str) -> None:
+        process.terminate()
+        await asyncio.wait_for(process.wait(), HANG_LIMIT_S)
+
+    monkeypatch.setattr(world.systemd, "stop", terminate)
+    await world.exports.stop_server(HEAD1)
+    monkeypatch.undo()
+    assert process.returncode == 0
 
 
 def freeze_server(world: QemuWorld, monkeypatch: pytest.MonkeyPatch) -> None:

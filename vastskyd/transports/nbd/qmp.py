@@ -218,6 +218,14 @@ def listens(path: Path) -> bool:
     return str(path) in listening()
 
 
+def end_first_wait(path: Path) -> None:
+    """Connects and disconnects, because a new server ignores SIGTERM until it has had a client
+    (qio_net_listener_wait_client in io/net-listener.c)."""
+    with suppress(NotFoundError, DeviceError):
+        if connection := _try_dial(path):
+            connection.close()
+
+
 async def _dial(path: Path) -> socket.socket:
     while (connection := _try_dial(path)) is None:  # noqa: ASYNC110  # no event signals free space
         await asyncio.sleep(_REDIAL_S)

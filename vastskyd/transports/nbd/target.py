@@ -32,7 +32,7 @@ from vastskyd.model.memo import Memo
 from vastskyd.ports.transport import Export, ExportServer, Runner
 from vastskyd.transports.nbd import epoll, io_threads, qmp_commands
 from vastskyd.transports.nbd.process_exit import ExitWatcher
-from vastskyd.transports.nbd.qmp import Qmp, QmpError, connect, listening, listens
+from vastskyd.transports.nbd.qmp import Qmp, QmpError, connect, end_first_wait, listening, listens
 
 log = logging.getLogger(__name__)
 
@@ -200,6 +200,7 @@ class QemuExports:
         self._listings.pop(head, None)
         del self._start_attempts[head]
         self._stopping.add(head)
+        end_first_wait(self._socket(head))
         try:
             await self._run(("systemctl", "stop", export_unit(head)), STOP_TIMEOUT_S)
         finally:
