@@ -10,10 +10,14 @@ from vastskyd.model.errors import DECODE_ERRORS
 
 
 def is_well_formed(content: bytes) -> bool:
-    """Returns whether a record's content is a MessagePack map."""
+    """Returns whether a record's content is a MessagePack map.
+
+    >>> [is_well_formed(bytes.fromhex(each)) for each in ("80", "01", "81", "818001", "81918001")]
+    [True, False, False, False, False]
+    """
     try:
         return isinstance(msgspec.msgpack.decode(content), dict)
-    except DECODE_ERRORS:
+    except (*DECODE_ERRORS, TypeError):  # a map as the key of a map is unhashable
         return False
 
 
