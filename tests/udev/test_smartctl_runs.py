@@ -43,6 +43,19 @@ async def test_smartctl_queries_the_disk(
     assert (None if reading is None else reading.health) == health
 
 
+@pytest.mark.parametrize(
+    ("name", "is_nvme"), [("nvme0n1", True), ("nvme1n2p3", True), ("sda", False)]
+)
+async def test_nvme_logs_are_read_for_all_namespaces(monkeypatch, tmp_path, name, is_nvme) -> None:
+    async def answer(argv: Sequence[str], timeout_s: float, *, ok: Sequence[int] = (0,)) -> Outcome:
+        assert ("--device=nvme,0xffffffff" in argv) == is_nvme
+        return Outcome(tuple(argv), 0, (OUTPUTS / "nvme-samsung-pm9a3.json").read_text(), "")
+
+    monkeypatch.setattr(subprocesses, "run", answer)
+    (link := tmp_path / "wwn-1").symlink_to(name)
+    assert (await LinuxSmart().read(str(link))).health is SmartHealth.PASSED
+
+
 async def test_wake_queries_a_disk_in_standby(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
