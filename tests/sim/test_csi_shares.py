@@ -51,6 +51,8 @@ def names(cluster: SimCluster) -> list[str]:
         (FILES, CLASS | {"read-iops": "9"}, "read-iops does not apply"),
         (FILES, CLASS | {"share-clients": ""}, "not an IP network"),
         (FILES, CLASS | {"share-clients": "192.0.2.1,node2"}, "'node2' is not"),
+        (FILES | {"mount": {"mount_flags": ["hard", "noresvport"]}}, CLASS, "option noresvport"),
+        (FILES | {"mount": {"mount_flags": ["resvport,noresvport"]}}, CLASS, "option noresvport"),
         (FILES, at("192.0.2.0/24"), "not a range"),
         (FILES, at("192.0.2.9-192.0.2.9"), "not a range"),
         (FILES, at("192.0.2.9-192.0.2.8/24"), "not a range"),

@@ -82,7 +82,20 @@ def new_access(capabilities: Sequence[Message], parameters: Mapping[str, str]) -
     for name in ("cache", "local-copy", *LIMITS):
         if name in parameters:
             raise InvalidError(f"parameter {name} does not apply to shares", hint="remove it")
+    for each in capabilities:
+        check_share_options(each.mount.mount_flags)
     return Access(NFS, shared=False)
+
+
+def check_share_options(flags: Sequence[str]) -> None:
+    """The last of two contrary options applies, as in nfs(5)."""
+    ports = [each for each in ",".join(flags).split(",") if each in ("resvport", "noresvport")]
+    if ports[-1:] == ["noresvport"]:
+        raise InvalidError(
+            "mount option noresvport does not apply to shares, which accept only source ports"
+            " below 1024",
+            hint="remove it from the class's mountOptions",
+        )
 
 
 def size_in(wanted: Message, minimum_bytes: int, default_bytes: int = GIB) -> int:
