@@ -16,10 +16,11 @@ from vastskyd.manager.state.node_status import NodeStatus, NodeStatuses
 from vastskyd.model.api.requests import CreateToken, RemoveNode
 from vastskyd.model.cluster.disks import Disk, DiskState
 from vastskyd.model.cluster.network import EXPORT_PORT_FIRST as FIRST
-from vastskyd.model.cluster.records import Cluster, Node, Role
+from vastskyd.model.cluster.records import Cluster, Layout, Node, Role, Volume, VolumeState
+from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import ConflictError, DeniedError, ExistsError, InvalidError
 from vastskyd.model.host_names import node_name, whole_node_name
-from vastskyd.model.ids import ClusterId, DiskId, NodeId
+from vastskyd.model.ids import ClusterId, DiskId, NodeId, VolumeId
 from vastskyd.model.protocol.certificates import (
     BACKDATED_S,
     NoteCertificates,
@@ -278,6 +279,17 @@ def test_revoked_keys_are_bounded(context: PlanningContext) -> None:
 
 
 # --- addresses and clocks ---------------------------------------------------------------------
+
+
+def test_no_host_joins_at_a_floating_address(context: PlanningContext) -> None:
+    serving = Serving(initiators=("iqn.x",), user="", secret="", address="10.0.0.7/24")
+    volume = Volume(
+        id=VolumeId("1" * 24), name="data", size_bytes=0, copies=1, layout=Layout.LINEAR,
+        state=VolumeState.AVAILABLE, segments=(), serving=serving,
+    )  # fmt: skip
+    context.records.put(volume)
+    with pytest.raises(ConflictError, match="floating address of volume data"):
+        joined(context, "a", "7")
 
 
 def test_only_a_member_takes_the_address_of_an_offline_node(context: PlanningContext) -> None:

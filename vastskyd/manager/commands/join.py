@@ -229,6 +229,7 @@ def _check_addresses(context: PlanningContext, name: NodeId, request: Join, key:
     is_member = known is not None and bool(key) and known.key == key
     if known is not None and not is_member:
         _check_replacement(context, known, request)
+    _check_not_floating(context, request.addresses)
     for other in context.records.nodes.values():
         shared = set(other.addresses) & set(request.addresses)
         if other.id != name and shared and is_member and _may_have_moved(context, other):
@@ -250,6 +251,15 @@ def _check_addresses(context: PlanningContext, name: NodeId, request: Join, key:
                 hint=(
                     "set another port in /etc/vastsky/vastskyd.toml on this host, as in port = 8884"
                 ),
+            )
+
+
+def _check_not_floating(context: PlanningContext, addresses: tuple[str, ...]) -> None:
+    for volume in context.records.volumes.values():
+        if volume.serving is not None and volume.serving.ip in addresses:
+            raise ConflictError(
+                f"{volume.serving.ip} is the floating address of volume {volume.name}",
+                hint="specify this host's own addresses with `--address ADDRESS`",
             )
 
 
@@ -338,6 +348,7 @@ def change_addresses(
             "the cluster is changing its managers",
             hint=f"return to one: `vastskyctl cluster set --manager {cluster.manager}`",
         )
+    _check_not_floating(context, request.addresses)
     for other in context.records.nodes.values():
         shared = ", ".join(sorted({*other.addresses} & {*request.addresses}))
         if shared and other.id != cluster.manager and not _may_have_moved(context, other):
