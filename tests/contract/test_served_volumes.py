@@ -83,7 +83,7 @@ async def test_initiator_finds_the_volume_at_its_address(
     assert await world.read(served.device, 0, 4096) == b"x" * 4096
     await target.stop(served)
     assert await target.served() == ()
-    assert ADDRESS not in await aside("ip address")
+    assert ADDRESS.partition("/")[0] not in await aside("ip address")
 
 
 async def test_partial_setup_of_an_interrupted_daemon(

@@ -6,6 +6,7 @@ import socket
 from collections.abc import Iterator
 from typing import Any
 
+from vastskyd.kernel.networks import floating_addresses
 from vastskyd.model.cluster.network import Address
 from vastskyd.model.errors import DeviceError
 
@@ -27,7 +28,8 @@ class HostAddresses:
         pyroute2 = _pyroute2()
         try:
             with pyroute2.IPRoute() as rtnetlink:
-                return tuple(_usable(rtnetlink.get_addr()))
+                found, floating = _usable(rtnetlink.get_addr()), floating_addresses()
+                return tuple(each for each in found if each not in floating)
         except (pyroute2.NetlinkError, OSError) as error:
             raise DeviceError(f"the kernel did not return its addresses: {error}") from error
 

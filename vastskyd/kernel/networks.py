@@ -6,7 +6,7 @@ import fcntl
 import ipaddress
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from functools import lru_cache
 
 _HEADER = struct.Struct("=IHHII")  # nlmsghdr
@@ -14,7 +14,8 @@ _ADDRESS = struct.Struct("=BBBBI")  # ifaddrmsg
 _ATTRIBUTE = struct.Struct("=HH")  # rtattr
 _RTM_NEWADDR, _RTM_GETADDR = 20, 22
 _REQUEST_DUMP = 0x301
-_IFA_ADDRESS, _IFA_LOCAL = 1, 2
+_IFA_ADDRESS, _IFA_LOCAL, _IFA_RT_PRIORITY = 1, 2, 9
+_FLOATING_METRIC = struct.pack("=I", 1987275641)  # see transports/served/steps/network.bash
 _NLMSG_DONE = 3
 # See netdevice(7).
 _SIOCGIFNAME, _SIOCGIFFLAGS, _SIOCSIFFLAGS = 0x8910, 0x8913, 0x8914
@@ -30,19 +31,31 @@ def interfaces() -> list[Interface]:
     return [each for each in map(_interface, _dump()) if each is not None]
 
 
-def networks() -> tuple[str, ...]:
-    """Returns the networks that can contain a floating address; none if they are not known."""
+def floating_addresses() -> set[str]:
+    """Returns the addresses that a served volume has marked as its own, or raises OSError."""
+    marked = (
+        _interface(body)
+        for body in _dump()
+        if (_IFA_RT_PRIORITY, _FLOATING_METRIC) in _items(body[_ADDRESS.size :], _ATTRIBUTE)
+    )
+    return {str(each.ip) for each in marked if each is not None}
+
+
+def networks(floating: Container[str] = ()) -> tuple[str, ...]:
+    """Returns the networks that can contain a floating address; none if they are not known.
+    The `floating` addresses do not count: 0.9.0 added them with the network's prefix length."""
     try:
-        return tuple(sorted(_links()))
+        return tuple(sorted(_links(floating)))
     except OSError:
         return ()
 
 
-def linked_networks() -> tuple[str, ...] | None:
+def linked_networks(floating: Container[str] = ()) -> tuple[str, ...] | None:
     """Returns those of `networks` whose interface has a carrier; None if they are not known."""
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-            return tuple(sorted(n for n, at in _links().items() if _has_carrier(any_socket, at)))
+            links = _links(floating)
+            return tuple(sorted(n for n, at in links.items() if _has_carrier(any_socket, at)))
     except OSError:
         return None
 
@@ -65,14 +78,14 @@ def _set_down(any_socket: socket.socket, name: bytes) -> None:
         fcntl.ioctl(any_socket, _SIOCSIFFLAGS, _FLAGS_REQUEST.pack(name, flags & ~_IFF_UP))
 
 
-def _links() -> dict[str, int]:
+def _links(floating: Container[str]) -> dict[str, int]:
     """Maps each network to the index of its first interface, which gets the floating addresses."""
     found: dict[str, int] = {}
     for body in _dump():
         each, index = _interface(body), _ADDRESS.unpack_from(body)[-1]
         if each is None or each.is_loopback or (each.version == 6 and each.is_link_local):
             continue
-        if each.network.num_addresses > 1:
+        if each.network.num_addresses > 1 and str(each.ip) not in floating:
             network = str(each.network)
             found[network] = min(index, found.get(network, index))
     if len(found) > _NETWORKS_MAX:

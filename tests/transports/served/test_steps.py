@@ -16,6 +16,7 @@ from tests.kernel.loops import loop_device
 from tests.model.join_fixtures import TEXT
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
+from tests.transports.served.step_fixtures import MOUNT, NETNS, Head
 from tests.transports.serving_fixtures import ID, ISCSI, ON_HOST, SERVICE, SHARE
 from tests.units.unit_fixtures import UNITS
 from vastskyd.kernel.devicemapper.crypt import LinuxCrypt
@@ -25,42 +26,11 @@ from vastskyd.model.join_file import secret_of
 from vastskyd.model.units import MIB
 from vastskyd.ports.volume_target import PreviousVersion
 from vastskyd.transports.served import file_system, host_state, plan, tickle
-from vastskyd.transports.served.directory import Applied, SettingsDirectory
 from vastskyd.transports.served.tcp_table import Connection
 
-MOUNT = "/srv/vastsky/docs"
-NETNS = f"vastsky-{ID}"
 NEW = replace(SERVICE, serving=replace(SERVICE.serving, mount=Mount(create=True), units=()))
 IF_BLANK = replace(NEW, serving=replace(NEW.serving, mount=Mount(create=True, if_blank=True)))
-# Not every kernel has ipvlan. Like an ipvlan link, a veth link is deleted with its peer.
-VETH = """ip() {
-    [[ $* != *ipvlan* ]] || set -- link add name parent type veth peer name service netns "$8"
-    command ip "$@"
-}"""
 BOTH_COREUTILS = pytest.mark.parametrize("head", coreutils.BOTH, indirect=True)
-
-
-class Head:
-    def __init__(self, space, path):
-        self.sh, self.path, self._space = space.sh, space.path, space
-        self.start = space.start
-        self.directory = SettingsDirectory(path / ID)
-        self._stubs = path / "stubs"
-        self.sh("mount -t tmpfs none /run; mount -t tmpfs none /srv")
-
-    def configure(self, volume, device="/dev/null"):
-        volume = replace(volume, device=device)
-        self.directory.save(Applied(volume, complete=False), plan.files(volume, "/run/x"))
-
-    def step(self, name, stubs=""):
-        """Returns the step's error message. `stubs` are shell functions that replace programs."""
-        self._stubs.write_text(f"systemctl() {{ :; }}\n{VETH}\n{stubs}\n")
-        words = ("env", f"BASH_ENV={self._stubs}", "bash", str(self.directory.path / "steps"), name)
-        done = self._space.run(*words, check=False)
-        return "" if done.returncode == 0 else done.stdout or "failed"
-
-    def is_mounted(self):
-        return MOUNT in self.sh("cat /proc/mounts")
 
 
 @pytest.fixture
@@ -541,6 +511,12 @@ def test_the_trim_unit_frees_the_space_of_deleted_files(head, device, tmp_path):
     assert (before - (tmp_path / "disk").stat().st_blocks) * 512 > 3 * MIB
 
 
+def test_a_restart_of_nfsd_raises_the_inotify_limit_again(head, nfs_files):
+    head.sh("mkdir /proc/sys/fs/inotify; echo 128 >/proc/sys/fs/inotify/max_user_instances")
+    output = head.step("nfs_run", NFS_STUBS + "\nexportfs() { return 1; }")
+    assert "raised fs.inotify.max_user_instances from 128 to 4096" in output
+
+
 def test_nfsd_starts_only_with_leases_disabled(head, nfs_files):
     stubs = NFS_STUBS + f"\nunshare() {{ echo leases $(<{LEASES}); return 1; }}"
     head.sh(f"echo 1 >{LEASES}")
@@ -562,7 +538,7 @@ def test_a_shutdown_resets_iscsi_connections_while_the_address_exists(head, stat
     assert log.exists() == (state == "stopping")
     if log.exists():
         assert "src 192.0.2.10" in log.read_text()
-        assert "192.0.2.10/24" in log.read_text()
+        assert "192.0.2.10/32" in log.read_text()
 
 
 def test_the_networks_are_those_in_which_an_address_can_be_added(head):

@@ -21,7 +21,7 @@ class Announcement:
 
     def __init__(self, directory: SettingsDirectory, ip: str, *, is_local: bool) -> None:
         self._directory = directory
-        self._ip = ip
+        self.ip = ip
         self._is_local = is_local
         self._rounds: asyncio.Task[None] | None = None
         self.problem = ""
@@ -30,7 +30,7 @@ class Announcement:
         """Sends the first packet at once, because clients wait for it, and the others in a task."""
         if self._is_local and self._rounds is None:
             self.send()
-            self._rounds = asyncio.create_task(self._repeat(), name=f"announce {self._ip}")
+            self._rounds = asyncio.create_task(self._repeat(), name=f"announce {self.ip}")
 
     def end(self) -> None:
         if self._rounds is not None:
@@ -47,9 +47,9 @@ class Announcement:
             if link := self._directory.announced_link():
                 if not neighbours.has_carrier(link):
                     raise OSError(f"{link} is down")
-                neighbours.announce(link, ip_address(self._ip).packed, is_local=self._is_local)
+                neighbours.announce(link, ip_address(self.ip).packed, is_local=self._is_local)
         except OSError as error:
-            problem = f"cannot announce the address {self._ip}: {error.strerror or error}"
+            problem = f"cannot announce the address {self.ip}: {error.strerror or error}"
             if problem != self.problem:
                 log.warning("%s", problem)
         self.problem = problem

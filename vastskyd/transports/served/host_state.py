@@ -1,8 +1,11 @@
 """Finds the kernel state of a served volume that another program has changed."""
 
-from collections.abc import Sequence
+import socket
+import sys
+from collections.abc import Container, Sequence
 from contextlib import suppress
-from ipaddress import ip_interface
+from ipaddress import IPv4Address, ip_interface
+from itertools import islice
 from pathlib import Path
 
 from vastskyd.kernel.networks import Interface
@@ -11,13 +14,24 @@ from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import plan
 
 _LEASES = "sys/fs/leases-enable"
+_ROUTES_MAX = 256
+_DISCARD_PORT = 9
+
+
+def without_others(
+    volume: ServedVolume, present: Sequence[Interface], floating: Container[str]
+) -> list[Interface]:
+    """Omits the floating addresses of other volumes, to which 0.9.0 gave the network's prefix."""
+    ip = ip_interface(volume.serving.address).ip
+    return [each for each in present if each.ip == ip or str(each.ip) not in floating]
 
 
 def address_problem(volume: ServedVolume, own: Sequence[Interface], proc: Path) -> str:
-    """Describes what an announced address lacks. `own` are the host's addresses."""
+    """Describes what is wrong with an announced address. `own` are the host's addresses, in the
+    kernel's order."""
     address = ip_interface(volume.serving.address)
     if not plan.has_namespace(volume):
-        return "" if address in own else f"another program has removed the address {address}"
+        return _local_address_problem(address, own, proc)
     # Without an address of the host, the route cannot be restored, and other clients need none.
     if all(each.network != address.network for each in own):
         return ""
@@ -27,6 +41,41 @@ def address_problem(volume: ServedVolume, own: Sequence[Interface], proc: Path) 
         if any(line.startswith(start) and link in line for line in routes):
             return ""
     return f"another program has removed the head's route to {address.ip}"
+
+
+def _local_address_problem(address: Interface, own: Sequence[Interface], proc: Path) -> str:
+    """An IPv4 address comes first once the host's own has been removed and added again. Linux then
+    chooses it for routes that name no source and no gateway in the host's network
+    (inet_select_addr), and for all routes if it has the network's prefix length. A restart of the
+    address puts it last again."""
+    if all(each.ip != address.ip for each in own):
+        return f"another program has removed the address {address}"
+    rivals = [each.ip for each in own if each.ip == address.ip or each.network == address.network]
+    is_first = address.version == 4 and rivals[0] == address.ip != rivals[-1]
+    if is_first and _is_source(str(address.ip), proc):
+        return f"the head's own connections originate from {address.ip}"
+    return ""
+
+
+def _is_source(ip: str, proc: Path) -> bool:
+    """Asks the kernel for the source address of each IPv4 route. This sends no packet."""
+    with (proc / "net/route").open("rb") as routes:
+        rows = [line.split() for line in islice(routes, 1, _ROUTES_MAX)]
+    for row in rows:
+        first, mask = (int.from_bytes(int(row[at], 16).to_bytes(4, sys.byteorder)) for at in (1, 7))
+        # The last two addresses before the broadcast address: one of them may be `ip` itself.
+        last = first | ~mask & 0xFFFFFFFF
+        destinations = {str(IPv4Address(max(first, last - each))) for each in (1, 2)} - {ip}
+        if ip in map(_source_for, destinations):
+            return True
+    return False
+
+
+def _source_for(destination: str) -> str:
+    with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        probe.connect((destination, _DISCARD_PORT))
+        return str(probe.getsockname()[0])
+    return ""
 
 
 def namespace_problem(volume: ServedVolume, own: Sequence[Interface], process: Path) -> str:

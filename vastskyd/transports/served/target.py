@@ -160,7 +160,7 @@ class ServedVolumes:
             return ""  # network managers remove the addresses until the carrier returns
         with suppress(OSError):  # the next poll tries again
             if volume.serving.address and self._directory(volume.volume).has("announced"):
-                own = self.interfaces()
+                own = host_state.without_others(volume, self.interfaces(), self._floating())
                 if problem := host_state.address_problem(volume, own, self.proc):
                     return problem
                 for unit in plan.in_namespace(volume):
@@ -222,10 +222,10 @@ class ServedVolumes:
         return _missing_packages()
 
     async def networks(self) -> tuple[str, ...]:
-        return networks()
+        return networks(self._floating())
 
     async def linked_networks(self) -> tuple[str, ...] | None:
-        return linked_networks()
+        return linked_networks(self._floating())
 
     async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
         return await unmet(needs, self.systemd)
@@ -308,6 +308,9 @@ class ServedVolumes:
         directory, is_local = self._directory(volume.volume), not plan.has_namespace(volume)
         new = Announcement(directory, volume.serving.ip, is_local=is_local)
         return self._announcements.setdefault(volume.volume, new)
+
+    def _floating(self) -> set[str]:
+        return {each.ip for each in self._announcements.values()}
 
     def _end_announcement(self, volume: VolumeId) -> None:
         if announcement := self._announcements.pop(volume, None):

@@ -1,12 +1,30 @@
 # The network namespace and the floating address.
 
-# Sets INTERFACE, and HOST_ADDRESS to the host's own address there.
+# Marks the floating addresses for kernel/networks.py. Without a route, a metric has no effect.
+readonly FLOATING_METRIC=1987275641
+
+# Prints the lines ADDRESS='...' of the volumes whose address this host has.
+announced_addresses() {
+    local markers=("${SETTINGS%/*}"/*/announced)
+    ((${#markers[@]} == 0)) || grep -hs ^ADDRESS= "${markers[@]/%announced/environment}" || true
+}
+
+# Sets INTERFACE to the first interface in the address's network, and HOST_ADDRESS to the host's own
+# address there, if possible a lasting one. The steps of 0.9.0 and earlier add floating addresses with
+# the network's prefix length, so those look like the host's.
 find_interface() {
-    local own
-    while read -r _ INTERFACE _ own _; do
-        HOST_ADDRESS=${own%/*}
-        [[ ${own#*/} != "${ADDRESS#*/}" || $own == "$ADDRESS" ]] || return 0
+    local link own flags floating
+    floating="$(announced_addresses) '$ADDRESS'"
+    INTERFACE=''
+    while read -r _ link _ own flags; do
+        [[ ${own#*/} == "${ADDRESS#*/}" && $floating != *"'$own'"* ]] || continue
+        [[ -n $INTERFACE ]] || INTERFACE=$link HOST_ADDRESS=${own%/*}
+        if [[ $link == "$INTERFACE" && ! $flags =~ " "(temporary|deprecated|tentative)" " ]]; then
+            HOST_ADDRESS=${own%/*}
+            break
+        fi
     done < <(ip -oneline address show to "$NETWORK")
+    [[ -z $INTERFACE ]] || return 0
     fail "this host has no interface in the network of $ADDRESS; choose an address in a network" \
         "that all heads of the volume share"
 }
@@ -17,6 +35,7 @@ in_namespace() { must "$1" ip -netns "$NAMESPACE" -batch -; }
 net_start() {
     find_interface
     net_stop
+    raise_host_limits
     echo "$HOST_ADDRESS" >"$SETTINGS/host-address"
     must "create the network namespace" ip netns add "$NAMESPACE"
     must "create an ipvlan link on $INTERFACE" \
@@ -27,17 +46,17 @@ net_start() {
     nsenter "--net=/run/netns/$NAMESPACE" bash "$0" net_settings
     in_namespace "add the address" <<END
 link set lo up
-link set host addrgenmode none
 address add $ADDRESS dev service $([[ $ADDRESS != *:* ]] || echo nodad)
 END
 }
 
 # Announce the address whenever the link comes up, keep it while the link is down, and let servers
-# bind to it meanwhile.
+# bind to it meanwhile. A kernel without IPv6 lacks those settings.
 net_settings() {
     local setting
     for setting in ipv4/conf/service/arp_notify=1 ipv6/conf/service/{ndisc_notify=1,accept_dad=0} \
-        ipv6/conf/service/{keep_addr_on_down=1,autoconf=0} ipv6/ip_nonlocal_bind=1; do
+        ipv6/conf/service/{keep_addr_on_down=1,autoconf=0} ipv6/ip_nonlocal_bind=1 \
+        ipv6/conf/host/addr_gen_mode=1; do
         [[ ! -e /proc/sys/net/${setting%=*} ]] || echo "${setting#*=}" >"/proc/sys/net/${setting%=*}"
     done
 }
@@ -59,21 +78,23 @@ address_start() {
     find_interface
     printf '%s\n' "$INTERFACE" >"$SETTINGS/announced"
     if [[ -z $IN_NAMESPACE ]]; then
-        # A former head may still have it. Unless an IPv6 address is deprecated, the host's own
-        # connections can originate from it (RFC 6724, rule 3), and break when it moves.
-        local flags=()
-        [[ $ADDRESS != *:* ]] || flags=(nodad preferred_lft 0)
-        must "add the address" ip address replace "$ADDRESS" dev "$INTERFACE" "${flags[@]}"
+        # The host's own connections must not originate from it, since they would break when it moves.
+        # With the network's prefix length, it would succeed a removed address of the host
+        # (promote_secondaries). IPv6 avoids only deprecated addresses (RFC 6724, rule 3).
+        # `nodad`: a former head may still have it.
+        local address=("${ADDRESS%/*}/32")
+        [[ $ADDRESS != *:* ]] || address=("${ADDRESS%/*}/128" nodad noprefixroute preferred_lft 0)
+        must "add the address" ip address replace "${address[@]}" dev "$INTERFACE" metric "$FLOATING_METRIC"
         return
     fi
-    local gateway=${GATEWAY:-$(host_gateway)} nodad=''
-    [[ $ADDRESS != *:* ]] || nodad=nodad
+    local gateway=${GATEWAY:-$(host_gateway)} nodad='' everywhere=0.0.0.0/0
+    [[ $ADDRESS != *:* ]] || nodad=nodad everywhere=::/0
     in_namespace "set the link up" <<END
 address replace $ADDRESS dev service $nodad
 link set host up
 neighbour replace $HOST_ADDRESS lladdr $HOST_MAC dev host
 link set service up
-${gateway:+route replace default via $gateway dev service}
+${gateway:+route replace $everywhere via $gateway dev service}
 END
     must "add the head's route" ip -batch - <<END
 link set $HOST_LINK up
@@ -83,26 +104,32 @@ END
     in_namespace "add the route to the head" <<<"route replace $HOST_ADDRESS dev host"
 }
 
+# Prints the first default gateway in the address's network. A route can have several, and the filter
+# `dev` of ip(8) omits such a route.
 host_gateway() {
-    local family=-4 word gateway
+    local family=-4 routes hop gateway link
+    local pattern=' via ((inet6 )?([^ ]+)) dev ([^ ]+)(.*)'
     [[ $ADDRESS != *:* ]] || family=-6
-    while read -r _ word gateway _; do
-        [[ $word == via ]] || continue
+    routes=$(ip "$family" -oneline route show default) || return 0
+    while [[ $routes =~ $pattern ]]; do
+        hop=${BASH_REMATCH[1]} gateway=${BASH_REMATCH[3]} link=${BASH_REMATCH[4]} routes=${BASH_REMATCH[5]}
+        [[ $link == "$INTERFACE" ]] || continue
         # The interface may also be in other networks.
-        if [[ $gateway == fe80:* || -n $(ip "$family" route show match "$gateway" root "$NETWORK") ]]; then
-            echo "$gateway"
+        if [[ $gateway == fe80:* ||
+            ($hop == "$gateway" && -n $(ip "$family" route show match "$gateway" root "$NETWORK")) ]]; then
+            echo "$hop"
             return
         fi
-    done < <(ip "$family" -oneline route show default dev "$INTERFACE")
+    done
 }
 
 address_stop() {
     [[ -e $SETTINGS/announced ]] || return 0
     if [[ -z $IN_NAMESPACE ]]; then
-        local interface
+        local interface present
         reset_clients
-        while read -r _ interface _; do
-            must "remove the address" ip address delete "$ADDRESS" dev "$interface"
+        while read -r _ interface _ present _; do
+            must "remove the address" ip address delete "$present" dev "$interface"
         done < <(ip -oneline address show to "${ADDRESS%/*}")
         end_forwarding || echo "cannot end the forwarded connections of $ADDRESS"
     elif [[ -e /run/netns/$NAMESPACE ]]; then

@@ -61,6 +61,7 @@ expire_absent_clients() {
 nfs_run() {
     local nfsd=/proc/fs/nfsd pipes=/var/lib/nfs/rpc_pipefs
     disable_leases
+    raise_inotify_limit # `sysctl --system` may have lowered it since net_start
     : >/var/lib/nfs/etab
     must "mount the nfsd file system" mount -t nfsd nfsd "$nfsd"
     must "mount rpc_pipefs" mount -t rpc_pipefs -o X-mount.mkdir sunrpc "$pipes"

@@ -1,0 +1,22 @@
+"""Mutants of what keeps floating addresses apart from all others."""
+
+from tools.mutants.mutant import mutant
+
+_STEPS = "tests/transports/served/test_network_steps.py::test_"
+
+MUTANTS = (
+    mutant(
+        "floating-source",
+        "the head keeps connecting from a floating address",
+        "vastskyd/transports/served/host_state.py",
+        ("if is_first and _is_source(", "if False and _is_source("),
+        _STEPS + "a_floating_address_that_has_become_a_source_is_added_again",
+    ),
+    mutant(
+        "floating-portal",
+        "an iSCSI export advertises the floating address of another volume",
+        "vastskyd/kernel/addresses.py",
+        (" if each not in floating)", ")"),
+        _STEPS + "a_floating_address_is_neither_an_address_nor_a_network_of_the_host",
+    ),
+)
