@@ -146,7 +146,8 @@ def _stale_plans(head: _Head, state: Any, keys: set[str], now_s: float) -> Itera
         awaited = waits.awaited(spec, observed, connecting, now_s, monitor.timeouts.leg_s, passed_s)
         full = plan_volume(spec, observed, failures, (), awaited=awaited)
         readers = role._unmapping.snapshot_users.get(spec.id, ())
-        full = explained(full, role._acts.get(spec.id), readers, role._problems.get(spec.id))
+        act, problem = role._batches.running.get(spec.id), role._batches.problems.get(spec.id)
+        full = explained(full, act, readers, problem)
         if _comparable(full) != _comparable(head.plans[volume]) or volume in held:
             yield f"{spec.name} rests with\n{head.plans[volume]}\nand a full pass gives\n{full}"
 

@@ -18,7 +18,7 @@ async def read(cluster: SimCluster, leg: Replica, start: int, end: int) -> Exten
     head = cluster.members["h1"]._head
     (volume,) = head._desired.volumes
     (source,) = (each for each in volume.segments[0].sources if each.extent == leg.extent.id)
-    return await head._reader.read(volume, source, start, end)
+    return await head._bad_blocks._reader.read(volume, source, start, end)
 
 
 @simulated(apart)

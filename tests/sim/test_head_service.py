@@ -73,7 +73,7 @@ def test_running_actions_use_the_desired_state_that_planned_them() -> None:
         head.host.mount("data")  # the volume takes some time to come down
         assert (await head.role.converge(NOBODYS, 5))[1] == 5
         await asyncio.sleep(0.1)
-        assert head.role._acts
+        assert head.role._batches.running
         assert (await head.role.converge(NOBODYS, 6))[1] == 5
         await head.fenced()
         assert (await head.role.converge(NOBODYS, 7))[1] == 7

@@ -8,7 +8,7 @@ from tests.sim.cluster import APART, SimCluster, data_grain
 from tests.sim.fixtures.releases import run_older
 from tests.sim.fixtures.replicas import GRAINS, Replica, apart, replaced, replicas, unreadable
 from tests.sim.shapes import simulate, simulated
-from vastskyd.head.block_recovery import BlockRecovery
+from vastskyd.head.bad_blocks.block_recovery import BlockRecovery
 from vastskyd.head.planning.actions import FillMirror
 from vastskyd.manager.state.context import disk_name
 from vastskyd.model.api import requests

@@ -169,7 +169,7 @@ def test_clone_that_its_source_outgrew_is_extended(meanwhile: str, caplog) -> No
         await cluster.delete("w")
         await at_the_end(cluster, v=HEAD)
 
-    caplog.set_level(logging.INFO, "vastskyd.head.service")
+    caplog.set_level(logging.INFO, "vastskyd.head.batch_runner")
     simulate(body, small)
     overflows = [each for each in caplog.records if "needs more space" in each.message]
     assert {each.levelname for each in overflows} == {"INFO"}

@@ -64,7 +64,7 @@ MUTANTS = (
         "invariant-no-rebuild-new-path",
         "a leg gets its new path only after the action that waits for it has timed out",
         "vastskyd/head/service.py",
-        ("self._unblock(volume, plan, observed)", "pass"),
+        ("self._batches.unblock(volume, plan, observed)", "pass"),
         _cell("two-hosts-mirror/changing-layout/transport"),
     ),
     mutant(

@@ -36,7 +36,7 @@ MUTANTS = (
     mutant(
         "salvage-brief-error",
         "a salvage overwrites a block whose error ends within seconds",
-        "vastskyd/head/salvages.py",
+        "vastskyd/head/bad_blocks/salvages.py",
         ("CONFIRM_S = 10.0", "CONFIRM_S = 0.0"),
         _SIM + "a_stopped_rebuild_continues[mirror]",
     ),

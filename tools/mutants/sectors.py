@@ -12,7 +12,7 @@ MUTANTS = (
     mutant(
         "sectors-recovery-floods-the-log",
         "reads of lost blocks hide a new bad sector, whose request then hangs",
-        "vastskyd/head/block_recovery.py",
+        "vastskyd/head/bad_blocks/block_recovery.py",
         ("await self.masks.spare_log()", "pass"),
         f"{_RECOVERY}attempts_do_not_keep_a_new_error_out_of_the_kernels_log",
     ),
@@ -40,7 +40,7 @@ MUTANTS = (
     mutant(
         "sectors-rewrite-undoes-write",
         "a recovered block replaces a newer write",
-        "vastskyd/head/block_recovery.py",
+        "vastskyd/head/bad_blocks/block_recovery.py",
         ("intersection(ranges, valid)", "ranges"),
         _RECOVERY + "a_rewrite_never_undoes_a_write[before]",
     ),
@@ -125,7 +125,7 @@ MUTANTS = (
     mutant(
         "sectors-not-marked",
         "a crash undoes the overwriting of a lost block",
-        "vastskyd/head/lost_blocks.py",
+        "vastskyd/head/bad_blocks/lost_blocks.py",
         ("known.tries[extent] < _TRIES_MAX", "False"),
         _LOST + "an_overwrite_survives_a_crash",
     ),

@@ -2,49 +2,38 @@
 
 import asyncio
 import logging
-from collections import Counter
-from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 
 import msgspec
 
+from vastskyd.head.bad_blocks.watch import BadBlockWatch
 from vastskyd.head.batch import Background, Batch, explained
-from vastskyd.head.block_recovery import BlockRecovery
+from vastskyd.head.batch_runner import BatchRunner
 from vastskyd.head.blocked_volumes import BlockedVolumes, plan_forced_removal
 from vastskyd.head.changes import Changes, tracked_device
 from vastskyd.head.closing import open_volumes
 from vastskyd.head.copy_throttle import CopyThrottle, copy_progress
-from vastskyd.head.extent_reader import ExtentReader
 from vastskyd.head.legs.monitor import CLOSING_S, LegMonitor
 from vastskyd.head.legs.pauses import Pauses
 from vastskyd.head.legs.start_waits import LegWaits
 from vastskyd.head.legs.watch import LegWatch
-from vastskyd.head.lost_blocks import LostBlocks
 from vastskyd.head.observer import Observer, observe, stacks_in
 from vastskyd.head.planning.actions import (
     Action,
-    AddMember,
-    AssembleArray,
     Connect,
-    CreateArray,
     DeviceAction,
     Disconnect,
-    EndWriters,
-    FillMirror,
-    SetUpMultipath,
     StopQueueing,
     UnmapSnapshot,
-    UnmapVolume,
 )
 from vastskyd.head.planning.assembly import Plan, plan_leg_repairs, plan_volume
-from vastskyd.head.planning.exposure import exposes_volume, snapshot_of
-from vastskyd.head.planning.leg_paths import free_releases, leg_keys, legs_changed, new_paths
+from vastskyd.head.planning.leg_paths import leg_keys
 from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
-from vastskyd.head.planning.parity_actions import ResumeSync, StartParity
-from vastskyd.head.planning.pool_actions import CloneOverflowError, TakeStep
+from vastskyd.head.planning.parity_actions import ResumeSync
 from vastskyd.head.planning.rest import not_at_rest, only_connecting
 from vastskyd.head.planning.teardown import (
     plan_orphan_paths,
@@ -52,16 +41,13 @@ from vastskyd.head.planning.teardown import (
     plan_teardown,
     wanted_paths,
 )
-from vastskyd.head.planning.use_actions import ReleaseBase
 from vastskyd.head.planning.uses import base_for_uses
 from vastskyd.head.reliance import needs_of
 from vastskyd.head.resync_counters import ResyncCounters
-from vastskyd.head.salvages import Salvages
 from vastskyd.head.scrubber import Scrubber
 from vastskyd.head.shutdown import GENTLY_S, HeadShutdown
-from vastskyd.head.snapshot_groups import SnapshotGroups
 from vastskyd.head.sync_settings import SyncSettings
-from vastskyd.head.turns import Assemblies, Releases
+from vastskyd.head.turns import Assemblies
 from vastskyd.head.unmapping import Unmapping
 from vastskyd.head.use_servers import UseExports
 from vastskyd.head.uses import Uses
@@ -72,7 +58,7 @@ from vastskyd.model.api.views import ChangeList, VolumeView
 from vastskyd.model.changes import without
 from vastskyd.model.cluster.object_services import GatewayReport
 from vastskyd.model.device_names import LegName
-from vastskyd.model.errors import NotFoundError, VastskyError
+from vastskyd.model.errors import NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.memo import Memo
 from vastskyd.model.protocol.host_inventory import HostInventory
@@ -83,7 +69,6 @@ from vastskyd.model.state.reported_state import HeadReportedState, VolumeStatus
 from vastskyd.ports.host import ALL_DEVICES, Clock, DesiredStateMemory, Kernel
 from vastskyd.ports.peers import Peers
 from vastskyd.ports.route_monitor import RouteMonitor
-from vastskyd.ports.unexpected_errors import as_vastsky_error
 from vastskyd.ports.volume_target import ServedVolume
 
 log = logging.getLogger(__name__)
@@ -130,31 +115,25 @@ class HeadRole:
         self._server = VolumeServer(kernel.volume_target, clock, dead_after_s, self._wake)
         self._throttle = CopyThrottle(kernel.dm)
         self._changes = Changes(kernel.pools)
-        self._groups = SnapshotGroups(kernel.pools, clock)
         self._legs = LegWatch(
             self._monitor, addresses, port, kernel, peers, clock, self._wake, routes
         )
         self._connections, self._masks = self._legs.connections, self._legs.masks
-        self._reader = ExtentReader(peers, clock)
-        self._recovery = recovery = BlockRecovery(
-            kernel.md, self._reader, clock, self._masks, self._start, self._wake
+        self._scrubber = Scrubber(kernel.md, kernel.pools, clock, self._retry_bad_blocks, changed)
+        self._bad_blocks = BadBlockWatch(
+            kernel, peers, clock, self._masks, self._start, self._scrubber.run_alone, self._wake
         )
-        self._salvages = Salvages(self._reader, recovery.salvage, clock, self._wake)
-        self._scrubber = Scrubber(kernel.md, kernel.pools, clock, recovery.retry_all, changed)
-        self._lost = LostBlocks(
-            kernel, clock, self._start, self._scrubber.run_alone, recovery.confirmed, self._wake
-        )
-        self._acts: dict[VolumeId, Batch] = {}
-        self._repathed: set[LegName] = set()  # may get another path, while their batch continues
         self.withheld = Withheld(kernel, clock)
         self._uses = Uses(node, addresses, kernel, peers, clock, changed, routes, self.withheld)
         self._exports = UseExports(kernel.use_servers, clock, self._wake)
         self._bases: dict[VolumeId, ObservedVolume] = {}
         self._waits, self._blocked = LegWaits(), BlockedVolumes(kernel, clock, self._wake)
-        self._releases, self._assemblies = Releases(kernel), Assemblies(self._waits)
+        self._assemblies = Assemblies(self._waits)
         self._unmapping = Unmapping(kernel, self._server)
         self._syncs = SyncSettings(kernel.md, clock)
-        self._problems: dict[VolumeId, VastskyError] = {}
+        self._batches = BatchRunner(
+            kernel, clock, self._unmapping, self.withheld, self._resyncs, self._syncs, changed
+        )
         self._plan: dict[VolumeId, Memo[..., Plan]] = {}
         self._desired: HeadDesiredState | None = None
         self._observed: ObservedDevices | None = None
@@ -202,17 +181,25 @@ class HeadRole:
         self._observer.changes.marked.add(key)
         self._changed()
 
+    async def _retry_bad_blocks(self, volume: VolumeId, index: int) -> None:
+        await self._bad_blocks.recovery.retry_all(volume, index)
+
     async def stop(self) -> None:
         """Stops the background tasks. Volumes stay in use."""
-        tasks = [act.task for act in self._acts.values()] + list(self._background.tasks.values())
+        tasks = list(self._background.tasks.values())
         for task in tasks:
             task.cancel()
-        ended = (
-            self._legs.stop(), self._scrubber.stop(), self._server.stop(), self._lost.stop(),
-            self._changes.stop(), self._uses.stop(), self._exports.stop(), self._releases.stop(),
-            self._recovery.stop(), self._salvages.stop(),
-        )  # fmt: skip
-        await asyncio.gather(*tasks, *ended, return_exceptions=True)
+        parts = (
+            self._batches,
+            self._legs,
+            self._scrubber,
+            self._server,
+            self._bad_blocks,
+            self._changes,
+            self._uses,
+            self._exports,
+        )
+        await asyncio.gather(*tasks, *(each.stop() for each in parts), return_exceptions=True)
 
     @property
     def problems(self) -> dict[str, str]:
@@ -228,11 +215,11 @@ class HeadRole:
         """Returns the seconds until the next pass, unless `changed` is called earlier."""
         if self._is_leaving:
             return most_s
-        has_tasks = self._acts or self._background.tasks
+        has_tasks = self._batches.running or self._background.tasks
         if has_tasks or self._scrubber.busy or self._uses.busy or self._copies:
             most_s = min(most_s, _TICK_S)
         now_s = self._clock.monotonic_s()
-        timers = (self._waits, self._monitor, self._server, self._observer, self._recovery)
+        timers = (self._waits, self._monitor, self._server, self._observer, self._bad_blocks)
         left_s = min(each.next_s(self._began_s) for each in (*timers, self._legs.pacing)) - now_s
         return min(most_s, max(_REST_MIN_S, left_s))
 
@@ -249,7 +236,7 @@ class HeadRole:
         if self._is_leaving:
             self._has_left.set()
             return self._result
-        await self._releases.wait()
+        await self._batches.releases.wait()
         self._began_s = self._clock.monotonic_s()
         await self._observer.test_kernel()
         changes = self._observer.changes
@@ -290,11 +277,8 @@ class HeadRole:
             self._is_first_look = False
         self._uses.begin_pass()
         self._unmapping.keep_only(self._observer.specs)
-        busy = {v: act for v, act in self._acts.items() if not act.task.done()}
-        done, self._repathed = self._repathed, set()
-        self._acts = {v: msgspec.structs.replace(a, legs=a.legs - done) for v, a in busy.items()}
         self._background.forget_finished()
-        return busy
+        return self._batches.begin_pass()
 
     async def _repair_legs(self, last: HeadDesiredState) -> None:
         self._begin_pass(last)
@@ -309,11 +293,11 @@ class HeadRole:
     def _watch_legs(
         self, desired: HeadDesiredState, observed: ObservedDevices
     ) -> Mapping[ExtentId, LegFailure]:
-        busy = {leg.extent for act in self._acts.values() for leg in act.legs}
+        busy = {leg.extent for act in self._batches.running.values() for leg in act.legs}
         running = self._background.tasks
         busy |= {e for e, leg in observed.legs.items() if leg.name.dm_name() in running}
         decided = self._legs.look(desired, observed, busy)
-        self._recovery.resume_abandoned(desired, observed)
+        self._bad_blocks.recovery.resume_abandoned(desired, observed)
         self.pauses.look(desired, observed, decided.failures, self._clock.monotonic_s())
         for device in decided.disconnect:
             self._cut(Disconnect(device))
@@ -345,11 +329,12 @@ class HeadRole:
         plans = self._plans(desired, observed, failures)
         self._server.look(desired, observed, plans)
         now_s = self._clock.monotonic_s()
-        plans = plans | self._assemblies.in_turn(observed, plans, self._acts, self._problems, now_s)
+        running, failing = self._batches.running, self._batches.problems
+        plans = plans | self._assemblies.in_turn(observed, plans, running, failing, now_s)
         for volume, plan in plans.items():
             self._begin(volume, plan.actions, revision, plan.releases)
             if volume in busy:
-                self._unblock(volume, plan, observed)
+                self._batches.unblock(volume, plan, observed)
         self._clear_orphans(desired, observed, failures, revision)
         await self._syncs.apply(desired, observed)
         self._scrubber.look(desired, observed)
@@ -357,12 +342,7 @@ class HeadRole:
         self._statuses = without(self._statuses, observed.scope)
         for spec in desired.volumes:
             if (status := plans[spec.id].status) is not None:
-                status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
-                status = self._masks.with_counts(self._recovery.with_holders(status), observed)
-                status = self._exports.with_revoked(spec, self._lost.look(spec, status, observed))
-                status = self._legs.blocking.with_sectors(spec, status)
-                status = self._salvages.look(spec, status, observed)
-                self._statuses[spec.id] = self._server.with_report(spec, status)
+                self._statuses[spec.id] = await self._completed(spec, status, observed)
         self._legs.pacing.note_report(map(self._statuses.get, plans), self._clock.monotonic_s())
         marked = self._observer.changes.marked
         restless = not_at_rest(desired, observed, plans, self._connections.silent)
@@ -370,8 +350,19 @@ class HeadRole:
         assembling = waiting & self._assemblies.turns.keys()
         idle = only_connecting(assembling, observed, plans, self._connections.is_running)
         marked.update(self._assemblies.to_examine({*restless, *waiting} - idle))
-        marked.update(self._monitor.restless, self._acts)
+        marked.update(self._monitor.restless, running)
         marked.update(self._scrubber.ending, self._server.stalls)
+
+    async def _completed(
+        self, spec: VolumeSpec, status: VolumeStatus, observed: ObservedDevices
+    ) -> VolumeStatus:
+        """Adds to a planned status what the head's other parts know about the volume."""
+        status = self._scrubber.add_progress(await self._resyncs.add_counts(status))
+        status = self._masks.with_counts(status, observed)
+        status = self._legs.blocking.with_sectors(spec, status)
+        status = self._bad_blocks.look(spec, status, observed)
+        status = self._exports.with_revoked(spec, status)
+        return self._server.with_report(spec, status)
 
     def _follow_uses(
         self, desired: HeadDesiredState, observed: ObservedDevices, busy: Container[VolumeId]
@@ -384,7 +375,7 @@ class HeadRole:
             and (base := base_for_uses(spec, observed)) is not None
         }
         self._exports.look(desired, observed, self._bases)
-        paused = self._recovery.take_suspended()
+        paused = self._bad_blocks.recovery.take_suspended()
         self._observer.changes.marked |= self._uses.look(desired, observed, self._bases, paused)
 
     async def open_use(self, user: NodeId, request: OpenUse) -> UseOpened:
@@ -425,9 +416,7 @@ class HeadRole:
         """Drops the state of an attachment that has ended, and of legs that have left it."""
         if new is None or new.epoch != old.epoch:
             self._waits.forget(old)
-            self._lost.forget(old.id)
-            self._recovery.forget(old.id)
-            self._salvages.forget(old.id)
+            self._bad_blocks.forget(old.id)
             self._assemblies.turns.pop(old.id, None)
         gone = sorted(leg_keys([old]) - leg_keys([new] if new else []))
         self._connections.forget(gone)
@@ -454,12 +443,13 @@ class HeadRole:
             else:
                 plan = plan_spec(spec, observed, failures, users, awaited=awaited)
             plan = self._uses.amend(spec.id, plan)
-            self._recovery.look(spec, observed)
-            plan = self._masks.amend(spec, self._recovery.amend(spec.id, plan), observed, failures)
+            plan = self._bad_blocks.amend(spec, plan, observed)
+            plan = self._masks.amend(spec, plan, observed, failures)
             if not any(isinstance(action, UnmapSnapshot) for action in plan.actions):
                 self._unmapping.snapshot_users.pop(spec.id, None)
             readers = self._unmapping.snapshot_users.get(spec.id, ())
-            plan = explained(plan, self._acts.get(spec.id), readers, self._problems.get(spec.id))
+            act, problem = self._batches.running.get(spec.id), self._batches.problems.get(spec.id)
+            plan = explained(plan, act, readers, problem)
             gone = not spec.attached and spec.id not in observed.volume_ids()
             plans[spec.id] = Plan((), None) if gone else self.withheld.amend(spec, plan, observed)
         return plans
@@ -490,72 +480,7 @@ class HeadRole:
                 self._cut(action)
             elif self._server.may_start or not isinstance(action, ResumeSync):  # it starts a unit
                 batch.append(action)
-        if batch and volume not in self._acts and not self.withheld.postpones(batch):
-            task = self._run(volume, batch, releases)
-            exposes, snapshots = any(map(exposes_volume, batch)), frozenset(map(snapshot_of, batch))
-            self._acts[volume] = Batch(task, revision, legs_changed(batch), exposes, snapshots)
-
-    def _unblock(self, volume: VolumeId, plan: Plan, observed: ObservedDevices) -> None:
-        """Releases legs, or gives them their new paths, while the volume's last batch is still
-        running, because that may be waiting for I/O that the legs have queued."""
-        act = self._acts[volume]
-        paths = new_paths(plan.actions, observed, act.legs)
-        releases = free_releases(plan.releases, act.legs)
-        if batch := [*releases, *paths]:
-            both = asyncio.gather(act.task, self._run(volume, batch, releases))
-            # A task that is cancelled before it starts would never retrieve the result.
-            both.add_done_callback(lambda done: done.cancelled() or done.exception())
-            task = asyncio.create_task(self._act_beside(both), name=f"paths {volume}")
-            legs = act.legs | legs_changed(batch)
-            self._acts[volume] = msgspec.structs.replace(act, task=task, legs=legs)
-
-    async def _act_beside(self, both: Awaitable[object]) -> None:
-        await both
-        self._changed()
-
-    def _run(
-        self, volume: VolumeId, batch: list[DeviceAction], releases: Sequence[StopQueueing]
-    ) -> asyncio.Task[None]:
-        others = [action for action in batch if action not in releases]
-        act = self._act(volume, self._releases.begin(releases), others)
-        return asyncio.create_task(act, name=f"volume {volume}")
-
-    async def _act(
-        self, volume: VolumeId, releases: list[asyncio.Task[None]], actions: list[DeviceAction]
-    ) -> None:
-        acted = bool(releases)
-        changes = Counter(leg for each in actions for leg in legs_changed([each]))
-        try:
-            await self._releases.wait(*releases)
-            for action in actions:
-                if isinstance(action, UnmapVolume):
-                    acted |= await self._unmapping.unmap_volume(volume, action)
-                elif isinstance(action, ReleaseBase):
-                    acted |= await self._unmapping.release_base(volume, action)
-                elif isinstance(action, EndWriters):
-                    await self.withheld.end_writers(volume, action)
-                elif isinstance(action, TakeStep) and action.group:
-                    acted |= await self._groups.take(action)
-                else:
-                    if isinstance(action, AddMember | FillMirror):
-                        await self._resyncs.begin(action.extent, action.leg)
-                    await action.run(self._kernel)
-                    acted = True
-                if isinstance(action, SetUpMultipath) and changes[action.name] == 1:
-                    self._repathed.add(action.name)
-                if isinstance(action, CreateArray | AssembleArray | StartParity):
-                    self._syncs.forget(volume)  # the array may have the name of an earlier one
-        except Exception as raised:  # noqa: BLE001  # logged by as_vastsky_error
-            error = as_vastsky_error(f"volume {volume}", raised)
-            before = self._problems.get(volume)
-            if before is None or before.message != error.message:
-                level = logging.INFO if isinstance(error, CloneOverflowError) else logging.ERROR
-                log.log(level, "volume %s: %s", volume, error.message)
-            self._problems[volume] = error.with_traceback(None)
-        else:
-            self._problems.pop(volume, None)
-            if acted:
-                self._changed()
+        self._batches.start(volume, batch, revision, releases)
 
     def _cut(self, action: Disconnect) -> None:
         """Disconnects in the background, since the kernel may wait for the dead connection."""
@@ -565,7 +490,7 @@ class HeadRole:
     async def _suspend(self, leg: LegName, cuts: list[asyncio.Task[None]]) -> None:
         if cuts:
             await asyncio.wait(cuts, timeout=_CUT_S)
-        if leg not in self._releases.running:
+        if leg not in self._batches.releases.running:
             with suppress(NotFoundError):
                 await self._kernel.dm.suspend_leg(leg)
 
@@ -579,7 +504,7 @@ class HeadRole:
         """Removes volumes and connections that are not in the desired state: they were fenced, or
         left by a crash.
         """
-        wanted, known = self._observer.specs, {*self._acts, *self.withheld.volumes()}
+        wanted, known = self._observer.specs, {*self._batches.running, *self.withheld.volumes()}
         for volume in observed.volume_ids():
             if volume not in wanted:
                 if volume not in known:

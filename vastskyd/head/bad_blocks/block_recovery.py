@@ -14,7 +14,7 @@ from functools import partial
 
 import msgspec
 
-from vastskyd.head.extent_reader import ExtentReader
+from vastskyd.head.bad_blocks.extent_reader import ExtentReader
 from vastskyd.head.legs.masks import Masks
 from vastskyd.head.planning.actions import DeviceAction
 from vastskyd.head.planning.assembly import Plan

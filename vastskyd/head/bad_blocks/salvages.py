@@ -10,7 +10,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from vastskyd.head.extent_reader import ExtentReader
+from vastskyd.head.bad_blocks.extent_reader import ExtentReader
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.head.planning.salvage import (
     data_area,
