@@ -41,6 +41,8 @@ def test_only_given_settings_are_sent(
         ["--unit", "a.service"],
         ["--mkfs"],
         ["--host-network"],
+        ["--mount-point", "/var/www"],
+        ["--mount-options", "noatime"],
         ["--no-host-network"],
         ["--owner", ""],
         ["--address", "192.0.2.10/24", "--no-address"],
@@ -62,6 +64,9 @@ def serving(cluster: FakeCluster, state: ServiceState, problem: str = "") -> vie
     [
         ("", {}),
         ("--mkfs", {"mkfs": True}),
+        ("--mount-point=/var/www", {"mount_point": "/var/www"}),
+        ("--mount-point=", {"mount_point": ""}),
+        ("--mount-options=noatime,noexec", {"mount_options": "noatime,noexec"}),
         ("--host-network", {"host_network": True}),
         ("--no-host-network", {"host_network": False}),
         ("--unit b.service --unit a.service", {"units": ("b.service", "a.service")}),

@@ -60,6 +60,7 @@ port = 8891
 allow = ["10.0.1.0/24"]
 [serve]
 units = ["my-db@main.service"]
+mount_points = ["/var/lib/mysql"]
 
 [metrics]
 listen = ["10.0.1.7"]

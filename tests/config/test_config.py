@@ -155,6 +155,8 @@ ONE: list[tuple[str, str]] = [
     ("heartbeat_s = 1", "1: there is no option heartbeat_s; write heartbeat_s below [timeouts]"),
     ("[scrub]\nport = 1", "2: there is no option scrub.port; write port above the first table"),
     ("intervall_h = 1", "1: there is no option intervall_h; did you mean scrub.interval_h?"),
+    ('[serve]\nmount_points = ["/etc"]', '2: serve.mount_points cannot be ["/etc"]; write a list'),
+    ('[serve]\nmount_points = ["/data/"]', '2: serve.mount_points cannot be ["/data/"]; write'),
     ('[serve]\nunits = ["db"]', '2: serve.units cannot be ["db"]; write a list of at most 256'),
     ("[metrics]\nprot = 1", "2: there is no option metrics.prot; did you mean metrics.port?"),
     ('[xmlrpc]\nalow = ["x"]', "2: there is no option xmlrpc.alow; did you mean xmlrpc.allow?"),
@@ -337,6 +339,7 @@ def test_the_shipped_example_documents_every_option_with_its_default(tmp_path: P
         "xmlrpc.listen",
         "metrics.listen",
         "serve.units",
+        "serve.mount_points",
     }
     for key in set(EFFECTS) - shown_as_examples:
         assert reading.config.value_of(key) == Config().value_of(key), key

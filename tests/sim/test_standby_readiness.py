@@ -47,7 +47,7 @@ def set_fault(cluster: SimCluster, fault: str, head: str = "n3") -> None:
     kernel.not_installed = {fault}
     kernel.networks = (DATA,) if fault == "interface" else (LAN, DATA)
     kernel.without_carrier = {LAN} if fault == "carrier" else set()
-    cluster.members[head]._head.set_allowed_units(() if fault == "permission" else (UNIT,))
+    cluster.members[head]._head.set_allowed(() if fault == "permission" else (UNIT,), ())
     nodes = cluster.state().nodes
     ports = [(host, nodes[head].export_port) for host in nodes if fault == "port"]
     network.closed_ports = dict.fromkeys(ports, Symptom.SILENT)

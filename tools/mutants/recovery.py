@@ -117,7 +117,7 @@ MUTANTS = (
         "recovery-serves-before-mkfs-is-recorded",
         "clients write to a file system that the next head may still create again",
         "vastskyd/head/planning/serving.py",
-        ("if unlisted or serving.mount.create:", "if unlisted:"),
+        ("if refusal or serving.mount.create:", "if refusal:"),
         "tests/sim/test_served_mounts.py"
         "::test_clients_are_admitted_only_after_the_file_system_is_recorded",
     ),

@@ -11,6 +11,7 @@ import click
 from vastskyd.cli import connect
 from vastskyd.model.api import requests, views
 from vastskyd.model.cluster.records import Role
+from vastskyd.model.mount_points import MOUNT_OPTIONS
 from vastskyd.model.record import Record
 
 LIMIT_S = 1.0
@@ -118,17 +119,31 @@ def _heads(answer: views.NodeList) -> list[str]:
 
 
 def unit_names(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Offers the units that all heads of the command's volume allow. If it has no heads yet, offers
-    those that any node allows."""
+    return _matching(_allowed(ctx, lambda node: node.allowed_units), ctx, param, incomplete)
+
+
+def mount_points(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    return _matching(_allowed(ctx, lambda node: node.allowed_mount_points), ctx, param, incomplete)
+
+
+def mount_options(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Completes the last option of a comma-separated list."""
+    *given, _ = incomplete.split(",")
+    lists = [",".join((*given, each)) for each in MOUNT_OPTIONS if each not in given]
+    return _matching(lists, ctx, param, incomplete)
+
+
+def _allowed(ctx: click.Context, listed_by: Callable[[views.NodeView], Iterable[str]]) -> list[str]:
+    """Returns what all heads of the command's volume allow. If it has no heads yet, returns what
+    any node allows."""
     name = ctx.params.get("name") or next(iter(ctx.args), "")
     listed = requests.ListVolumes(volume=name, brief=True)
     found = _ask(listed, views.VolumeList) if name else None
     heads = {head for each in found.volumes for head in (each.head, *each.standby)} if found else ()
     answer = _ask(requests.ListNodes(), views.NodeList)
     nodes = answer.nodes if answer else ()
-    units = {unit for node in nodes for unit in node.allowed_units}
-    units = units.intersection(*(node.allowed_units for node in nodes if node.id in heads))
-    return _matching(sorted(units), ctx, param, incomplete)
+    anywhere = {each for node in nodes for each in listed_by(node)}
+    return sorted(anywhere.intersection(*(listed_by(node) for node in nodes if node.id in heads)))
 
 
 def setting_keys(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:

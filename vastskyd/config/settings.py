@@ -12,6 +12,7 @@ from vastskyd.model.cluster.backups import target_name
 from vastskyd.model.cluster.network import ADDRESSES_MAX, PORT_MAX, own_address, parse_network
 from vastskyd.model.cluster.records import Encryption, Role
 from vastskyd.model.cluster.serving import UNIT_PATTERN
+from vastskyd.model.mount_points import checked_mount_point
 from vastskyd.model.record import Record
 from vastskyd.model.units import GIB, TIB, parse_size
 
@@ -57,6 +58,8 @@ ALLOWED_VALUES: dict[str, str] = {
     "placement.write_back_disks": '"slow" or "all"',
     "serve.units": "a list of at most 256 names of systemd services, each once, as in"
     ' units = ["my-db.service"]',
+    "serve.mount_points": "a list of at most 256 absolute directories that the head itself does not"
+    ' need, each once and without a trailing slash, as in mount_points = ["/var/lib/mysql"]',
     "xmlrpc.listen": "a list of this host's own IP addresses, at most 4, each once, as in"
     ' listen = ["127.0.0.1"]',
     "xmlrpc.port": "a TCP port from 1 to 65535",
@@ -178,10 +181,12 @@ class Placement(Record):
 
 
 class Serve(Record):
-    """The systemd services that may follow a volume on this head. Without this list, whoever may
-    serve a volume could start any unit as root."""
+    """The systemd services that may follow a volume on this head, and the directories where it may
+    be mounted. Without these lists, whoever may serve a volume could start any unit as root, or
+    replace any directory."""
 
     units: Annotated[tuple[_Unit, ...], msgspec.Meta(max_length=256)] = ()
+    mount_points: Annotated[tuple[str, ...], msgspec.Meta(max_length=256)] = ()
 
 
 class XmlRpc(Record):
@@ -260,6 +265,10 @@ CHECKS: dict[str, Callable[[Config], bool]] = {
         GIB <= config.placement.segment_max_bytes <= SEGMENT_MAX_MOST_BYTES
     ),
     "serve.units": lambda config: _are_different(config.serve.units),
+    "serve.mount_points": lambda config: (
+        _are_different(config.serve.mount_points)
+        and all(checked_mount_point(each) == each for each in config.serve.mount_points)
+    ),
     "xmlrpc.listen": lambda config: _are_different(
         [own_address(each) for each in config.xmlrpc.listen]
     ),

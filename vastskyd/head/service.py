@@ -35,6 +35,7 @@ from vastskyd.head.planning.leg_wait import Timeouts
 from vastskyd.head.planning.observed import LegFailure, ObservedDevices, ObservedVolume
 from vastskyd.head.planning.parity_actions import ResumeSync
 from vastskyd.head.planning.rest import not_at_rest, only_connecting
+from vastskyd.head.planning.serving import Allowed
 from vastskyd.head.planning.teardown import (
     plan_orphan_paths,
     plan_stale_devices,
@@ -148,8 +149,8 @@ class HeadRole:
         self._monitor.timeouts = Timeouts(leg_timeout_s, parity_timeout_s)
         self._wake(ALL_DEVICES)
 
-    def set_allowed_units(self, units: tuple[str, ...]) -> None:
-        self._server.allowed_units = units
+    def set_allowed(self, units: tuple[str, ...], mount_points: tuple[str, ...]) -> None:
+        self._server.allowed = Allowed(units, mount_points)
         self._wake(ALL_DEVICES)
 
     async def follow_shutdown(self) -> None:
@@ -385,7 +386,8 @@ class HeadRole:
         return HeadReportedState(
             volumes=tuple(sorted(self._statuses.values(), key=attrgetter("id"))),
             missing_packages=self._server.missing_packages,
-            allowed_units=self._server.allowed_units,
+            allowed_units=self._server.allowed.units,
+            allowed_mount_points=self._server.allowed.mount_points,
             networks=self._server.networks,
             lacks_parity=not self._kernel.md.supports_parity(),
             uses=tuple(sorted(self._uses.statuses.values(), key=attrgetter("volume"))),

@@ -27,12 +27,13 @@ from vastskyd.ports.volume_target import VolumeTarget
 # The manager compares the heads' links to tell a pulled cable from a switch's restart.
 LINKS_AGAIN_S = 4.0
 CHECK_AGAIN_S = 20.0
+# `volume serve` refuses a mount point by this report, so a repair must show soon.
+MOUNT_POINTS_AGAIN_S = 2.0
 _ROUTES_AT_ONCE, _FAULTS_MAX = 64, 256
 
 
 class StandbyChecks:
-    """`follow_links` and `follow_checklist` are the bodies of two loops, so that a slow check does
-    not delay the report of a link."""
+    """Each `follow_` method is the body of a loop, so that a slow check delays no other report."""
 
     def __init__(
         self,
@@ -51,6 +52,12 @@ class StandbyChecks:
         self._checklist = Checklist()
         self._is_new = asyncio.Event()
         self._since_s: dict[Unmet | RouteFault, float] = {}
+        self._mount_points: tuple[str, ...] = ()
+        self._has_new_paths = asyncio.Event()
+
+    def set_mount_points(self, paths: tuple[str, ...]) -> None:
+        self._mount_points = paths
+        self._has_new_paths.set()
 
     def set_checklist(self, checklist: Checklist, digest: str) -> None:
         self._checklist = checklist
@@ -60,6 +67,16 @@ class StandbyChecks:
     async def follow_links(self) -> None:
         self._publish(linked=await self._target.linked_networks())
         await self._clock.sleep(LINKS_AGAIN_S)
+
+    async def follow_mount_points(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(MOUNT_POINTS_AGAIN_S if self._mount_points else None):
+                await self._has_new_paths.wait()
+        self._has_new_paths.clear()
+        paths = self._mount_points
+        states = tuple(await self._target.inspect_mount_points(paths)) if paths else ()
+        if states != self._report.mount_points:
+            self._publish(mount_points=states)
 
     async def follow_checklist(self) -> None:
         with suppress(TimeoutError):

@@ -10,7 +10,7 @@ import msgspec
 
 from vastskyd.head.planning.assembly import Plan
 from vastskyd.head.planning.observed import ObservedDevices
-from vastskyd.head.planning.serving import ServiceGoal, service_goal, waits_for_a_leg
+from vastskyd.head.planning.serving import Allowed, ServiceGoal, service_goal, waits_for_a_leg
 from vastskyd.head.volume_services import VolumeServices, retry_delay_s
 from vastskyd.model.changes import by_id, without
 from vastskyd.model.cluster.object_services import GatewayReport
@@ -66,7 +66,7 @@ class VolumeServer:
         self._is_listed = False
         self._packages_due_s = -math.inf
         self.may_start = True  # systemd starts no unit during a shutdown
-        self.allowed_units: tuple[str, ...] = ()
+        self.allowed = Allowed()
         self.missing_packages: tuple[tuple[str, str], ...] = ()
         self.networks: tuple[str, ...] = ()
 
@@ -90,7 +90,7 @@ class VolumeServer:
         served = [spec.id for spec in desired.volumes if spec.serving is not None]
         stalls, self.stalls = self.stalls, {}
         for volume in filter(observed.covers, dict.fromkeys((*self._services, *served))):
-            goal = service_goal(volume, self._specs.get(volume), observed, self.allowed_units)
+            goal = service_goal(volume, self._specs.get(volume), observed, self.allowed)
             if goal is None:
                 continue
             if goal.served is not None:

@@ -270,6 +270,8 @@ class VolumeServices:
         if taken:
             raise BusyError(f"another volume still uses {', '.join(taken)}")
         if wanted is not None and self._may_start():
+            if self._applied_digest != goal.settings:  # the former settings may return
+                self._applied_digest = ""
             await self._keep_serving(wanted)
             self._applied_digest = goal.settings
 

@@ -98,4 +98,5 @@ VOLUME_FIELDS: Final = {
     "split_from": VolumeField(5, Kept.NEVER, stored=True),
     "forked": VolumeField(5, Kept.NEVER),
     "amended": VolumeField(5, Kept.NEVER),
+    "remount": VolumeField(8, Kept.NEVER),
 }

@@ -109,6 +109,7 @@ class Tuning(msgspec.Struct, frozen=True):
     allowed_units: tuple[str, ...] = ()
     zeroing_bytes_s: int = 0
     parity_leg_timeout_s: float = 0.0
+    allowed_mount_points: tuple[str, ...] = ()
 
 
 class _PeersWithSelf:
@@ -304,8 +305,10 @@ class ClusterNode:
         self._agent.add_service("head", head)
         self._agent.add_loop("checking links", self._checks.follow_links)
         self._agent.add_loop("checking readiness", self._checks.follow_checklist)
+        self._agent.add_loop("checking mount points", self._checks.follow_mount_points)
         head.set_leg_timeouts(tuning.leg_timeout_s, tuning.parity_leg_timeout_s)
-        head.set_allowed_units(tuning.allowed_units)
+        head.set_allowed(tuning.allowed_units, tuning.allowed_mount_points)
+        self._checks.set_mount_points(tuning.allowed_mount_points)
         return head
 
     def _make_manager(self, ports: Ports, policy: Policy) -> "ManagerSupervisor | None":
@@ -383,7 +386,8 @@ class ClusterNode:
             self.manager.set_policy(policy)
         if self._head is not None:
             self._head.set_leg_timeouts(tuning.leg_timeout_s, tuning.parity_leg_timeout_s)
-            self._head.set_allowed_units(tuning.allowed_units)
+            self._head.set_allowed(tuning.allowed_units, tuning.allowed_mount_points)
+            self._checks.set_mount_points(tuning.allowed_mount_points)
         if self._storage is not None:
             self._storage.set_smart_interval(tuning.smart_interval_s)
             self._storage.set_zeroing_rate(tuning.zeroing_bytes_s)

@@ -44,6 +44,7 @@ def tuning(config: Config) -> tuple[Policy, Tuning]:
         smart_interval_s=config.smart.interval_s,
         auto_enroll=config.auto_enroll,
         allowed_units=config.serve.units,
+        allowed_mount_points=config.serve.mount_points,
         zeroing_bytes_s=config.zeroing.rate_max_kib_s * 1024,
     )
     return policy, tuned

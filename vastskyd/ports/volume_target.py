@@ -14,7 +14,7 @@ from vastskyd.model.cluster.object_services import GatewayReport, LocatedVersion
 from vastskyd.model.cluster.serving import Serving
 from vastskyd.model.errors import DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import Need, Unmet
+from vastskyd.model.state.needs import MountPointState, Need, Unmet
 
 
 class PreviousVersion(msgspec.Struct, frozen=True):
@@ -45,6 +45,11 @@ class ServedVolume(msgspec.Struct, frozen=True):
     """The device below dm-crypt, while `Mount.if_blank` needs it."""
     discards: bool = False
     """Whether iSCSI initiators may trim the volume."""
+
+    @property
+    def mount_point(self) -> str:
+        """Empty for iSCSI."""
+        return self.serving.mount_point(self.name)
 
     def ends_blank_check(self, old: "ServedVolume") -> bool:
         """Whether the volume is now to be formatted without the check that `old` may still run."""
@@ -120,6 +125,9 @@ class VolumeTarget(Protocol):
     async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
         """Returns the units, users, programs and kernel modules that this host is known to lack.
         This starts no unit, and accesses no volume."""
+
+    async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
+        """Returns the state of those paths that overlap no served volume. It accesses no volume."""
 
     async def serve(self, volume: ServedVolume) -> str:
         """Starts the steps that are not running, and then returns `ServiceStatus.idle`.

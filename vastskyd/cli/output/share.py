@@ -9,8 +9,9 @@ from msgspec.structs import asdict
 from vastskyd.cli.output.table import Column, print_table
 from vastskyd.cli.output.text import cell, has_screen, paint, print_properties, say
 from vastskyd.model.api import views
-from vastskyd.model.cluster.serving import NfsNetwork, mount_point
+from vastskyd.model.cluster.serving import NfsNetwork
 from vastskyd.model.cluster.shares import nfs_text
+from vastskyd.model.mount_points import MOUNT_ROOT
 from vastskyd.model.units import format_size
 
 _COLUMNS = (
@@ -97,7 +98,7 @@ def show_started(share: views.ShareView, *, adopted: bool) -> None:
     failover = f"fails over to {standby}" if standby else "has no standby head to fail over to"
     say(f"share {share.name} is served by {share.head}, and {failover}")
     if adopted:
-        say(f"clients see only the directory {mount_point(share.name)}/files on {share.head}")
+        say(f"clients see only the directory {MOUNT_ROOT}/{share.name}/files on {share.head}")
         say("the file system's root now belongs to root, and has mode 0710")
     _show_mounting(share)
     if share.domain:

@@ -155,12 +155,14 @@ def service_properties(view: views.VolumeView) -> tuple[tuple[str, str], ...]:
     return (
         (_SERVICE_TITLES.get(service.kind, "Service"), state),
         ("Mount point", service.mount_point),
+        ("Mount options", ",".join(service.mount_options)),
         ("Owner", service.owner),
         ("Units", ", ".join(service.units)),
         ("Address", service.address),
         ("Host network", "yes" if service.host_network else ""),
         ("Gateway", service.gateway),
         ("Problem", service.problem),
+        ("Last change", service.undone and f"undone: {service.undone}"),
     )
 
 

@@ -1,13 +1,11 @@
 """Decides how a head should serve a volume now."""
 
-from collections.abc import Collection
-
 import msgspec
 
 from vastskyd.head.planning.observed import ObservedDevices, kernel_name
 from vastskyd.head.planning.pools import is_on_pool
 from vastskyd.model.cluster.object_services import GatewayReport
-from vastskyd.model.cluster.serving import Serving, Share, mount_point
+from vastskyd.model.cluster.serving import Serving, Share
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.state.desired_state import VolumeSpec
 from vastskyd.model.units import MIB
@@ -15,6 +13,20 @@ from vastskyd.ports.volume_target import PreviousVersion, ServedVolume
 
 # A gateway leaves this much of its set free.
 _SET_RESERVE_BYTES = 64 * MIB
+
+
+class Allowed(msgspec.Struct, frozen=True):
+    """The settings `serve.units` and `serve.mount_points`."""
+
+    units: tuple[str, ...] = ()
+    mount_points: tuple[str, ...] = ()
+
+    def refusal(self, serving: Serving) -> str:
+        """Returns what keeps this head from running the services, or an empty text."""
+        if serving.path and serving.path not in self.mount_points:
+            return f"serve.mount_points in this head's vastskyd.toml does not list {serving.path}"
+        unlisted = ", ".join(unit for unit in serving.units if unit not in self.units)
+        return unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
 
 
 class ServiceGoal(msgspec.Struct, frozen=True):
@@ -42,7 +54,7 @@ def service_goal(
     volume: VolumeId,
     spec: VolumeSpec | None,
     observed: ObservedDevices,
-    allowed_units: Collection[str],
+    allowed: Allowed,
 ) -> ServiceGoal | None:
     """Returns None while the volume has no usable device: the last goal then stays. Only the
     manager's decisions stop services, never the state of a device, which can be transient."""
@@ -66,14 +78,16 @@ def service_goal(
     if serving.mount is None:
         export = ServedVolume(spec.id, device.device, serving, discards=_is_thin(spec.id, observed))
         return ServiceGoal(export, settings=settings)
-    unlisted = ", ".join(unit for unit in serving.units if unit not in allowed_units)
+    refusal = allowed.refusal(serving)
     cipher = observed.ciphers.get(spec.id, {}).get(None) if serving.mount.if_blank else None
     # Until the manager has cleared `create`, another head could overwrite what clients write.
     objects = None if serving.mount.create else spec.objects
-    if unlisted or serving.mount.create:
+    if refusal or serving.mount.create:
         # It determines the options of mkfs and of the mount.
         share = serving.share and Share(streams=serving.share.streams, domain=serving.domain)
-        serving = Serving(initiators=(), user="", secret="", mount=serving.mount, share=share)
+        path = serving.path if serving.path in allowed.mount_points else ""
+        mount = msgspec.structs.replace(serving.mount, path=path)
+        serving = Serving(initiators=(), user="", secret="", mount=mount, share=share)
     served = ServedVolume(
         spec.id,
         device.device,
@@ -86,7 +100,6 @@ def service_goal(
         encrypted=bool(spec.crypt),
         cipher_device="" if cipher is None else cipher.device,
     )
-    refusal = unlisted and f"serve.units in this head's vastskyd.toml does not list {unlisted}"
     digest = "" if objects is None else objects.digest()
     return ServiceGoal(served, settings=settings, objects=digest, refusal=refusal)
 
@@ -140,7 +153,7 @@ def claims(served: ServedVolume | None) -> frozenset[str]:
     if served is None:
         return frozenset()
     serving = served.serving
-    found = (serving.ip, *serving.units, "" if serving.mount is None else mount_point(served.name))
+    found = (serving.ip, *serving.units, served.mount_point)
     return frozenset(filter(None, found))
 
 

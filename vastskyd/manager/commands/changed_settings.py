@@ -124,6 +124,8 @@ def _of_serving(serving: Serving) -> Settings:
         "address": serving.address,
         "gateway": serving.gateway,
         "host network": serving.host_network,
+        "mount point": serving.path,
+        "mount options": serving.mount_options,
         "owner": serving.mount and serving.mount.owner,
         "units": serving.units,
         "NFS clients": tuple(

@@ -2,26 +2,29 @@
 
 import msgspec
 
+from vastskyd.manager.commands.mount_points import check_new_path, requested_path
 from vastskyd.manager.commands.service_checks import (
     check_service_heads,
     checked_address,
     checked_gateway,
 )
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.services import service_report
+from vastskyd.manager.state.services import service_report, service_state
 from vastskyd.manager.state.support import check_cluster, hosts_without
 from vastskyd.model.api.requests import ServeMount
 from vastskyd.model.cluster.records import Severity, Volume
 from vastskyd.model.cluster.serving import (
     UNITS_MAX,
     Mount,
+    Remount,
     ServiceKind,
+    ServiceState,
     Serving,
-    mount_point,
     owner_name,
     unit_name,
 )
 from vastskyd.model.errors import ConflictError, InvalidError
+from vastskyd.model.mount_points import checked_mount_options
 from vastskyd.model.state.capabilities import Capability
 
 
@@ -32,13 +35,32 @@ def serve_mount(context: PlanningContext, request: ServeMount) -> None:
     changed = msgspec.structs.replace(volume, serving=serving)
     if serving.host_network and not (volume.serving and volume.serving.host_network):
         check_cluster(context, Capability.HOST_NETWORK)
+    if any(_placement(serving)) and _placement(serving) != _placement(volume.serving):
+        check_cluster(context, Capability.MOUNT_POINTS)
     check_service_heads(context, changed)
     if changed == volume:
         return
-    context.records.put(changed)
-    message = f"volume {volume.name} is served at {mount_point(volume.name)}"
+    if serving.path and not (volume.serving and volume.serving.path == serving.path):
+        check_new_path(context, changed, serving.path)
+    context.records.update(changed, remount=_remount(context, volume, serving))
+    message = f"volume {volume.name} is served at {serving.mount_point(volume.name)}"
     message += f" with {', '.join(serving.units)}" if serving.units else ""
     context.event(Severity.INFO, "volume-served", volume.id, message)
+
+
+def _placement(serving: Serving | None) -> tuple[str, tuple[str, ...]]:
+    return ("", ()) if serving is None else (serving.path, serving.mount_options)
+
+
+def _remount(context: PlanningContext, volume: Volume, serving: Serving) -> Remount | None:
+    """Keeps the last settings with which the services ran, if they must be mounted again."""
+    previous = volume.remount.previous if volume.remount else None
+    was_undone = volume.remount is not None and bool(volume.remount.failure)
+    if previous is None and (was_undone or service_state(context, volume) is ServiceState.SERVING):
+        previous = volume.serving
+    if previous is None or _placement(previous) == _placement(serving):
+        return None
+    return Remount(settings=serving.digest(), previous=previous)
 
 
 def can_check_blank(context: PlanningContext) -> bool:
@@ -97,6 +119,11 @@ def _changed(context: PlanningContext, volume: Volume, request: ServeMount) -> S
         mount = msgspec.structs.replace(mount, create=not exists, created=exists, if_blank=if_blank)
     elif request.mkfs and not volume.protected:
         mount = msgspec.structs.replace(mount, if_blank=False)
+    if request.mount_point is not None:
+        path = requested_path(context, volume, request.mount_point)
+        mount = msgspec.structs.replace(mount, path=path)
+    if request.mount_options is not None:
+        mount = msgspec.structs.replace(mount, options=checked_mount_options(request.mount_options))
     return msgspec.structs.replace(
         old,
         address=address,

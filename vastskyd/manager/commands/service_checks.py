@@ -6,7 +6,7 @@ from vastskyd.manager.commands.keys import check_key
 from vastskyd.manager.commands.transports import check_initiators
 from vastskyd.manager.commands.uses import check_not_shared_and_served
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.support import allow_unit_hint, check_reported, install_hint
+from vastskyd.manager.state.support import allow_hint, check_reported, install_hint
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import NodeId
@@ -21,11 +21,11 @@ def check_service_heads(context: PlanningContext, volume: Volume) -> None:
     check_not_shared_and_served(volume)
     if volume.serving is None or volume.serving.mount is None:
         return
-    for head in _online_heads(context, volume):
+    for head in online_heads(context, volume):
         check_service_head(context, head, volume)
 
 
-def _online_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:
+def online_heads(context: PlanningContext, volume: Volume) -> list[NodeId]:
     attachment = volume.user_attachment()
     heads = [] if attachment is None else [attachment.head]
     heads += [] if attachment is None or attachment.then is None else [attachment.then]
@@ -48,14 +48,18 @@ def check_service_head(context: PlanningContext, head: NodeId, volume: Volume) -
     if units := status.unlisted_units(volume.serving):
         raise ConflictError(
             f"{head} does not allow {', '.join(units)} to follow a volume",
-            hint=allow_unit_hint(head),
+            hint=allow_hint(head, "units"),
+        )
+    if path := status.unlisted_path(volume.serving):
+        raise ConflictError(
+            f"{head} does not allow the mount point {path}", hint=allow_hint(head, "mount_points")
         )
     _check_network(context, head, volume)
 
 
 def check_networks(context: PlanningContext, volume: Volume) -> None:
     """Raises ConflictError if one of the volume's heads has no interface for its address."""
-    for head in _online_heads(context, volume):
+    for head in online_heads(context, volume):
         _check_network(context, head, volume)
 
 

@@ -73,7 +73,7 @@ def stop_serving(context: PlanningContext, request: StopServing) -> None:
             hint=f"`vastskyctl volume detach {volume.name}` stops it; `vastskyctl share delete"
             f" {volume.name} --keep-volume` removes it with its users",
         )
-    context.records.update(volume, serving=None)
+    context.records.update(volume, serving=None, remount=None)
     how = " by iSCSI" if volume.serving.mount is None else ""
     message = f"volume {volume.name} is no longer served{how}"
     context.event(Severity.INFO, "volume-not-served", volume.id, message)

@@ -21,7 +21,6 @@ from vastskyd.model.api import requests
 from vastskyd.model.cluster.jobs import Job, JobKind
 from vastskyd.model.cluster.labels import changed_labels
 from vastskyd.model.cluster.records import Role, Severity, Volume
-from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.volume_settings import values_of
 from vastskyd.model.errors import ConflictError, InvalidError
 from vastskyd.model.ids import ANY_HEAD, NodeId, volume_name
@@ -62,10 +61,10 @@ def rename_volume(context: PlanningContext, request: requests.RenameVolume) -> N
     if name == volume.name:
         return
     check_name_free(context, name)
-    if volume.serving is not None and volume.serving.units:
+    if volume.serving is not None and volume.serving.units and not volume.serving.path:
         raise ConflictError(
             f"{', '.join(volume.serving.units)} expects volume {volume.name} at"
-            f" {mount_point(volume.name)}",
+            f" {volume.serving.mount_point(volume.name)}",
             hint=f"remove its units: `vastskyctl volume serve {volume.name} --mount --no-units`",
         )
     _change(context, volume, name=name)

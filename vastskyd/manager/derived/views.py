@@ -255,6 +255,7 @@ def _node_view(context: PlanningContext, node: Node, attached: int) -> NodeView:
         used_bytes=space.used_bytes,
         free_bytes=space.free_bytes,
         allowed_units=node_status.report.head.allowed_units if node_status.report else (),
+        allowed_mount_points=node_status.allowed_mount_points,
         key_ids=node_status.key_ids,
         kernel_fault="" if node_status.has(Capability.ALIGNMENT) else alignment.NOTE,
         unsupported=node_status.unsupported(),

@@ -50,7 +50,6 @@ from vastskyd.model.cluster.labels import INCOMPLETE_IMPORT, check_labels
 from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.pools import Snapshot
 from vastskyd.model.cluster.records import AttachmentState, CacheMode, Leg, Segment, Volume
-from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.cluster.volume_settings import SHOWN, values_of
 from vastskyd.model.device_names import volume_device
 from vastskyd.model.errors import InvalidError
@@ -453,10 +452,12 @@ def service_view(context: PlanningContext, volume: Volume) -> ServiceView | None
         state=service_state(context, volume),
         address=serving.address,
         gateway=serving.gateway,
-        mount_point="" if serving.mount is None else mount_point(volume.name),
+        mount_point=serving.mount_point(volume.name),
         owner="" if serving.mount is None else serving.mount.owner,
         units=serving.units,
         clients=report.clients,
         problem=report.problem,
         host_network=serving.host_network,
+        mount_options=serving.mount_options,
+        undone=volume.remount.failure if volume.remount else "",
     )

@@ -16,6 +16,7 @@ from vastskyd.model.cluster.layouts import LAYOUTS
 from vastskyd.model.cluster.records import Volume
 from vastskyd.model.cluster.volume_settings import VolumeSettings, settings_of
 from vastskyd.model.ids import VolumeId
+from vastskyd.model.mount_points import overlap
 from vastskyd.model.protocol.host_inventory import StackInventory
 
 _USES_UNKNOWN = 1000
@@ -97,16 +98,23 @@ def settle_identities(records: Transaction) -> Iterator[str]:
 
 
 def settle_services(records: Transaction, returned: Collection[VolumeId] = ()) -> Iterator[str]:
-    """Gives each floating address to one volume, preferably an attached one, and yields notes for
-    the user. Two have the same address if the disks of one were offline when it was changed.
-    Volumes that have `returned` to a running cluster come last."""
+    """Gives each floating address and mount point to one volume, preferably an attached one, and
+    yields notes for the user. Two have the same if the disks of one were offline when it was
+    changed. Volumes that have `returned` to a running cluster come last."""
     owners: dict[str, str] = {}
+    paths: dict[str, str] = {}
     served = [(each, each.serving) for each in records.volumes.values() if each.serving]
     served.sort(key=lambda pair: (pair[0].id in returned, not pair[0].attachment, pair[0].name))
     for volume, serving in served:
         if volume.replaces is not None:  # it shares the address with its source, but is not in use
             continue
-        if serving.ip and owners.setdefault(serving.ip, volume.name) != volume.name:
+        if taken := next((p for p in paths if serving.path and overlap(p, serving.path)), ""):
+            records.update(volume, serving=None)
+            yield (
+                f"volume {volume.name} is no longer served at {serving.path}, because volume"
+                f" {paths[taken]} is served at {taken}"
+            )
+        elif serving.ip and owners.setdefault(serving.ip, volume.name) != volume.name:
             kept = serving.store and msgspec.structs.replace(serving, address="")
             records.update(volume, serving=kept)
             lost = "has no address" if kept else "is no longer served"
@@ -114,3 +122,5 @@ def settle_services(records: Transaction, returned: Collection[VolumeId] = ()) -
                 f"volume {volume.name} {lost}, because volume {owners[serving.ip]}"
                 f" also has its address {serving.ip}"
             )
+        elif serving.path:
+            paths[serving.path] = volume.name

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import NodeStatus
-from vastskyd.manager.state.support import TRANSPORT_HINTS, allow_unit_hint, install_hint
+from vastskyd.manager.state.support import TRANSPORT_HINTS, allow_hint, install_hint
 from vastskyd.model.cluster.keys import load_hint
 from vastskyd.model.cluster.network import data_port
 from vastskyd.model.cluster.records import LegState, Role, Volume
@@ -17,6 +17,7 @@ from vastskyd.model.state.capabilities import Capability
 from vastskyd.model.state.needs import (
     LASTING_S,
     PACKAGES,
+    MountPointState,
     Need,
     NeedKind,
     ReadinessReport,
@@ -61,6 +62,11 @@ def readiness_of(status: NodeStatus) -> ReadinessReport:
     return _UNKNOWN if report is None else report.readiness or _UNKNOWN
 
 
+def mount_point_state(status: NodeStatus, path: str) -> MountPointState:
+    reported = (each for each in readiness_of(status).mount_points if each.path == path)
+    return next(reported, MountPointState(path=path))
+
+
 def _of_needs(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:
     report = readiness_of(context.node_status[head])
     needs = needs_of(volume) if report.found.unmet else ()
@@ -96,7 +102,13 @@ def _of_services(context: PlanningContext, volume: Volume, head: NodeId) -> Iter
         yield HeadObstacle(f"{head} lacks {' and '.join(packages)}", install_hint(head, packages))
     for unit in status.unlisted_units(serving) if serving else ():
         message = f"{head} does not allow {unit} to follow a volume"
-        yield HeadObstacle(message, allow_unit_hint(head))
+        yield HeadObstacle(message, allow_hint(head, "units"))
+    if serving and status.unlisted_path(serving):
+        message = f"{head} does not allow the mount point {serving.path}"
+        if status.has(Capability.MOUNT_POINTS):  # otherwise it needs an upgrade first
+            yield HeadObstacle(message, allow_hint(head, "mount_points"))
+    elif serving and (state := mount_point_state(status, serving.path)).fault:
+        yield HeadObstacle(state.problem(head), state.remedy(head))
 
 
 def _of_link(context: PlanningContext, volume: Volume, head: NodeId) -> Iterator[HeadObstacle]:

@@ -177,6 +177,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
             return False
         if serving is not None and (self.missing_packages(serving) or self.unlisted_units(serving)):
             return False
+        if serving is not None and self.unlisted_path(serving):
+            return False
         return self.can_use(volume, cluster) and not self.lacks_network(serving)
 
     def withholds_from(self, volume: Volume) -> str:
@@ -204,6 +206,14 @@ class NodeStatus(msgspec.Struct, frozen=True):
         """Returns the units that the head's configuration does not allow."""
         allowed = () if self.report is None else self.report.head.allowed_units
         return [unit for unit in serving.units if unit not in allowed]
+
+    @property
+    def allowed_mount_points(self) -> tuple[str, ...]:
+        return () if self.report is None else self.report.head.allowed_mount_points
+
+    def unlisted_path(self, serving: Serving) -> str:
+        """Returns the mount point if the head's configuration does not allow it."""
+        return "" if serving.path in self.allowed_mount_points else serving.path
 
     @property
     def key_ids(self) -> tuple[str, ...]:
@@ -288,6 +298,7 @@ def is_in_full_use(volume: Volume, status: VolumeStatus | None) -> bool:
         or volume.attachment is None
         or status.epoch != volume.attachment.epoch
         or status.condition is not _ACTIVE
+        or (volume.remount is not None and volume.remount.previous is not None)
         or (volume.serving is not None and _needs_attention(volume.serving, status.service))
     ):
         return False

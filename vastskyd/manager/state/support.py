@@ -141,8 +141,8 @@ def install_hint(head: NodeId, packages: Iterable[str]) -> str:
     return f"on {head}, install {' '.join(packages)} with the package manager"
 
 
-def allow_unit_hint(head: NodeId) -> str:
+def allow_hint(head: NodeId, setting: str) -> str:
     return (
-        f"on {head}, add it to `units` under [serve] in /etc/vastsky/vastskyd.toml, and"
+        f"on {head}, add it to `{setting}` under [serve] in /etc/vastsky/vastskyd.toml, and"
         " run `systemctl reload vastskyd`"
     )

@@ -19,7 +19,7 @@ from vastskyd.model.cluster.parity import Parity, is_journal
 from vastskyd.model.cluster.policies import PolicySetting, VolumePolicy
 from vastskyd.model.cluster.pools import Pool, Replacement, SnapshotSchedule
 from vastskyd.model.cluster.scrubs import Scrub, ScrubResult
-from vastskyd.model.cluster.serving import Serving
+from vastskyd.model.cluster.serving import Remount, Serving
 from vastskyd.model.cluster.stores import StoreSettings
 from vastskyd.model.cluster.uses import Use
 from vastskyd.model.ids import ClusterId, DiskId, ExtentId, NodeId, VolumeId
@@ -502,6 +502,7 @@ class Volume(SparseRecord):
     its revisions that can be compared with theirs."""
     amended: tuple[str, ...] = ()
     """The fields that were changed while it was in doubt after the last recovery."""
+    remount: Remount | None = None
 
     @property
     def repository(self) -> VolumeId:

@@ -10,10 +10,9 @@ from typing import ClassVar, Final
 from vastskyd.model.cluster.digests import digest_of
 from vastskyd.model.cluster.stores import StorePart
 from vastskyd.model.errors import InvalidError
+from vastskyd.model.mount_points import MOUNT_ROOT
 from vastskyd.model.record import PointInTime, Record, SparseRecord
 
-MOUNT_ROOT: Final = "/srv/vastsky"
-"""A served volume is mounted below this directory, under its name."""
 UNITS_MAX: Final = 16
 # A subset of the names of systemd.unit(5), without escapes and without a leading hyphen.
 UNIT_PATTERN: Final = r"\A(?=.{1,255}\Z)[A-Za-z0-9][A-Za-z0-9:_.-]*(@[A-Za-z0-9:_.-]+)?\.service\Z"
@@ -40,7 +39,7 @@ class ServiceState(StrEnum):
 class Mount(SparseRecord):
     """The head mounts the volume's file system."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"if_blank": 6}
+    ADDED: ClassVar[Mapping[str, int]] = {"if_blank": 6, "path": 8, "options": 8}
 
     create: bool = False
     """Whether to create an ext4 file system if the volume has no signature. The manager clears this
@@ -51,6 +50,10 @@ class Mount(SparseRecord):
     """The user who owns the mount point on every head, whatever its uid is there."""
     if_blank: bool = False
     """Whether `create` also requires that the volume has only zeros, since it is protected."""
+    path: str = ""
+    """The mount point, if it is not the default one."""
+    options: tuple[str, ...] = ()
+    """Mount options besides `nosuid` and `nodev`."""
 
 
 class NfsNetwork(SparseRecord):
@@ -171,6 +174,19 @@ class Serving(SparseRecord):
         return None if self.share is None else self.share.domain
 
     @property
+    def path(self) -> str:
+        """The mount point that was chosen for the volume; empty without one."""
+        return "" if self.mount is None else self.mount.path
+
+    @property
+    def mount_options(self) -> tuple[str, ...]:
+        return () if self.mount is None else self.mount.options
+
+    def mount_point(self, volume_name: str) -> str:
+        """Returns where heads mount the volume; empty for iSCSI."""
+        return "" if self.mount is None else self.path or f"{MOUNT_ROOT}/{volume_name}"
+
+    @property
     def ip(self) -> str:
         """The floating address without its prefix length."""
         return self.address.partition("/")[0]
@@ -184,6 +200,17 @@ class Serving(SparseRecord):
         return digest_of(self)
 
 
+class Remount(SparseRecord):
+    """A change of a running service's mount point or options, which is undone if it fails."""
+
+    settings: str
+    """The digest of the volume's settings. This record is void if they change in another way."""
+    previous: Serving | None = None
+    """The settings to return to, until the services run with the new ones."""
+    failure: str = ""
+    """Why the change was undone."""
+
+
 def repr_without(record: Record, *secrets: str) -> str:
     shown = (name for name in record.__struct_fields__ if name not in secrets)
     members = ", ".join(f"{name}={getattr(record, name)!r}" for name in shown)
@@ -193,10 +220,6 @@ def repr_without(record: Record, *secrets: str) -> str:
 def blank_check_s(size_bytes: int) -> float:
     """Returns how long a head may take to read a volume for `Mount.if_blank`, at 10 MB/s."""
     return size_bytes / 10e6
-
-
-def mount_point(volume_name: str) -> str:
-    return f"{MOUNT_ROOT}/{volume_name}"
 
 
 def unit_name(text: str) -> str:

@@ -108,6 +108,16 @@ class Capability(Enum):
         volumes=lambda volume: volume.serving and volume.serving.host_network,
         for_repair=False,
     )
+    MOUNT_POINTS = Row(
+        "`volume serve --mount-point` or `--mount-options`",
+        "0.10.0",
+        Scope.ALL,  # storage hosts record them for a rebuild of the database
+        roles=_MANAGER_AND_HEAD,
+        volumes=lambda volume: (
+            volume.serving and (volume.serving.path or volume.serving.mount_options)
+        ),
+        for_repair=False,
+    )
     REPORTED = Row(
         "this kind of volume",
         roles=(Role.HEAD, Role.STORAGE),

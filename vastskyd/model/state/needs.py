@@ -1,7 +1,8 @@
 """Defines what a volume needs of a head, and what standby heads report about that."""
 
+from collections.abc import Mapping
 from enum import StrEnum
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 from vastskyd.model.cluster.records import Layout, Transport, Volume
 from vastskyd.model.cluster.serving import Serving
@@ -67,7 +68,42 @@ class Findings(SparseRecord):
     """The export ports that the head cannot reach."""
 
 
+class MountPointFault(StrEnum):
+    LINK = "link"
+    FILE = "file"
+    MOUNTED = "mounted"
+
+
+_FAULT_TEXTS: Final = {
+    MountPointFault.LINK: ("is a symbolic link", "replace the link with a directory"),
+    MountPointFault.FILE: ("is not a directory", "replace the file with a directory"),
+    MountPointFault.MOUNTED: (
+        "has another file system mounted",
+        "unmount it, and remove it from /etc/fstab",
+    ),
+}
+
+
+class MountPointState(SparseRecord):
+    """One of a head's `serve.mount_points`, while no volume is mounted there."""
+
+    path: str
+    has_files: bool = False
+    fault: MountPointFault | None = None
+    at: str = ""
+    """The part of the path that has the fault."""
+
+    def problem(self, head: str) -> str:
+        cause = self.fault and _FAULT_TEXTS[self.fault][0]
+        return f"{head} cannot mount a volume at {self.path}: {self.at} {cause}" if cause else ""
+
+    def remedy(self, head: str) -> str:
+        return f"on {head}, {_FAULT_TEXTS[self.fault][1]}" if self.fault else ""
+
+
 class ReadinessReport(SparseRecord):
+    ADDED: ClassVar[Mapping[str, int]] = {"mount_points": 8}
+
     linked: tuple[str, ...] | None = None
     """The networks in which the head has an interface with a carrier; None if unknown."""
     checklist: str = ""
@@ -75,6 +111,7 @@ class ReadinessReport(SparseRecord):
     found: Findings = Findings()
     lasting: Findings = Findings()
     """The part of `found` that every check has confirmed for LASTING_S."""
+    mount_points: tuple[MountPointState, ...] = ()
 
 
 class Requirements(NamedTuple):
@@ -87,13 +124,15 @@ class Requirements(NamedTuple):
     transport: Transport
     servers: tuple[str, ...]
     key_id: str
+    mount_point: str
 
 
 def requirements_of(volume: Volume) -> Requirements:
     users = tuple(sorted({use.node for use in volume.uses}))
     servers = volume.serving.servers if volume.serving else ()
+    path = volume.serving.path if volume.serving else ""
     return Requirements(
-        volume.standby, users, needs_of(volume), volume.transport, servers, volume.key_id
+        volume.standby, users, needs_of(volume), volume.transport, servers, volume.key_id, path
     )
 
 

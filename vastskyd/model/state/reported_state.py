@@ -476,6 +476,7 @@ class HeadReportedState(SparseRecord):
         "uses": 2,
         "kernel_lacks": 3,
         "withheld": 8,
+        "allowed_mount_points": 8,
     }
 
     volumes: tuple[VolumeStatus, ...] = ()
@@ -491,6 +492,8 @@ class HeadReportedState(SparseRecord):
     kernel_lacks: tuple[str, ...] = ()
     """What its kernel was found to lack, such as ALIGNMENT_CHECK."""
     withheld: tuple[WithheldWrites, ...] = ()
+    allowed_mount_points: tuple[str, ...] = ()
+    """The setting `serve.mount_points`."""
 
 
 class MemberCondition(StrEnum):

@@ -11,10 +11,9 @@ from msgspec.structs import replace
 
 from vastskyd.model.api.views.shares import ShareSession
 from vastskyd.model.cluster.object_services import LocatedVersion
-from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import BusyError, DeviceError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import Need, Unmet, service_needs
+from vastskyd.model.state.needs import MountPointState, Need, Unmet, service_needs
 from vastskyd.model.units import GRAIN_BYTES
 from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus
 from vastskyd.simulator.faults import Door
@@ -102,6 +101,14 @@ class FakeVolumeTarget:
         self._door.check()
         return [Unmet(need=each) for each in needs if each.name in self._kernel.not_installed]
 
+    async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
+        self._door.check()
+        served = {each.mount_point for each in self._kernel.served.values()}
+        return [self._mount_point(path) for path in paths if path not in served]
+
+    def _mount_point(self, path: str) -> MountPointState:
+        return self._kernel.mount_points.get(path, MountPointState(path=path))
+
     async def serve(self, volume: ServedVolume) -> str:
         """Like a job of systemd, the start continues if the caller is cancelled or killed."""
         async with self._door.step("volumes.serve"):
@@ -133,14 +140,19 @@ class FakeVolumeTarget:
         is_same_target = replace(old.serving, initiators=new.serving.initiators) == new.serving
         assert are_mounts or is_same_target, f"{old} is not stopped"
         assert old.device == new.device, f"{old} is not stopped"
-        if old.name != new.name:
+        if old.mount_point != new.mount_point and self._mount_point(new.mount_point).fault:
+            raise DeviceError(self._mount_point(new.mount_point).problem("this head"))
+        if (old.mount_point, old.serving.mount_options) != (
+            new.mount_point,
+            new.serving.mount_options,
+        ):
             self._check_idle(old)
 
     def _check_conflicts(self, new: ServedVolume) -> None:
         for other in self._kernel.served.values():
             if other.volume != new.volume:
                 assert not new.serving.ip or new.serving.ip != other.serving.ip, "one address"
-                assert not new.name or new.name != other.name, "one mount point"
+                assert not new.name or new.mount_point != other.mount_point, "one mount point"
                 assert set(new.serving.units).isdisjoint(other.serving.units), "one unit"
                 if new.objects is not None and other.objects is not None:
                     assert abs(new.objects.port - other.objects.port) > 3, "one port"
@@ -148,7 +160,7 @@ class FakeVolumeTarget:
     def _check_idle(self, served: ServedVolume) -> None:
         steps = self._kernel.steps[served.volume]
         if steps.programs and not steps.cut:
-            raise BusyError(f"{mount_point(served.name)} is in use by {', '.join(steps.programs)}")
+            raise BusyError(f"{served.mount_point} is in use by {', '.join(steps.programs)}")
 
     def _record(self, volume: ServedVolume) -> ServedSteps:
         """Opens the devices of the new settings, and closes the others."""
@@ -192,6 +204,10 @@ class FakeVolumeTarget:
         kernel = self._kernel
         if volume.volume in kernel.needs_fsck:
             return "the file system needs repair"
+        if problem := self._mount_point(volume.mount_point).problem("this head"):
+            return problem
+        if kernel.rejected_options.intersection(volume.serving.mount_options):
+            return "cannot mount the file system: bad option"
         failed = [unit for unit in volume.serving.units if unit in kernel.broken_units]
         failed += [each for each in volume.serving.servers if each in kernel.missing_packages]
         failed += [n.name for n in service_needs(volume.serving) if n.name in kernel.not_installed]
@@ -256,5 +272,5 @@ def _devices(volume: ServedVolume) -> tuple[str, ...]:
 
 def _label(volume: ServedVolume) -> str:
     if volume.serving.mount is not None:
-        return f"served at {mount_point(volume.name)}"
+        return f"served at {volume.mount_point}"
     return f"served by iSCSI to {', '.join(volume.serving.initiators)}"

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import msgspec
 
-from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import DeviceError
 from vastskyd.ports.volume_target import ServedVolume
 
@@ -56,8 +55,8 @@ class SettingsDirectory:
                 elif not self.has(name) or (self.path / name).read_bytes() != text.encode():
                     (self.path / name).write_bytes(text.encode())  # the NFS unit mounts this inode
             if applied.volume.serving.mount is not None:
-                # Unit files know only the volume's id. A new name gets a new directory.
-                self._link("mount", mount_point(applied.volume.name))
+                # Unit files know only the volume's id. A new path gets a new directory.
+                self._link("mount", applied.volume.mount_point)
             self._replace("applied.json", msgspec.json.encode(applied))
         except OSError as error:
             raise DeviceError(f"cannot write to {self.path}: {error.strerror}") from error

@@ -5,7 +5,6 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from vastskyd.model.cluster.serving import mount_point
 from vastskyd.ports.volume_target import ServedVolume
 
 
@@ -23,7 +22,7 @@ def space(volume: ServedVolume, proc: Path) -> tuple[int, int]:
     """Returns the used and available bytes. ext4, XFS and Btrfs answer statfs(2) from counters in
     memory, so it returns while I/O is held."""
     with suppress(OSError):
-        found = os.statvfs(proc / f"1/root{mount_point(volume.name)}")
+        found = os.statvfs(proc / f"1/root{volume.mount_point}")
         return (found.f_blocks - found.f_bfree) * found.f_frsize, found.f_bavail * found.f_frsize
     return 0, 0
 
@@ -43,7 +42,7 @@ def _mount_state(volume: ServedVolume, proc: Path) -> str:
         table = (proc / "1/mountinfo").read_text(encoding="ascii", errors="replace")
     except OSError:
         return ""
-    path = f" {mount_point(volume.name)} "
+    path = f" {volume.mount_point} "
     rows = (line.split(" ") for line in table.split("\n") if path in line)
     row = next((each for each in rows if each[4] == path.strip()), None)
     if row is None:

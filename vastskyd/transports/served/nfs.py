@@ -2,7 +2,7 @@
 
 from ipaddress import ip_network
 
-from vastskyd.model.cluster.serving import MOUNT_ROOT, NfsNetwork, Share
+from vastskyd.model.cluster.serving import NfsNetwork, Share
 from vastskyd.model.cluster.shares import check_share, nfs_options
 from vastskyd.ports.volume_target import ServedVolume
 
@@ -21,7 +21,7 @@ def exports(volume: ServedVolume) -> str:
         return ""
     # The first matching network applies, so the most specific one must come first.
     ordered = sorted(share.nfs, key=lambda each: -ip_network(each.network).prefixlen)
-    return f"{MOUNT_ROOT}/{volume.name}/files {' '.join(map(_client, ordered))}\n"
+    return f"{volume.mount_point}/files {' '.join(map(_client, ordered))}\n"
 
 
 def _client(allowed: NfsNetwork) -> str:

@@ -22,7 +22,6 @@ from vastskyd.model.cluster.object_services import (
     ObjectService,
     TlsIdentity,
 )
-from vastskyd.model.cluster.serving import mount_point
 from vastskyd.model.errors import TEXT_LENGTH_MAX, DeviceError, NotFoundError
 from vastskyd.model.protocol import object_units
 from vastskyd.model.protocol.object_units import ControlReply, ControlRequest, UnitSettings
@@ -88,7 +87,7 @@ class ObjectUnits:
         if (service := volume.objects) is None:
             return
         settings = UnitSettings(
-            service=service, mount=mount_point(volume.name), address=volume.serving.ip
+            service=service, mount=volume.mount_point, address=volume.serving.ip
         )
         try:
             self.write(settings, volume.history)

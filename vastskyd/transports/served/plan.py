@@ -5,10 +5,11 @@ from typing import Final
 
 from vastskyd.model.cluster.keys import HEADER_BYTES
 from vastskyd.model.cluster.network import SERVED_PORT
-from vastskyd.model.cluster.serving import MOUNT_ROOT, Mount, Share, mount_point
+from vastskyd.model.cluster.serving import Mount, Serving, Share
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VolumeId
 from vastskyd.model.join_file import account_of
+from vastskyd.model.mount_points import MOUNT_ROOT
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import nfs, objects, smb, smb_domain
 
@@ -79,8 +80,9 @@ def units(volume: ServedVolume) -> tuple[str, ...]:
 
 def needs_remount(old: ServedVolume, new: ServedVolume) -> bool:
     def identity(volume: ServedVolume) -> tuple[object, ...]:
-        owner = (volume.serving.mount or Mount()).owner
-        return volume.device, volume.name, volume.history, owner, volume.serving.share is None
+        mount, is_share = volume.serving.mount or Mount(), volume.serving.share is not None
+        placement = volume.mount_point, mount.options
+        return volume.device, placement, volume.history, mount.owner, is_share
 
     if checks_blank(new) and not checks_blank(old):
         return True  # the present steps may be those of 0.7.0, which would format without a check
@@ -128,11 +130,12 @@ def files(volume: ServedVolume, directory: str) -> dict[str, str]:
     return found
 
 
-def _mount_options(share: Share | None) -> str:
+def _mount_options(serving: Serving) -> str:
     """Returns the mount options. Samba's `sync always` covers only plain writes: not creations,
     renames, truncations or server-side copies. A remount can change `sync`, but not `dirsync`."""
+    share = serving.share
     if share is None:
-        return "nosuid,nodev"
+        return ",".join(("nosuid", "nodev", *serving.mount_options))
     return f"nosuid,nodev,dirsync,{'sync' if share.smb else 'async'}"
 
 
@@ -143,14 +146,18 @@ def _variables(volume: ServedVolume) -> dict[str, str]:
     # A share's volume is new. Zeroing its inode tables would only allocate space in a thin pool.
     is_zeroed = is_share and not volume.encrypted
     create = "nodiscard,assume_storage_prezeroed=1" if is_zeroed else "nodiscard"
+    quotas = ":".join(each for each in mount.options if each.endswith("quota"))
+    create += quotas and f",quotatype={quotas}"
     adopted = None if mount.create or mount.created else serving.store
     group = smb_domain.DOMAIN_USERS_ID if serving.domain else smb.GROUP_ID
     return {
         "NAME": volume.name,
         "DEVICE": volume.device,
-        "MOUNT": "" if serving.mount is None else mount_point(volume.name),
-        "MOUNT_OPTIONS": _mount_options(serving.share),
+        "MOUNT": volume.mount_point,
+        "KEEPS_MOUNT_POINT": "yes" if mount.path else "",
+        "MOUNT_OPTIONS": _mount_options(serving),
         "CREATE_OPTIONS": create if mount.create else "",
+        "CREATE_QUOTAS": "yes" if mount.create and quotas else "",
         "CREATE_STREAMS": "yes" if mount.create and serving.share and serving.share.streams else "",
         "ADOPTED_PART": "" if adopted is None else str(adopted.number),
         "OWNER": mount.owner,

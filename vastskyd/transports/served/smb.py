@@ -7,11 +7,12 @@ needs no accounts, and its Samba is not read.
 import re
 from typing import Final
 
-from vastskyd.model.cluster.serving import MOUNT_ROOT, Share, ShareUser
+from vastskyd.model.cluster.serving import Share, ShareUser
 from vastskyd.model.cluster.shares import check_share
 from vastskyd.model.errors import InvalidError
 from vastskyd.model.ids import VOLUME_ID_DIGITS, VolumeId
 from vastskyd.model.join_file import account_of
+from vastskyd.model.mount_points import MOUNT_ROOT
 from vastskyd.ports.volume_target import ServedVolume
 from vastskyd.transports.served import smb_domain
 

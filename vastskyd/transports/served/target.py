@@ -4,6 +4,7 @@ The address of an iSCSI target, an object store or a service with `host_network`
 network namespace, where its firewall and routes apply. Other services get a namespace of their own.
 """
 
+import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,7 +18,7 @@ from vastskyd.model.cluster.object_services import LocatedVersion, ObjectService
 from vastskyd.model.cluster.serving import blank_check_s
 from vastskyd.model.errors import BusyError, DeviceError, VastskyError
 from vastskyd.model.ids import VolumeId
-from vastskyd.model.state.needs import Need, Unmet
+from vastskyd.model.state.needs import MountPointState, Need, Unmet
 from vastskyd.ports.volume_target import CommonFaultError, ServedVolume, ServiceStatus
 from vastskyd.transports.iscsi.volume_target import IscsiVolumes
 from vastskyd.transports.served import (
@@ -25,6 +26,7 @@ from vastskyd.transports.served import (
     file_system,
     host_state,
     idle_units,
+    mount_points,
     neighbours,
     objects,
     plan,
@@ -230,6 +232,9 @@ class ServedVolumes:
     async def unmet(self, needs: Sequence[Need]) -> list[Unmet]:
         return await unmet(needs, self.systemd)
 
+    async def inspect_mount_points(self, paths: Sequence[str]) -> list[MountPointState]:
+        return await asyncio.to_thread(mount_points.inspect, paths, self.root, self.proc)
+
     async def serve(self, volume: ServedVolume) -> str:
         directory = self._directory(volume.volume)
         if directory.has("fenced"):
@@ -273,6 +278,10 @@ class ServedVolumes:
 
     async def _stop_outdated(self, old: Applied | None, new: ServedVolume) -> Applied | None:
         """Returns the settings of the units that still run."""
+        if old is not None and new.serving.path not in ("", old.volume.serving.path):
+            for state in await self.inspect_mount_points([new.serving.path]):
+                if state.fault:
+                    raise DeviceError(state.problem("this head"))
         if old is not None and self._needs_remount(old.volume, new):
             await self.stop(old.volume)
             old = None

@@ -1,5 +1,7 @@
 """Defines `vastskyctl volume grow`."""
 
+from contextlib import suppress
+
 import click
 
 from vastskyd.cli.commands.volume.arguments import ask_volume, name_argument
@@ -10,7 +12,8 @@ from vastskyd.cli.outcome import wants_json
 from vastskyd.cli.output.text import summarize
 from vastskyd.cli.simulation import refuse_in_simulation
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.serving import mount_point
+from vastskyd.model.errors import UnreachableError
+from vastskyd.model.mount_points import MOUNT_ROOT
 from vastskyd.model.units import MIB, SECTOR_BYTES
 
 
@@ -63,9 +66,20 @@ def grow(name: str, size: tuple[bool, int], with_fs: bool, options: RequestOptio
             request = requests.GrowVolume(volume=name, size_bytes=total_bytes)
             start_job(client, request, options)
     if with_fs and not options.dry_run:
-        is_served = mounted == mount_point(name)  # two resizes at once would fail
+        is_served = _is_served(name, mounted)  # two resizes at once would fail
         if not is_served:
             file_system.grow(mounted)
         if not wants_json():
             outcome = "grows automatically" if is_served else "has grown"
             summarize(f"the file system on {mounted} {outcome}")
+
+
+def _is_served(name: str, mounted: str) -> bool:
+    """Returns whether the head has mounted the volume. The default mount point shows that
+    without the manager."""
+    if mounted == f"{MOUNT_ROOT}/{name}":
+        return True
+    with suppress(UnreachableError), connect() as client:
+        service = ask_volume(client, name).service
+        return service is not None and bool(service.mount_point)
+    return False

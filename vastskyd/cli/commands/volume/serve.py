@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from vastskyd.cli.commands.volume.arguments import name_argument
-from vastskyd.cli.completion import unit_names
+from vastskyd.cli.completion import mount_options, mount_points, unit_names
 from vastskyd.cli.connect import Client, connect
 from vastskyd.cli.job_wait import change_now, print_accepted
 from vastskyd.cli.notices import note
@@ -29,6 +29,10 @@ _PAUSE_S = 0.25
 @option("--address", field=requests.ServeVolume.address, metavar="ADDRESS/BITS")
 @option("--no-address", field=requests.ServeVolume.no_address, is_flag=True)
 @option("--mount", is_flag=True, help="Mount the volume on its head instead of exporting it.")
+@option("--mount-point", field=requests.ServeMount.mount_point, metavar="PATH",
+        shell_complete=mount_points)  # fmt: skip
+@option("--mount-options", field=requests.ServeMount.mount_options, metavar="LIST",
+        shell_complete=mount_options)  # fmt: skip
 @option("--mkfs", field=requests.ServeMount.mkfs, is_flag=True)
 @option("--owner", field=requests.ServeMount.owner, metavar="USER")
 @option("--unit", "units", field=requests.ServeMount.units, multiple=True, metavar="UNIT",
@@ -55,8 +59,8 @@ def serve(
     credentials. For a volume that is already served, only the given settings change, so the
     command without options just shows the secret.
 
-    With --mount, the head instead mounts the volume at /srv/vastsky/NAME, adds the address, and
-    starts the units. All of these follow the volume to its next head.
+    With --mount, the head instead mounts the volume at /srv/vastsky/NAME or --mount-point, adds
+    the address, and starts the units. All of these follow the volume to its next head.
 
     \b
     Examples:
@@ -65,6 +69,7 @@ def serve(
       vastskyctl volume serve data
       vastskyctl volume serve db --mount --mkfs --owner db --unit my-db.service
       vastskyctl volume serve db --mount --address 192.0.2.11/24 --host-network
+      vastskyctl volume serve db --mount --mount-point /var/lib/my-db
       vastskyctl volume serve data --stop
 
     With --json: ServedAt; ServiceView with --mount; Done with --stop.
@@ -120,12 +125,17 @@ def _export(client: Client, request: requests.ServeVolume) -> None:
 
 
 def _mount(client: Client, request: requests.ServeMount, *, wait: bool) -> None:
-    client.ask(request, requests.Done)
+    done = client.ask(request, requests.Done)
     if request.dry_run:
         print_accepted()
         return
     view, service = _await_start(client, request) if wait else _service(client, request.volume)
     try:
+        if done.changed and service.undone:
+            raise FailedError(
+                f"volume {view.name} is not served with the new settings: {service.undone}",
+                hint=f"it has its previous settings again, and its state is {service.state}",
+            )
         if wait:
             _check_started(view, service)
     finally:

@@ -8,9 +8,10 @@ from vastskyd.manager.features.shares.state import find_share
 from vastskyd.manager.state.context import PlanningContext
 from vastskyd.manager.state.node_status import unreachable_hint
 from vastskyd.model.api import requests
-from vastskyd.model.cluster.serving import MOUNT_ROOT, Share
+from vastskyd.model.cluster.serving import Share
 from vastskyd.model.errors import ConflictError, InvalidError, UnreachableError
 from vastskyd.model.join_file import account_of
+from vastskyd.model.mount_points import MOUNT_ROOT
 from vastskyd.model.protocol.peer_requests import FindSessions
 from vastskyd.model.record import Record
 from vastskyd.ports.peers import Peers

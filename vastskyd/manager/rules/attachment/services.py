@@ -4,8 +4,11 @@ import msgspec
 
 from vastskyd.manager.rules.attachment.attach import attach_on
 from vastskyd.manager.state.context import PlanningContext
-from vastskyd.manager.state.services import service_report
-from vastskyd.model.cluster.records import Volume
+from vastskyd.manager.state.services import service_report, service_state
+from vastskyd.model.cluster.records import Severity, Volume
+from vastskyd.model.cluster.serving import Remount, ServiceState, Serving
+from vastskyd.model.mount_points import overlap
+from vastskyd.model.state.reported_state import ServiceReport
 
 
 def record_file_systems(context: PlanningContext) -> None:
@@ -22,6 +25,42 @@ def record_file_systems(context: PlanningContext) -> None:
             )
             serving = msgspec.structs.replace(serving, mount=mount)
             context.records.update(volume, serving=serving)
+
+
+def settle_remounts(context: PlanningContext) -> None:
+    """Keeps a new mount point or new options once the services run, and undoes them if they fail.
+    The head cannot do that itself, because the next head would get the settings that failed."""
+    for volume in context.volumes():
+        remount, serving = volume.remount, volume.serving
+        if remount is None or remount.previous is None:
+            continue
+        state = service_state(context, msgspec.structs.replace(volume, remount=None))
+        report = service_report(context, volume) or ServiceReport()
+        is_void = serving is None or serving.digest() != remount.settings
+        has_failed = state is ServiceState.FAILED
+        is_final = has_failed and (report.idle or _is_taken(context, volume, remount.previous))
+        if is_void or is_final or state is ServiceState.SERVING:
+            context.records.update(volume, remount=None)
+        elif has_failed:
+            _undo(context, volume, remount.previous, report.problem)
+
+
+def _is_taken(context: PlanningContext, volume: Volume, previous: Serving) -> bool:
+    """Returns whether another volume has got the former address, mount point or units meanwhile."""
+    others = (each.serving for each in context.records.volumes.values() if each.id != volume.id)
+    return any(
+        (previous.ip and previous.ip == other.ip)
+        or (previous.path and other.path and overlap(previous.path, other.path))
+        or set(previous.units) & set(other.units)
+        for other in filter(None, others)
+    )
+
+
+def _undo(context: PlanningContext, volume: Volume, previous: Serving, problem: str) -> None:
+    undone = Remount(settings=previous.digest(), failure=problem)
+    context.records.update(volume, serving=previous, remount=undone)
+    message = f"volume {volume.name} has its previous settings again: {problem}"
+    context.event(Severity.WARNING, "remount-undone", volume.id, message)
 
 
 def attach_new_service(context: PlanningContext, volume: Volume) -> None:

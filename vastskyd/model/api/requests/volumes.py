@@ -395,7 +395,7 @@ class ServeVolume(ChangeRequest):
 class ServeMount(ChangeRequest):
     """Mounts a volume on its head and runs services there, or changes these settings."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"host_network": 7}
+    ADDED: ClassVar[Mapping[str, int]] = {"host_network": 7, "mount_point": 8, "mount_options": 8}
 
     volume: str
     units: tuple[str, ...] = ()
@@ -421,6 +421,14 @@ class ServeMount(ChangeRequest):
     """Add the floating address to the head's own interface instead of a network namespace. The
     head's firewall, routes and resolver then apply, and containers can publish ports there. A
     change restarts the units. API: Omit it to keep the current setting."""
+    mount_point: str | None = None
+    """Where to mount the volume; empty for `/srv/vastsky/NAME`. Each head must list the path in
+    `serve.mount_points`. A change restarts the units, and is undone if they then fail to start.
+    API: Omit it to keep the current one."""
+    mount_options: str | None = None
+    """A comma-separated list of `noatime`, `nodiratime`, `lazytime`, `noexec`, `usrquota`,
+    `grpquota` and `prjquota`; empty for none. Replaces the current list, and mounts the volume
+    again. API: Omit it to keep the current list."""
 
 
 class StopServing(ChangeRequest):

@@ -28,6 +28,7 @@ class NodeView(Record):
         "key_ids": 2,
         "kernel_fault": 3,
         "unsupported": 3,
+        "allowed_mount_points": 8,
     }
 
     id: NodeId
@@ -75,6 +76,9 @@ class NodeView(Record):
     unsupported: tuple[str, ...] = ()
     """What its kernel or packages rule out for a head: transports, layouts, `shared`, or
     `bad-block-log`."""
+    allowed_mount_points: tuple[str, ...] = ()
+    """The directories at which the node may mount a volume, as it last reported
+    `serve.mount_points`."""
 
 
 class SmartView(Record):

@@ -164,7 +164,7 @@ class SnapshotList(Record):
 class ServiceView(Record):
     """The services that follow a volume from head to head."""
 
-    ADDED: ClassVar[Mapping[str, int]] = {"host_network": 7}
+    ADDED: ClassVar[Mapping[str, int]] = {"host_network": 7, "mount_options": 8, "undone": 8}
 
     kind: ServiceKind
     """How the volume is served."""
@@ -188,6 +188,10 @@ class ServiceView(Record):
     """Which step has failed, and why."""
     host_network: bool = False
     """Whether a mount's units use the head's network even with a floating address."""
+    mount_options: tuple[str, ...] = ()
+    """The mount options that were chosen; `nosuid` and `nodev` are always set."""
+    undone: str = ""
+    """Why the last change of the settings was undone; empty if it was not."""
 
 
 class UserView(Record):

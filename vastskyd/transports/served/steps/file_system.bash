@@ -15,7 +15,7 @@ prepare_file_system() {
         # mke2fs writes the primary superblock last, so an interrupted run leaves no signature.
         # Without ea_inode, all named streams of a file must fit into one block.
         must "create the file system" mkfs.ext4 -q -T default -m 0 -e remount-ro \
-            ${CREATE_STREAMS:+-O ea_inode} -E "$CREATE_OPTIONS" "$DEVICE"
+            ${CREATE_QUOTAS:+-O quota} ${CREATE_STREAMS:+-O ea_inode} -E "$CREATE_OPTIONS" "$DEVICE"
         TYPE=ext4
         return
     fi

@@ -5,12 +5,13 @@ mount_start() {
     if ! is_mounted "$MOUNT"; then
         # DEVICE may have been removed, and its number given to another volume.
         [[ ! -e $SETTINGS/fenced ]] || fail "this head was fenced while it served the volume"
-        [[ ! -L ${MOUNT%/*} && ! -L ${MOUNT%/*/*} ]] ||
-            fail "the path ${MOUNT%/*} contains a symbolic link; replace it with a bind mount"
+        check_mount_point
         prepare_file_system
+        check_mount_point # again, because a check of the file system can take hours
+        [[ $TYPE != ext? ]] || check_quotas
         [[ -z $SMB_GROUP ]] || tune_for_share
         # smbd's sandbox needs the directory of the versions even while there are none.
-        mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
+        must "create the mount point" mkdir -p "$MOUNT" ${SMB_GROUP:+"$VERSIONS"}
         : >"$SETTINGS/mounted"
         must "mount the file system" mount -t "$TYPE" -o "$MOUNT_OPTIONS" "$DEVICE" "$MOUNT"
     fi
@@ -20,6 +21,38 @@ mount_start() {
     [[ -z $SMB_GROUP ]] || prepare_share
     prepare_record
     bind_units
+}
+
+# mount(8) would follow a link to a directory that the head does not permit.
+check_mount_point() {
+    local path=$MOUNT marker other remedy='a bind mount'
+    if [[ -n $KEEPS_MOUNT_POINT ]]; then
+        remedy='a directory'
+        # Two volumes that exchange their mount points may not both have been unmounted yet.
+        for marker in "${SETTINGS%/*}"/*/mounted; do
+            [[ $marker != "$SETTINGS/mounted" ]] || continue
+            other=$(readlink "${marker%/*}/mount") || continue
+            [[ $MOUNT/ != "$other"/* && $other/ != "$MOUNT"/* ]] ||
+                fail "another volume is still mounted at $other"
+        done
+    fi
+    while [[ -n $path ]]; do
+        [[ ! -L $path ]] || fail "the path $path contains a symbolic link; replace it with $remedy"
+        path=${path%/*}
+    done
+}
+
+# Without its quota files, ext4 accepts `usrquota` and `grpquota`, but enforces nothing.
+check_quotas() {
+    local superblock option
+    local -A names=([usrquota]=User [grpquota]=Group [prjquota]=Project)
+    [[ $MOUNT_OPTIONS == *quota* ]] || return 0
+    read_superblock
+    for option in usrquota grpquota prjquota; do
+        [[ $MOUNT_OPTIONS != *$option* || $superblock == *"${names[$option]} quota inode:"* ]] ||
+            unusable "the file system does not support $option; while it is not mounted, run" \
+                "\`tune2fs -Q $option /dev/vastsky/$NAME\`"
+    done
 }
 
 # For tickle.py. Without lost+found, the service may not tolerate a directory that it cannot read.
@@ -59,7 +92,7 @@ mount_stop() {
     done
     ! is_mounted "$MOUNT" || must "unmount $MOUNT" unmount
     UNITS='' bind_units
-    rmdir "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || true
+    [[ -n $KEEPS_MOUNT_POINT ]] || rmdir "$MOUNT" ${SMB_GROUP:+"$VERSIONS"} || true
     rm "$SETTINGS/mounted"
 }
 

@@ -1,0 +1,39 @@
+"""Validates mount points and mount options."""
+
+import pytest
+
+from vastskyd.model.cluster.serving import Mount, Serving
+from vastskyd.model.errors import InvalidError
+from vastskyd.model.mount_points import checked_mount_options, checked_mount_point
+
+
+@pytest.mark.parametrize(
+    "path", ["/data", "/home", "/var/lib/my-db_1.2", "/srv/vastsky2", "/a/..b"]
+)
+def test_usable_paths(path: str) -> None:
+    assert checked_mount_point(path) == checked_mount_point(f"{path}/") == path
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        "/", "data", "//data", "/a//b", "/a/./b", "/a/..", "/data/../etc", "/a b", "/a\n", "/a'b",
+        "/a%i", "/$HOME", "/a:b", "/a\\b", "/d\N{LATIN SMALL LETTER A WITH DIAERESIS}ta",
+        "/" + "a" * 200, "/etc", "/usr", "/var", "/var/lib", "/srv", "/srv/vastsky/db", "/run/db",
+    ],
+)  # fmt: skip
+def test_unusable_paths(path: str) -> None:
+    with pytest.raises(InvalidError, match="cannot be a mount point"):
+        checked_mount_point(path)
+
+
+@pytest.mark.parametrize("text", ["suid", "dev", "ro", "data=writeback", "noatime sync", "NOATIME"])
+def test_other_options_are_refused(text: str) -> None:
+    with pytest.raises(InvalidError, match="is not supported"):
+        checked_mount_options(text)
+
+
+def test_settings_without_a_path_or_options_keep_the_digest_of_release_0_9() -> None:
+    mount = Mount(created=True, owner="db")
+    serving = Serving(initiators=(), user="", secret="", mount=mount, units=("db.service",))
+    assert serving.digest() == "c44ae7c1b4dfc442"

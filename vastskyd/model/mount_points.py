@@ -1,0 +1,64 @@
+"""Defines where and with which options a head may mount a served volume."""
+
+import re
+from typing import Final
+
+from vastskyd.model.errors import InvalidError
+
+MOUNT_ROOT: Final = "/srv/vastsky"
+"""By default, a served volume is mounted below this directory, under its name."""
+MOUNT_OPTIONS: Final = (
+    "noatime", "nodiratime", "lazytime", "noexec", "usrquota", "grpquota", "prjquota",
+)  # fmt: skip
+"""None of these weakens durability, or gives a volume's files privileges on the head."""
+_ALWAYS_SET: Final = ("nosuid", "nodev")
+_PATH_LENGTH_MAX: Final = 200
+# These characters mean nothing to bash, to systemd's unit files or in /proc/mounts.
+_PATH: Final = re.compile(r"(/(?!\.\.?(/|\Z))[A-Za-z0-9_.@+-]+)+")
+# The head needs these to unmount the volume again.
+_RESERVED: Final = (
+    MOUNT_ROOT, "/etc/vastsky", "/var/lib/vastsky", "/etc/systemd", "/usr/bin", "/usr/sbin",
+    "/usr/lib", "/usr/lib64", "/dev", "/proc", "/run", "/sys",
+)  # fmt: skip
+
+
+def overlap(one: str, other: str) -> bool:
+    """Returns whether the paths are equal, or one contains the other.
+
+    >>> overlap("/var/www", "/var/www/html"), overlap("/var/www", "/var/www2")
+    (True, False)
+    """
+    return f"{one}/".startswith(f"{other}/") or f"{other}/".startswith(f"{one}/")
+
+
+def checked_mount_point(text: str) -> str:
+    """Returns the path without a trailing slash, or raises InvalidError."""
+    path = text.removesuffix("/")
+    if len(path) > _PATH_LENGTH_MAX or not _PATH.fullmatch(path):
+        raise InvalidError(
+            f"{text[:80]!r} cannot be a mount point",
+            hint=f"write an absolute path such as /var/lib/mysql, of at most {_PATH_LENGTH_MAX}"
+            " letters, digits and the characters _.@+-, and without . or .. as a directory",
+        )
+    for reserved in _RESERVED:
+        if overlap(path, reserved):
+            raise InvalidError(
+                f"{path} cannot be a mount point, because heads need {reserved}",
+                hint="choose the service's own directory, such as /var/lib/mysql",
+            )
+    return path
+
+
+def checked_mount_options(text: str) -> tuple[str, ...]:
+    """Returns the options in canonical order, or raises InvalidError.
+
+    >>> checked_mount_options("noexec,nodev,noatime")
+    ('noatime', 'noexec')
+    """
+    wanted = {option.strip() for option in text.split(",")}
+    if unknown := sorted(wanted - {"", *MOUNT_OPTIONS, *_ALWAYS_SET}):
+        raise InvalidError(
+            f"the mount option {unknown[0][:80]!r} is not supported",
+            hint=f"choose from {', '.join(MOUNT_OPTIONS)}; nosuid and nodev are always set",
+        )
+    return tuple(each for each in MOUNT_OPTIONS if each in wanted)
