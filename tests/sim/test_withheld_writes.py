@@ -156,6 +156,40 @@ async def test_a_shutdown_ends_although_the_search_hangs(cluster):
 
 
 @simulated(hosts)
+async def test_a_shutdown_ends_although_the_search_for_a_remote_use_hangs(cluster):
+    await cluster.do(requests.CreateVolume(name="v", size_bytes=16 * MIB, copies=2, shared=True))
+    await cluster.attach(head=OLD)
+    await cluster.do(requests.AttachVolume(volume="v", head=THIRD, also=True))
+    world = cluster.world
+    world.kill_daemon(THIRD, down_s=3600)
+    world.partition(THIRD)
+    write = cluster.spawn(world.hosts[THIRD].write("v", 3, 2))
+    await asyncio.sleep(60)
+    ports = world.ports(THIRD)
+    world.hosts[THIRD].kernel.is_shutting_down = True
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FakeDm, "end_writers", lambda *_: asyncio.Event().wait())
+        await asyncio.wait_for(HeadShutdown(ports.kernel, ports.clock).run(), 600)
+    with pytest.raises((IoError, PowerLostError)):
+        await asyncio.wait_for(write, 1)
+
+
+@simulated(hosts)
+async def test_the_new_head_does_not_wait_for_a_slow_search(cluster):
+    await cluster.create(size_bytes=16 * MIB)
+    await cluster.attach(head=OLD)
+    world = cluster.world
+    world.power_cut(NEW)
+    await world.hosts[OLD].write("v", 3, 2)  # only the old head's leg has it
+    world.hosts[OLD].mount("v")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FakeDm, "end_writers", lambda *_: asyncio.Event().wait())
+        await cluster.start_job(requests.FailoverVolume(volume="v", head=THIRD))
+        await cluster.until("it is attached", 25, lambda: cluster.attached_on("v") == THIRD)
+        assert await world.hosts[THIRD].read("v", 3) == 2
+
+
+@simulated(hosts)
 async def test_an_idle_server_blocks_nothing(cluster):
     await served(cluster)
     await cluster.do(requests.FailoverVolume(volume="v", head=NEW))

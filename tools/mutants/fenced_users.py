@@ -159,9 +159,16 @@ MUTANTS = (
     _fence(
         "own-leg-waits",
         "the new head waits for the leg of a head with blocked writes",
-        "head/planning/actions.py",
-        ("await kernel.dm.park_leg(leg)", "pass"),
+        "head/withheld.py",
+        ("await self._park(leg)", "pass"),
         _BLOCKED,
+    ),
+    _fence(
+        "own-leg-waits-for-search",
+        "the new head waits for the old head's search for users",
+        "head/withheld.py",
+        ("not search.done() or search.exception()", "search.done() and search.exception()"),
+        _WITHHELD + "the_new_head_does_not_wait_for_a_slow_search",
     ),
     _fence(
         "shutdown-answers",

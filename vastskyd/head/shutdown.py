@@ -71,7 +71,7 @@ class HeadShutdown:
         self._servers: tuple[str, ...] = ()
         self._devices, self._gently_s = 0, GENTLY_S
         self._withheld = Withheld(kernel, clock)
-        self._searched: set[VolumeId] = set()  # their searches for users have not ended
+        self._searched: dict[VolumeId | UseName, VolumeId] = {}  # searches that have not ended
         self._is_isolated = False
         self._closing = Closing(kernel, clock, self._withheld.volumes)
         self._given_up: frozenset[VolumeId] = frozenset()
@@ -113,7 +113,7 @@ class HeadShutdown:
             return
         log.warning("the network is stopped, so that blocked writes reach no client")
         await self._kernel.shutdown.stop_network()
-        self._given_up |= self._withheld.volumes() | self._searched
+        self._given_up |= self._withheld.volumes().union(self._searched.values())
         await cancel_all(*(self._busy[each] for each in self._searched if each in self._busy))
         self._withheld = Withheld(self._kernel, self._clock)
         self._is_isolated = True
@@ -201,15 +201,17 @@ class HeadShutdown:
         if not actions or self._withheld.postpones(actions):
             return False
         if key not in self._busy:
-            self._busy[key] = asyncio.create_task(self._act(volume, actions))
+            self._busy[key] = asyncio.create_task(self._act(key, volume, actions))
         return True
 
-    async def _act(self, volume: VolumeId, actions: tuple[DeviceAction, ...]) -> None:
+    async def _act(
+        self, key: VolumeId | UseName, volume: VolumeId, actions: tuple[DeviceAction, ...]
+    ) -> None:
         for action in actions:
-            if not await self._tried(f"volume {volume}", self._run(volume, action)):
+            if not await self._tried(f"volume {volume}", self._run(key, volume, action)):
                 return
 
-    async def _run(self, volume: VolumeId, action: DeviceAction) -> None:
+    async def _run(self, key: VolumeId | UseName, volume: VolumeId, action: DeviceAction) -> None:
         if not isinstance(action, EndWriters):
             await action.run(self._kernel)
         elif self._is_isolated:
@@ -217,11 +219,11 @@ class HeadShutdown:
                 async with asyncio.timeout(GENTLY_S):
                     await self._tried(action.dm_name, EndWriters(action.dm_name).run(self._kernel))
         else:
-            self._searched.add(volume)
+            self._searched[key] = volume
             try:
                 await self._withheld.end_writers(volume, action)
             finally:
-                self._searched.discard(volume)
+                del self._searched[key]
 
     async def _tried(self, what: str, act: Awaitable[object]) -> bool:
         try:

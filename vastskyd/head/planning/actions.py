@@ -18,7 +18,7 @@ from vastskyd.model.device_names import (
     VolumeDeviceName,
     array_uuid,
 )
-from vastskyd.model.errors import BusyError, DeviceError, NotFoundError, VastskyError
+from vastskyd.model.errors import BusyError, DeviceError, NotFoundError
 from vastskyd.model.ids import ExtentId, NodeId, VolumeId
 from vastskyd.model.ranges import Range
 from vastskyd.model.state.desired_state import Endpoint
@@ -526,8 +526,8 @@ class EndWriters(DeviceAction, frozen=True):
     """Kills the programs that write to a volume whose queued I/O is about to fail. md may then
     acknowledge a write that only one leg has, and no user may rely on that.
 
-    If it fails, the I/O must stay queued. The `local` legs then give up their extents, which this
-    host has to fence and export for the next head.
+    Until it has succeeded, the I/O must stay queued. `local` are the legs on this host's disks,
+    whose extents it has to fence and export for the next head meanwhile.
     """
 
     dm_name: str
@@ -539,10 +539,6 @@ class EndWriters(DeviceAction, frozen=True):
             killed = await kernel.dm.end_writers(self.dm_name, self.at_risk)
         except NotFoundError:
             return
-        except VastskyError:
-            for leg in self.local:
-                await kernel.dm.park_leg(leg)
-            raise
         if killed:
             log.error("%s is removed while in use: killed %s", self.dm_name, ", ".join(killed))
 
