@@ -4,6 +4,7 @@ A loop device stands in for the volume. The processes are in a private PID names
 """
 
 import asyncio
+import errno
 import os
 import re
 import sys
@@ -17,11 +18,13 @@ from tests.kernel.loops import loop_device, nobody_looks_for_one
 from tests.requirements import require_program
 from tests.transports.served.namespace import namespace
 from tests.waiting import HANG_LIMIT_S, block_until
+from vastskyd.kernel import kill_writers
 from vastskyd.kernel.devicemapper.device_mapper import LinuxDeviceMapper
 from vastskyd.kernel.file_location import locate
 from vastskyd.kernel.stacks import servers
 from vastskyd.kernel.stacks.probes import probe
 from vastskyd.kernel.stacks.stack import Stack
+from vastskyd.model.errors import DeviceError
 from vastskyd.model.units import MIB
 
 FENCE = """
@@ -379,6 +382,70 @@ def test_a_covered_btrfs_is_reported_until_it_is_uncovered(site):
     site.sh("umount volume")
     assert site.fence() == "killed 1"
     assert not ask(writer)
+
+
+def test_a_loop_device_that_is_being_detached_does_not_end_the_search(site):
+    site.sh(f"{EXT4}; truncate -s 8M volume/image")
+    loop = site.sh("losetup --find --show volume/image").strip()
+    writer = site.start(WRITE, VOLUME)
+    site.start("libc.ioctl(os.open(path, os.O_RDONLY), 0x4C01); serve()", loop)  # LOOP_CLR_FD
+    assert site.fence().startswith("killed")
+    assert not ask(writer)
+
+
+def test_a_failed_search_is_not_taken_for_a_removed_volume(monkeypatch):
+    def vanished(*_):
+        raise OSError(errno.ENXIO, os.strerror(errno.ENXIO))
+
+    monkeypatch.setattr(kill_writers, "Stack", vanished)
+    with pytest.raises(DeviceError, match="cannot search"):
+        kill_writers.end_writers("absent")
+
+
+REFRESH = """
+from vastskyd.kernel.stacks.stack import Stack
+stack = Stack([os.path.basename(path)])
+serve()
+"""
+IS_INCLUDED = "any(each.point == '/mnt/top' for each in stack.refreshed().mounts[1])"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("layer", [OVERLAY, IMAGE], ids=["overlay", "loop"])
+def test_a_reused_number_does_not_join_another_file_system_to_the_stack(site, layer):
+    site.sh(f"{EXT4}; mkdir other/upper other/work; {layer.format('/mnt/volume', 'top')}")
+    search = site.space.start(sys.executable, "-c", PROGRAM + REFRESH, site.device)
+    assert search.stdout.readline() == "ready\n"
+    assert ask(search, IS_INCLUDED) == "True"
+    site.sh(f"umount top; {layer.format('/mnt/other', 'top')}")
+    assert ask(search, IS_INCLUDED) == "False"
+
+
+STALL = """
+kept = mmap.mmap(os.open(path, os.O_RDWR), 4096)
+address = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(kept)))
+def meanwhile(act, *arguments):
+    thread = threading.Thread(target=act, args=arguments)
+    thread.start()
+    while ") D " not in open(f"/proc/self/task/{thread.native_id}/stat").read():
+        pass
+serve()
+"""
+
+
+@pytest.mark.long
+def test_a_page_fault_on_another_device_does_not_hang_the_search(site, tmp_path_factory):
+    """The change of a mapping waits for the fault, and readers of `maps` wait for that change."""
+    site.sh(f"{EXT4}; sync --file-system volume")
+    program = site.start(STALL, VOLUME)
+    site.sh("fsfreeze --freeze volume")
+    try:
+        ask(program, "meanwhile(libc.memset, address, 1, 1)")
+        ask(program, "meanwhile(libc.mprotect, address, 4096, mmap.PROT_READ)")
+        with loop_device(tmp_path_factory.mktemp("other"), MIB) as device:
+            assert "a mapped file that cannot be identified" in Site(site.space, device).fence()
+    finally:
+        site.sh("fsfreeze --unfreeze volume")
 
 
 async def test_volumes_are_searched_one_at_a_time():

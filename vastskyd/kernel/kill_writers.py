@@ -38,8 +38,16 @@ class _Findings(NamedTuple):
 def end_writers(kernel_name: str, at_risk: AtRisk = AtRisk.NOTHING) -> tuple[str, ...]:
     """Implements DeviceMapper.end_writers. Returns at most _NAMED_MAX names.
 
-    Raises DeviceError if new processes keep appearing.
+    Raises DeviceError if the search fails, or new processes keep appearing.
     """
+    try:
+        return _end_writers(kernel_name, at_risk)
+    except OSError as error:
+        # The caller would take ENXIO for the removal of this device, and release the writes.
+        raise DeviceError(f"cannot search for the users of {kernel_name}: {error}") from error
+
+
+def _end_writers(kernel_name: str, at_risk: AtRisk) -> tuple[str, ...]:
     killed: dict[int, str] = {}
     if opens.open_count(kernel_name) == 0:
         return ()
@@ -111,7 +119,7 @@ def _may_see_result(user: User) -> bool:
 
 def _is_needed(user: User) -> bool:
     """Returns whether it is udev, or the owner of a freeze, which still has to thaw."""
-    command = sysfs.attribute(PROC / str(user.pid) / "cmdline") or ""
+    command = processes.memory_attribute(user.pid, PROC / str(user.pid) / "cmdline") or ""
     return user.name == "(udev-worker)" or "fsfreeze --" in command.replace("\0", " ")
 
 

@@ -3,6 +3,7 @@
 This is the safeguard for the kinds of user that the search does not know.
 """
 
+import errno
 from collections import Counter
 from collections.abc import Iterator
 from enum import Enum
@@ -54,8 +55,17 @@ def open_count(name: str) -> int | None:
 
 def opens_of(stack: Stack) -> dict[str, int]:
     """Returns the opens of each device. Where there is no count, only an exclusive one is seen."""
-    counts = {name: open_count(name) for name in stack.devices}
-    return {name: _is_claimed(name) if n is None else n for name, n in counts.items()}
+    return {name: _opens(name) for name in stack.devices}
+
+
+def _opens(name: str) -> int:
+    try:
+        count = open_count(name)
+    except OSError:
+        if (BLOCK / name).exists():
+            raise
+        return 0
+    return _is_claimed(name) if count is None else count
 
 
 def unexplained(
@@ -118,7 +128,10 @@ def own_work(stack: Stack, lasting: set[tuple[str, Transient]]) -> set[Transient
 
 
 def _is_claimed(name: str) -> int:
+    """A loop device that is being detached refuses opens with ENXIO (lo_open in loop.c)."""
     try:
         return is_claimed(f"/dev/{name}")
-    except FileNotFoundError:
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENXIO):
+            raise
         return 0

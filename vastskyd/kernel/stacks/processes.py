@@ -12,7 +12,7 @@ from typing import NamedTuple
 from vastskyd.kernel import sysfs
 from vastskyd.kernel.file_location import FileLocation, locate
 from vastskyd.kernel.mounts import unescape
-from vastskyd.kernel.stacks.probes import state_of, thread_status
+from vastskyd.kernel.stacks.probes import probe, state_of, thread_status
 from vastskyd.kernel.stacks.stack import INIT, PROC, Stack, process_ids, resolve
 
 # The C library has no wrapper for kcmp(2).
@@ -73,6 +73,16 @@ def waits_for_io(pid: int) -> bool:
     return "D" in map(state_of, threads(pid))
 
 
+def memory_attribute(pid: int, path: Path) -> str | None:
+    """Reads a file such as `maps`, which needs the lock of the process's address space. Returns
+    None if a page fault holds that lock while it waits for I/O."""
+
+    def read() -> str:
+        return sysfs.attribute(path) or ""
+
+    return probe(str(path), read) if waits_for_io(pid) else read()
+
+
 def is_dying(pid: int) -> bool:
     """Returns whether no thread of the process can return to user space."""
     # Fields 9 and 31 of proc_pid_stat(5) are the flags and the pending signals.
@@ -106,7 +116,7 @@ class _Search:
         for thread in _with_own_descriptors(pid):
             self._add_descriptors(user, thread)
             user.uses |= any(self._stack.has(locate(thread / link)) for link in ("cwd", "root"))
-            if not user.writes:  # reading the mappings waits for a page fault in progress
+            if not user.writes:
                 self._add_mappings(user, thread)
         if user.uses or user.doubt:
             user.name = sysfs.attribute(PROC / str(pid) / "comm") or "a program"
@@ -165,7 +175,9 @@ class _Search:
 
     def _add_mappings(self, user: User, thread: Path) -> None:
         """A line of `maps` reads "7f..-7f.. rw-s 00000000 fd:04 12 /srv/data/file"."""
-        text = sysfs.attribute(thread / "maps") or ""
+        if (text := memory_attribute(user.pid, thread / "maps")) is None:
+            user.doubt = user.doubt or "waits for I/O to a mapped file that cannot be identified"
+            return
         for line in filter(self._is_of_interest, text.split("\n")):
             fields = line.split(maxsplit=5)
             major, _, minor = fields[3].partition(":")

@@ -50,17 +50,18 @@ class Stack:
     """
 
     def __init__(
-        self, names: Iterable[str], *, nested: bool = False, known: Iterable[str] = ()
+        self, names: Iterable[str], *, nested: bool = False, known: Iterable[Mount] = ()
     ) -> None:
         self.devices: list[str] = []
-        self.numbers = set(known)
         self.mounts: dict[int, list[Mount]] = {}
         self.mount_ids: set[int] = set()
         self.file_systems: list[FileSystem] = []
         self.backed_loops: dict[str, FileLocation] = {}
         self.tables = _mount_tables()
+        self.numbers = {each.number for each in known if not _is_reused(each, self.tables)}
         self._nested = nested
         layers = _layered_mounts(self.tables)
+        self._overlays = [places[0].mount for places in layers.values()]
         self._layers = {number: _upper_directory(places) for number, places in layers.items()}
         self._backing_files = dict(_backing_files())
         self._add(list(names))
@@ -68,12 +69,14 @@ class Stack:
             pass
         self.unresolved = {n for n, upper in self._layers.items() if not upper} - self.numbers
         """The numbers of the overlays whose upper directories cannot be found."""
+        self._media = {name: _medium(name) for name in self.backed_loops}
 
     def refreshed(self) -> "Stack":
         """Returns the stack with its current mounts. It keeps all overlays, and all loop devices
         that are still attached, because a file system that is shut down can hide them."""
-        loops = (name for name in self.backed_loops if (BLOCK / name / "loop").exists())
-        overlays = self.numbers & self._layers.keys()
+        attached = (name for name in self.backed_loops if (BLOCK / name / "loop").exists())
+        loops = (name for name in attached if _medium(name) == self._media[name])
+        overlays = (each for each in self._overlays if each.number in self.numbers)
         return Stack((self.devices[0], *loops), nested=self._nested, known=overlays)
 
     def _extend(self) -> bool:
@@ -213,6 +216,12 @@ def _layered_mounts(tables: dict[int, list[Mount]]) -> dict[str, list[Place]]:
     return found
 
 
+def _is_reused(overlay: Mount, tables: dict[int, list[Mount]]) -> bool:
+    """Returns whether another file system has got the number, as it can right after an unmount."""
+    same = (each for table in tables.values() for each in table if each.number == overlay.number)
+    return any(each.written_directory != overlay.written_directory for each in same)
+
+
 def _upper_directory(places: list[Place]) -> FileLocation | None:
     """Locates the directory to which an overlay writes.
 
@@ -252,6 +261,11 @@ def _backing_files() -> Iterator[tuple[str, FileLocation]]:
         name = attribute.parent.parent.name
         if found := probe(name, partial(_ask_loop, name)) or resolve(_backing_path(name)):
             yield name, found
+
+
+def _medium(loop: str) -> str | None:
+    """Returns a number that changes whenever the loop device gets another file."""
+    return sysfs.attribute(BLOCK / loop / "diskseq")
 
 
 def _backing_path(loop: str) -> str:
